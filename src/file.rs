@@ -1,9 +1,10 @@
-//! Reads files and streams that somebody else has written: of any kind, of any size, or without an end.
+//! Reads files and streams that somebody else has written: of any kind, of any size, or without an end. Writes files
+//! atomically.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -44,6 +45,40 @@ pub fn read_stream(stream: impl Read, most: usize) -> io::Result<Zeroizing<Vec<u
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, error));
     }
     Ok(bytes)
+}
+
+/// Replaces a file atomically. It gets this mode regardless of the umask, and missing directories are created.
+///
+/// # Errors
+/// The directory cannot be written to, or the disk is full. The file is as before.
+pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    path.parent().map_or(Ok(()), create_readable_directory)?;
+    let new = path.with_extension("new");
+    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+    let mut write = || {
+        file.set_permissions(Permissions::from_mode(mode))?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&new)))
+}
+
+/// Makes a directory and its missing parents, all with mode 0755 regardless of the umask.
+///
+/// hushwire and Alertmanager run as users of their own, which must be able to read the files in it.
+pub(crate) fn create_readable_directory(directory: &Path) -> io::Result<()> {
+    // The first parent of a relative path is the empty path.
+    if directory.as_os_str().is_empty() || directory.is_dir() {
+        return Ok(());
+    }
+    directory.parent().map_or(Ok(()), create_readable_directory)?;
+    match fs::create_dir(directory) {
+        Ok(()) => fs::set_permissions(directory, Permissions::from_mode(0o755)),
+        // Another process has made it in the meantime.
+        Err(_) if directory.is_dir() => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// A non-blocking file, and the longest wait for its next bytes.

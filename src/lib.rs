@@ -14,6 +14,7 @@
 //!
 //! - `main.rs`, [`cli`], [`commands`]: arguments, then a command, then its exit code
 //! - [`config`]: the TOML file becomes a `Config`, or every error with its place
+//! - [`alertmanager`]: puts an Alertmanager on the overlay, by rewriting its flags at each start
 //! - [`process`]: parent, worker, and the service manager
 //! - [`overlay`]: interface, routes and firewall, looked at and corrected
 //! - [`packets`]: the packet loop, the way of every packet in one file
@@ -78,6 +79,7 @@
 //! 6. Docker says that the container starts: again steps 1 to 5, and `apply` makes the interface in its namespace
 //! 7. `packets/mod.rs`, `set_tun`: packets pass, in the sessions that were there
 
+mod alertmanager;
 pub mod cli;
 pub mod cluster;
 pub mod commands;

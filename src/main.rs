@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
-use hushwire::cli::{Arguments, Command, LogLevel};
+use hushwire::cli::{Command, CommandLine, LogLevel};
 use hushwire::commands::{self, DeviceEnvironment, Environment, Failure};
 use hushwire::log;
 use hushwire::process::ServiceEnvironment;
@@ -18,8 +18,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
     let environment = environment();
-    let arguments = match Arguments::read(environment.device.is_given()) {
-        Ok(arguments) => arguments,
+    let line = match CommandLine::read(environment.device.is_given()) {
+        Ok(line) => line,
         Err(error) if error.use_stderr() => {
             let _ = error.print();
             return ExitCode::from(2);
@@ -30,6 +30,7 @@ fn main() -> ExitCode {
             return exit_code(printed.map_err(Failure::from), commands::remark);
         }
     };
+    let arguments = &line.arguments;
     let level = match &arguments.command {
         Some(Command::Up(up) | Command::DockerPlugin(up) | Command::Worker(up)) => {
             Some(up.log_level)
@@ -46,15 +47,8 @@ fn main() -> ExitCode {
     if let Some(level) = level {
         start_log(level);
     }
-    let result = match (arguments.command, arguments.name) {
-        (Some(command), _) => {
-            let mut out = io::stdout().lock();
-            commands::run(command, &environment, &mut out).and_then(|()| Ok(out.flush()?))
-        }
-        (None, Some(name)) => commands::run_device(&name, arguments.foreground, &environment),
-        // Without arguments, `Arguments::read` has returned the help.
-        (None, None) => Ok(()),
-    };
+    let mut out = io::stdout();
+    let result = commands::run_line(line, &environment, &mut out).and_then(|()| Ok(out.flush()?));
     match level {
         // Nobody may read it, and the process must end all the same.
         Some(_) => {

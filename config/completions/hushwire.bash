@@ -28,6 +28,9 @@ _hushwire() {
             hushwire,doctor)
                 cmd="hushwire__subcmd__doctor"
                 ;;
+            hushwire,exec)
+                cmd="hushwire__subcmd__exec"
+                ;;
             hushwire,firewall)
                 cmd="hushwire__subcmd__firewall"
                 ;;
@@ -42,6 +45,9 @@ _hushwire() {
                 ;;
             hushwire,init)
                 cmd="hushwire__subcmd__init"
+                ;;
+            hushwire,install-launcher)
+                cmd="hushwire__subcmd__install__subcmd__launcher"
                 ;;
             hushwire,pubkey)
                 cmd="hushwire__subcmd__pubkey"
@@ -70,6 +76,9 @@ _hushwire() {
             hushwire__subcmd__help,doctor)
                 cmd="hushwire__subcmd__help__subcmd__doctor"
                 ;;
+            hushwire__subcmd__help,exec)
+                cmd="hushwire__subcmd__help__subcmd__exec"
+                ;;
             hushwire__subcmd__help,firewall)
                 cmd="hushwire__subcmd__help__subcmd__firewall"
                 ;;
@@ -84,6 +93,9 @@ _hushwire() {
                 ;;
             hushwire__subcmd__help,init)
                 cmd="hushwire__subcmd__help__subcmd__init"
+                ;;
+            hushwire__subcmd__help,install-launcher)
+                cmd="hushwire__subcmd__help__subcmd__install__subcmd__launcher"
                 ;;
             hushwire__subcmd__help,pubkey)
                 cmd="hushwire__subcmd__help__subcmd__pubkey"
@@ -107,7 +119,7 @@ _hushwire() {
 
     case "${cmd}" in
         hushwire)
-            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help"
+            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -208,6 +220,40 @@ _hushwire() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hushwire__subcmd__exec)
+            opts="-h --dry-run --name --state-directory --wait --migrate --config --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --name)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --state-directory)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --wait)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --migrate)
+                    COMPREPLY=($(compgen -W "listen advertise" -- "${cur}"))
+                    return 0
+                    ;;
+                --config)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hushwire__subcmd__firewall)
             opts="-h --remove --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -263,7 +309,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help)
-            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help"
+            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -319,6 +365,20 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help__subcmd__doctor)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hushwire__subcmd__help__subcmd__exec)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -389,6 +449,20 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help__subcmd__init)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hushwire__subcmd__help__subcmd__install__subcmd__launcher)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -473,7 +547,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__init)
-            opts="-h --name --address --endpoint --block-only --config --help"
+            opts="-h --name --address --endpoint --block-only --config --strict --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -495,6 +569,24 @@ _hushwire() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                --strict)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hushwire__subcmd__install__subcmd__launcher)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
                 *)
                     COMPREPLY=()
                     ;;
@@ -561,7 +653,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__up)
-            opts="-h --config --log-level --help"
+            opts="-h --config --log-level --watch --sidecar --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -583,7 +675,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__wait)
-            opts="-h --peers --cluster --timeout --interface --config --help"
+            opts="-h --peers --cluster --timeout --interface --config --label --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -602,6 +694,10 @@ _hushwire() {
                     return 0
                     ;;
                 --config)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --label)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -40,6 +40,8 @@ complete -c hushwire -n "__fish_hushwire_needs_command" -a "alertmanager-flags" 
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "genkey" -d 'Print a new private key, as `wg genkey` does'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "pubkey" -d 'Read a private key and print its public key, as `wg pubkey` does'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "genpsk" -d 'Print a new preshared key, as `wg genpsk` does'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "exec" -d 'Run an Alertmanager on the overlay'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "install-launcher" -d 'Copy this binary into a directory, for a container'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l log-level -d 'The log level [default: $LOG_LEVEL, else info]' -r -f -a "silent\t'No lines'
@@ -48,6 +50,8 @@ warn\t'Problems that do not end hushwire'
 info\t'Peers and the overlay going up or down'
 debug\t'The reason why something was not done'
 trace\t'Single packets'"
+complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l watch -d 'Reload when the configuration file or a key file changes'
+complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l sidecar -d 'Run in Alertmanager\'s own network namespace, such as a pod'
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand docker-plugin" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand docker-plugin" -l log-level -d 'The log level [default: $LOG_LEVEL, else info]' -r -f -a "silent\t'No lines'
@@ -75,6 +79,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l peers -d 'The
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'The Alertmanagers\' --cluster.label [default: that of the Alertmanager here]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers list each other and have the same silences: then the next one may restart'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l at -d 'Print who did not hear whom around an earlier time, and why' -r
@@ -86,6 +91,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The 
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'An overlay address that no other machine has; may be repeated' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'The name or address, and the UDP port, at which peers reach this machine; may be repeated; leave it out behind NAT' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager; leave it out until an existing cluster has migrated' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l block-only -d 'Print no `[filter]`, because the configuration file has one'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l remove-from -d 'Take the flags out of this file instead of printing them' -r -F
@@ -98,17 +104,28 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand genkey" -s h -l help -
 complete -c hushwire -n "__fish_hushwire_using_subcommand pubkey" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand genpsk" -l out -d 'Write the key to this new file, with mode 0600, instead of printing it' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand genpsk" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "up" -d 'Run the tunnel, in the foreground'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "docker-plugin" -d 'Run the tunnel as a network driver of Docker'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "firewall" -d 'Install the firewall table that keeps gossip in the overlay'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "check" -d 'Validate the configuration; changes nothing'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "reload" -d 'Make the running hushwire read its configuration again'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "status" -d 'Show which peers are up, their traffic and dropped packets'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "wait" -d 'Wait until the overlay is ready: for start scripts and health checks'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "doctor" -d 'Find the reason why gossip does not pass, and the cure'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "init" -d 'Make this machine\'s key, and print its `[[peer]]` block'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "alertmanager-flags" -d 'Print the Alertmanager flags for this machine'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "genkey" -d 'Print a new private key, as `wg genkey` does'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "pubkey" -d 'Read a private key and print its public key, as `wg pubkey` does'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "genpsk" -d 'Print a new preshared key, as `wg genpsk` does'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l name -d 'The name of this machine in the configuration' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l state-directory -d 'hushwire\'s state directory [default: /var/lib/hushwire]' -r -F
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l wait -d 'How long to wait for the overlay address before starting without it' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l migrate -d 'Temporarily keep plaintext gossip, while a live cluster migrates' -r -f -a "listen\t'Step 1: accept gossip from the overlay too'
+advertise\t'Step 2: also advertise the overlay address'"
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l dry-run -d 'Print the command instead of running it'
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c hushwire -n "__fish_hushwire_using_subcommand install-launcher" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "up" -d 'Run the tunnel, in the foreground'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "docker-plugin" -d 'Run the tunnel as a network driver of Docker'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "firewall" -d 'Install the firewall table that keeps gossip in the overlay'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "check" -d 'Validate the configuration; changes nothing'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "reload" -d 'Make the running hushwire read its configuration again'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "status" -d 'Show which peers are up, their traffic and dropped packets'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "wait" -d 'Wait until the overlay is ready: for start scripts and health checks'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "doctor" -d 'Find the reason why gossip does not pass, and the cure'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "init" -d 'Make this machine\'s key, and print its `[[peer]]` block'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "alertmanager-flags" -d 'Print the Alertmanager flags for this machine'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "genkey" -d 'Print a new private key, as `wg genkey` does'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "pubkey" -d 'Read a private key and print its public key, as `wg pubkey` does'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "genpsk" -d 'Print a new preshared key, as `wg genpsk` does'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "exec" -d 'Run an Alertmanager on the overlay'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "install-launcher" -d 'Copy this binary into a directory, for a container'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'

@@ -2,6 +2,7 @@
 //!
 //! Values are parsed here, by the rules of the configuration, so that a command never gets an invalid one.
 
+pub(crate) mod additions;
 mod mistyped;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,8 @@ use ipnet::IpNet;
 
 use crate::config::{PeerEndpoint, ValueError, values};
 
+pub use additions::CommandLine;
+
 /// The configuration file, unless `--config` names another one.
 pub const DEFAULT_CONFIG: &str = "/etc/hushwire/hushwire.toml";
 
@@ -27,7 +30,7 @@ pub const DEFAULT_CONFIG: &str = "/etc/hushwire/hushwire.toml";
 #[derive(Debug, Parser)]
 #[command(name = "hushwire", version, max_term_width = 80, after_long_help = OVERVIEW)]
 #[command(args_conflicts_with_subcommands = true, arg_required_else_help = true)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, subcommands = additions::commands())]
 pub struct Arguments {
     #[command(subcommand)]
     pub command: Option<Command>,
@@ -85,7 +88,7 @@ Start here, on each machine:
   # /etc/hushwire/hushwire.toml on each machine; then
   hushwire check
   hushwire up
-  alertmanager $(hushwire alertmanager-flags) ...
+  hushwire exec -- alertmanager --config.file=...
 
 Or make a bare interface and configure it with the tools of WireGuard:
   hushwire wg0
@@ -119,6 +122,7 @@ Exit codes:
   1  the tunnel could not be made or kept
   2  the configuration has errors; nothing was touched"
     )]
+    #[command(args = additions::options::<additions::UpOptions>())]
     Up(Up),
 
     /// Run the tunnel as a network driver of Docker
@@ -247,6 +251,7 @@ Exit codes:
   1  not ready in time, or no hushwire runs for that interface
   2  the file given with --config cannot be read"
     )]
+    #[command(args = additions::options::<additions::WaitOptions>())]
     Wait(Wait),
 
     /// Find the reason why gossip does not pass, and the cure
@@ -292,6 +297,7 @@ Exit codes:
   1  a key exists, or key or block cannot be written; nothing was changed
   2  wrong arguments; nothing was changed"
     )]
+    #[command(args = additions::options::<additions::InitOptions>())]
     Init(Init),
 
     /// Print the Alertmanager flags for this machine

@@ -4,9 +4,9 @@
 //! only on request, because Alertmanager before 0.30 exits with an error when it gets this flag.
 
 use std::io::Write;
-use std::net::SocketAddr;
 
 use super::{Environment, Failure, former_flags, read_or_kept, remark};
+use crate::alertmanager::membership::Membership;
 use crate::cli::AlertmanagerFlags;
 use crate::config::{self, Config};
 
@@ -41,9 +41,8 @@ pub(super) fn run(
 
 /// Returns the flags, and a remark for each peer that Alertmanager cannot reach.
 pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
-    let port = config.gossip_port();
-    let Some(own) = config.own_address() else { return (Vec::new(), Vec::new()) };
-    let mut flags = vec![format!("--cluster.listen-address={}", SocketAddr::new(own, port))];
+    let Some(membership) = Membership::of(config) else { return (Vec::new(), Vec::new()) };
+    let own = membership.own.ip();
     let mut remarks = Vec::new();
     if !config.interface.has_alertmanager {
         remarks.push(
@@ -63,7 +62,6 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
                          machine's overlay address is {own}, of the other family"
                     ));
                 }
-                flags.push(format!("--cluster.peer={}", SocketAddr::new(address, port)));
             }
             None => remarks.push(format!(
                 "hushwire: {name} is left out, because its allowed_ips have only networks; add the \
@@ -71,7 +69,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
             )),
         }
     }
-    (flags, remarks)
+    (membership.flags(), remarks)
 }
 
 #[cfg(test)]

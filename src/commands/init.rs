@@ -3,21 +3,25 @@
 //! The key file stays only if its block was printed. An existing key is the identity of this machine and is never
 //! changed.
 
-use std::fs::Permissions;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
 use super::{Failure, enable_command};
+use crate::cli::additions::InitOptions;
 use crate::cli::{DEFAULT_CONFIG, Init};
 use crate::config::{self, PeerEndpoint, network};
+use crate::file::create_readable_directory;
 use crate::overlay;
 use crate::tunnel::PublicKey;
 use crate::wrap;
 
-pub(super) fn run(arguments: &Init, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn run(
+    arguments: &Init,
+    options: &InitOptions,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let config = arguments.file.path();
     let directory = parent_directory(config);
     create_readable_directory(directory).map_err(|error| {
@@ -33,7 +37,7 @@ pub(super) fn run(arguments: &Init, out: &mut dyn Write) -> Result<(), Failure> 
         KeyFile::write(&path, &key.to_base64()).map_err(|error| not_written(&path, error))?;
     let filter = match arguments.block_only || has_filter(config) {
         true => String::new(),
-        false => filter(arguments),
+        false => filter(arguments, options),
     };
     let text = format!("{filter}{}", block(arguments, &key.public_key()));
     // Here a closed standard output is an error: without its block the key is of no use.
@@ -46,23 +50,6 @@ pub(super) fn run(arguments: &Init, out: &mut dyn Write) -> Result<(), Failure> 
     let _ = write!(io::stderr(), "{}", next_steps(&path, config, &enable_command(config)));
     file.keep();
     Ok(())
-}
-
-/// Makes a directory and its missing parents, all with mode 0755 regardless of the umask.
-///
-/// The systemd service has a user of its own, which must be able to read the configuration.
-fn create_readable_directory(directory: &Path) -> io::Result<()> {
-    // The first parent of a relative path is the empty path.
-    if directory.as_os_str().is_empty() || directory.is_dir() {
-        return Ok(());
-    }
-    directory.parent().map_or(Ok(()), create_readable_directory)?;
-    match std::fs::create_dir(directory) {
-        Ok(()) => std::fs::set_permissions(directory, Permissions::from_mode(0o755)),
-        // Another process has made it in the meantime.
-        Err(_) if directory.is_dir() => Ok(()),
-        Err(error) => Err(error),
-    }
 }
 
 /// Returns the text that tells the operator how to go on.
@@ -88,7 +75,7 @@ fn next_steps(key: &Path, config: &Path, start: &str) -> String {
 }
 
 /// Returns the section for all machines, with the network around the addresses of this one.
-fn filter(arguments: &Init) -> String {
+fn filter(arguments: &Init, options: &InitOptions) -> String {
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others = others.into_iter().map(|(address, _)| address);
     let endpoints = arguments.endpoint.iter().filter_map(|it| it.parse::<PeerEndpoint>().ok());
@@ -96,12 +83,14 @@ fn filter(arguments: &Init) -> String {
     let others: Vec<_> = others.chain(addresses).collect();
     let networks = network::around(arguments.address.iter().copied(), &others);
     let line = if networks.is_empty() { String::new() } else { network::line(&networks) + "\n" };
+    let strict = options.strict.as_ref().map(|user| format!("strict = \"{user}\"\n"));
+    let strict = strict.unwrap_or_default();
     format!(
         "# Once for all machines: what they may reach on each other, and the network of\n\
          # their overlay addresses. Nothing for it leaves in clear.\n\
          [filter]\n\
          allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]\n\
-         {line}\n"
+         {line}{strict}\n"
     )
 }
 

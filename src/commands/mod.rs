@@ -8,6 +8,7 @@ mod check;
 mod container;
 mod device;
 mod doctor;
+mod exec;
 mod firewall;
 mod former_fields;
 mod former_flags;
@@ -26,7 +27,8 @@ mod wait;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use crate::cli::{Command, DEFAULT_CONFIG, Running};
+use crate::cli::additions::{AddedCommand, InitOptions, UpOptions, WaitOptions};
+use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
 use crate::process::{self, Kept, ServiceEnvironment};
 use crate::status::Status;
@@ -93,6 +95,33 @@ impl From<io::Error> for Failure {
     }
 }
 
+/// Runs a command line to its end, for main.rs.
+///
+/// # Errors
+/// The [`Failure`] has the error message and the exit code.
+#[doc(hidden)]
+pub fn run_line(
+    mut line: CommandLine,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    if let Some(command) = line.added_command() {
+        return match command {
+            AddedCommand::Exec(arguments) => exec::run(&arguments, environment, out),
+            AddedCommand::InstallLauncher { directory } => exec::install_launcher(&directory, out),
+        };
+    }
+    match (line.arguments.command.take(), &line.arguments.name) {
+        (Some(Command::Up(up)), _) => up::run(&up, &line.added_options(), environment, false),
+        (Some(Command::Init(init)), _) => init::run(&init, &line.added_options(), out),
+        (Some(Command::Wait(wait)), _) => wait::run(&wait, &line.added_options(), environment, out),
+        (Some(command), _) => run(command, environment, out),
+        (None, Some(name)) => run_device(name, line.arguments.foreground, environment),
+        // Without arguments, the parser has returned the help.
+        (None, None) => Ok(()),
+    }
+}
+
 /// Runs one subcommand to its end.
 ///
 /// # Errors
@@ -103,8 +132,10 @@ pub fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     match command {
-        Command::Up(arguments) => up::run(&arguments, environment, false),
-        Command::DockerPlugin(arguments) => up::run(&arguments, environment, true),
+        Command::Up(arguments) => up::run(&arguments, &UpOptions::default(), environment, false),
+        Command::DockerPlugin(arguments) => {
+            up::run(&arguments, &UpOptions::default(), environment, true)
+        }
         Command::Worker(_) => up::run_worker(environment),
         Command::Resolve(arguments) => resolve::run(&arguments.name, out),
         Command::Container(arguments) => container::run(&arguments),
@@ -112,9 +143,11 @@ pub fn run(
         Command::Check(arguments) => check::run(&arguments, environment, out),
         Command::Reload(arguments) => reload::run(&arguments, environment, out),
         Command::Status(arguments) => status::run(&arguments, out),
-        Command::Wait(arguments) => wait::run(&arguments, environment, out),
+        Command::Wait(arguments) => {
+            wait::run(&arguments, &WaitOptions::default(), environment, out)
+        }
         Command::Doctor(arguments) => doctor::run(&arguments, environment, out),
-        Command::Init(arguments) => init::run(&arguments, out),
+        Command::Init(arguments) => init::run(&arguments, &InitOptions::default(), out),
         Command::AlertmanagerFlags(arguments) => {
             alertmanager_flags::run(&arguments, environment, out)
         }

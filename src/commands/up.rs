@@ -2,11 +2,13 @@
 
 use super::{Environment, Failure};
 use crate::cli::Up;
-use crate::process::{self, Options, Service};
+use crate::cli::additions::UpOptions;
+use crate::process::{self, Mode, Options, Service};
 
 /// Runs the parent. `docker_plugin` switches Docker's network driver on, also against the configuration.
 pub(super) fn run(
     arguments: &Up,
+    added: &UpOptions,
     environment: &Environment,
     docker_plugin: bool,
 ) -> Result<(), Failure> {
@@ -18,7 +20,11 @@ pub(super) fn run(
         log_level: arguments.log_level.map(|level| level.to_string()),
         state_directory: environment.state_directory.clone(),
     };
-    process::run(options, service).map_err(Failure::from)
+    let mode = Mode {
+        watch: (added.watch || added.sidecar).then(|| environment.config.clone()),
+        is_sidecar: added.sidecar,
+    };
+    process::run_as(mode, options, service).map_err(Failure::from)
 }
 
 pub(super) fn run_worker(environment: &Environment) -> Result<(), Failure> {

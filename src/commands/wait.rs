@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::{Environment, Failure, interface_name, unanswered};
 use crate::cli::Wait;
+use crate::cli::additions::WaitOptions;
 use crate::status::{PeerStatus, Status};
 use crate::uapi::fetch_status_within;
 use cluster::Cluster;
@@ -23,6 +24,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 #[allow(clippy::disallowed_methods, reason = "this command measures its own timeout")]
 pub(super) fn run(
     arguments: &Wait,
+    options: &WaitOptions,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -48,7 +50,7 @@ pub(super) fn run(
         if missing.is_empty() && arguments.cluster {
             let cluster = match &mut cluster {
                 Some(cluster) => cluster,
-                none => none.insert(Cluster::new(&status, environment)?),
+                none => none.insert(Cluster::new(&status, options.label.clone(), environment)?),
             };
             missing = cluster.look(&status, left())?;
             interval = CLUSTER_INTERVAL;

@@ -12,8 +12,8 @@ use super::blocks::Block;
 use super::error::ValueError;
 use super::section::Section;
 use super::{Environment, Keys};
-use crate::file;
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey};
+use crate::{file, sys};
 
 /// The most bytes of a key file. A key and its newline have 45.
 const SIZE_MAX: usize = 4096;
@@ -66,25 +66,52 @@ impl KeyFiles {
     }
 }
 
+/// Returns all paths at which the daemon looks for a key file.
+pub(crate) fn key_paths(
+    file: &Path,
+    configuration: &Path,
+    environment: &Environment,
+) -> Vec<PathBuf> {
+    credentials(file, environment).chain([configuration.with_file_name(file)]).collect()
+}
+
+/// Returns the paths that a key may have among the credentials.
+///
+/// The second one begins with the host name, so that one Kubernetes Secret can hold the keys of all replicas.
+fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = PathBuf> {
+    environment.credentials_directory.iter().flat_map(move |directory| {
+        let host = sys::host_name();
+        let of_host = format!("{}.{}", host.split('.').next().unwrap_or_default(), file.display());
+        // A name with `..` could leave the directory of the credentials.
+        let paths = [directory.join(file), directory.join(of_host)];
+        paths.into_iter().filter(move |path| path.parent() == Some(directory))
+    })
+}
+
 /// Reads a key from the credentials of the service, else from a file beside the configuration.
 fn find<K: FromStr<Err = KeyError>>(
     file: &Path,
     configuration: &Path,
     environment: &Environment,
 ) -> Result<K, ValueError> {
-    if let Some(directory) = &environment.credentials_directory {
-        let path = directory.join(file);
-        // A name with `..` could leave the directory of the credentials.
-        if path.parent() == Some(directory) && path.exists() {
-            if let Some(service) = &environment.service {
-                service.check_key(file, &path)?;
-            }
-            return read(&path);
+    if let Some(path) = credentials(file, environment).find(|path| path.exists()) {
+        if let Some(service) = &environment.service {
+            service.check_key(file, &path)?;
         }
+        return read(&path);
     }
     let copied = environment.service.as_ref().and_then(|service| service.source(file));
     let path = configuration.with_file_name(copied.unwrap_or(file));
-    let metadata = fs::metadata(&path).map_err(|error| unreadable(&path, &error))?;
+    let metadata = fs::metadata(&path).map_err(|error| {
+        let error = unreadable(&path, &error);
+        let tried: Vec<_> =
+            credentials(file, environment).map(|it| it.display().to_string()).collect();
+        if tried.is_empty() {
+            error
+        } else {
+            error.hint(format!("also tried {}", tried.join(" and ")))
+        }
+    })?;
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         let problem = format!("{} has mode {mode:04o}: others can use the key", path.display());

@@ -13,8 +13,9 @@ use super::keyfile::KeyFiles;
 use super::netns::{DOCKER_SOCKET, Netns};
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
+use super::strict::Strict;
 use super::syntax::document;
-use super::{Config, Environment, Interface, Keys, Mtu, Rule, endpoint, text, values};
+use super::{Additions, Config, Environment, Interface, Keys, Mtu, Rule, endpoint, text, values};
 use crate::file;
 use crate::tunnel::{Gossip, PublicKey};
 
@@ -66,7 +67,7 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Conf
     if let Some(service) = &environment.service {
         service.check_configuration(&report);
     }
-    report.result(read.and_then(|(config, keys)| Some((config, keys?))))
+    report.result(read.and_then(|(config, _, keys)| Some((config, keys?))))
 }
 
 /// Reads a configuration without any key. All machines are peers, until [`Config::for_block`] chooses one.
@@ -74,11 +75,16 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Conf
 /// # Errors
 /// All errors, except those of keys.
 pub fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
+    parse_with_additions(text, path).map(|(config, _)| config)
+}
+
+/// Reads a configuration as [`parse_for_all`] does, with its [`Additions`].
+pub(crate) fn parse_with_additions(text: &str, path: &Path) -> Result<(Config, Additions), Errors> {
     let text = text::plain(text);
     let report = Report::new(path, &text);
     let document = document(&text, &report)?;
     let read = read_document(&document, &report, None);
-    report.result(read.map(|(config, _)| config))
+    report.result(read.map(|(config, additions, _)| (config, additions)))
 }
 
 /// Reads only the name of the interface, even if other values have errors.
@@ -101,13 +107,16 @@ fn read_document(
     document: &DeTable<'_>,
     report: &Report<'_>,
     environment: Option<&Environment>,
-) -> Option<(Config, Option<Keys>)> {
+) -> Option<(Config, Additions, Option<Keys>)> {
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
     let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
     blocks::compare(&blocks);
     let are_blocks_valid = report.is_empty();
-    let (filter, network) = filter(root.section("filter"), &blocks);
+    let mut filter_section = root.section("filter");
+    let (filter, network) = filter(&mut filter_section, &blocks);
+    let strict = filter_section.read("strict", Strict::read).unwrap_or_default();
+    filter_section.end();
     let gossip = gossip(root.section("gossip"), filter.as_deref());
     let mut docker = root.section("docker");
     let docker_plugin = docker.read("plugin", boolean).unwrap_or(false);
@@ -185,7 +194,9 @@ fn read_document(
         warnings,
     };
     let config = if environment.is_some() { config.for_block(own) } else { config };
-    Some((config, keys))
+    let of_peers = blocks.iter().filter_map(|block| block.preshared_key_file.clone());
+    let key_files = of_peers.chain(files.preshared).chain([files.private]).collect();
+    Some((config, Additions { strict, key_files }, keys))
 }
 
 /// Reports an overlay address that is not in our own `[[peer]]` block, so that peers would refuse its packets.
@@ -222,12 +233,11 @@ fn check_address(
     }
 }
 
-fn filter(mut section: Section<'_>, blocks: &[Block<'_>]) -> (Option<Vec<Rule>>, Vec<IpNet>) {
+fn filter(section: &mut Section<'_>, blocks: &[Block<'_>]) -> (Option<Vec<Rule>>, Vec<IpNet>) {
     // Without this, an empty section would allow all packets.
     section.require("allow", "[\"tcp/9094\", \"udp/9094\", \"icmp\"], or [\"all\"]");
     let rules = section.list("allow", values::rule);
     let networks = section.list("network", values::network).unwrap_or_default();
-    section.end();
     for (at, network) in &networks {
         // The firewall would drop the datagrams of the tunnel.
         let is_in = |block: &&Block<'_>| {

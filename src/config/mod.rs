@@ -11,6 +11,7 @@
 //! - `netns` reads whose network namespace the interface gets
 //! - `network` proposes the network of the overlay, `members` finds the addresses of the Alertmanagers
 //! - `values` parses single values, `keyfile` reads keys
+//! - `strict` reads whose gossip must stay in the tunnel
 //! - `revoked` finds keys that a faulty file no longer has
 //! - `service` finds files that the systemd service cannot read
 //! - `error` formats the errors
@@ -26,6 +27,7 @@ pub mod network;
 mod revoked;
 mod section;
 mod service;
+pub(crate) mod strict;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -41,7 +43,9 @@ use crate::tunnel::{Gossip, PresharedKey, PrivateKey, PublicKey};
 
 pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
+pub(crate) use keyfile::key_paths;
 use load::DEFAULT_LISTEN_PORT;
+pub(crate) use load::parse_with_additions;
 pub use load::{
     DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, load, parse, parse_for_all, read,
 };
@@ -167,6 +171,14 @@ impl Config {
         let wanted = ports.flat_map(|port| [Rule::Tcp(*port..=*port), Rule::Udp(*port..=*port)]);
         wanted.filter(|wanted| !is_allowed(wanted)).collect()
     }
+}
+
+/// The parts of a configuration for which the public [`Config`] has no field.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Additions {
+    pub(crate) strict: strict::Strict,
+    /// All key files, as the configuration names them.
+    pub(crate) key_files: Vec<PathBuf>,
 }
 
 /// The secrets of this machine.

@@ -14,7 +14,7 @@ use super::text::plain_value;
 /// Keys that can be in one section only.
 const SECTIONS: [(&str, &[&str]); 6] = [
     ("[interface]", &["private_key_file", "listen_port", "mtu", "fwmark", "netns"]),
-    ("[filter]", &["allow", "network"]),
+    ("[filter]", &["allow", "network", "strict"]),
     ("[gossip]", &["resend"]),
     ("[docker]", &["plugin", "socket"]),
     ("[metrics]", &["listen"]),

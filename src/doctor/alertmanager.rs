@@ -1,24 +1,20 @@
 //! Checks of Alertmanager on this machine: where its gossip port is open, and what its API says of the cluster.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use super::listeners::{self, Listener};
 use super::{Finding, Place, Seen, distance};
+use crate::alertmanager::api::{Api, Cluster, Member, ask};
 use crate::status::{PeerStatus, Status};
 use crate::{config, overlay};
 
 /// The port of Alertmanager's API, unless its program is known.
 const API_PORT: u16 = 9093;
-const API_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for the page of an Alertmanager that has just started.
 const START_TIME: Duration = Duration::from_secs(1);
-/// A reply has the whole configuration of Alertmanager.
-const REPLY_MAX: u64 = 16 << 20;
 
 /// The state of Alertmanager, as far as this machine knows it.
 pub(super) struct View {
@@ -34,34 +30,6 @@ pub(super) struct View {
     api: Result<Api, String>,
     /// The failure if its probes are too short for a distant peer.
     distance: Option<Finding>,
-}
-
-/// The reply of Alertmanager's API to `/api/v2/status`.
-#[derive(Deserialize)]
-struct Api {
-    cluster: Cluster,
-    #[serde(rename = "versionInfo")]
-    version: Version,
-}
-
-#[derive(Deserialize)]
-struct Cluster {
-    /// The name of this member.
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    peers: Vec<Member>,
-}
-
-#[derive(Deserialize)]
-struct Member {
-    name: String,
-    address: String,
-}
-
-#[derive(Deserialize)]
-struct Version {
-    version: String,
 }
 
 /// Looks at Alertmanager. Returns `None` if none can be expected to work: without the overlay interface, for a bare
@@ -142,44 +110,6 @@ pub(super) fn look(seen: &Seen, status: &Status, place: &Place) -> Option<io::Re
             distance,
         }
     }))
-}
-
-/// Asks an Alertmanager for its status.
-fn ask(listener: SocketAddr) -> io::Result<Api> {
-    // On all addresses means IPv4 as well, and Docker's containers often have no IPv6.
-    let is_everywhere = listener.ip().is_unspecified();
-    let ip = if is_everywhere { Ipv4Addr::LOCALHOST.into() } else { listener.ip() };
-    let address = SocketAddr::new(ip, listener.port());
-    let (_, body) = get(address, "/api/v2/status")?;
-    serde_json::from_str(&body).or_else(|_| {
-        // With --web.route-prefix, the first page redirects there.
-        let (head, _) = get(address, "/")?;
-        let prefix = head.lines().find_map(|line| line.strip_prefix("Location: "));
-        let prefix = prefix.ok_or(ErrorKind::InvalidData)?.trim_end_matches('/');
-        let (_, body) = get(address, &format!("{prefix}/api/v2/status"))?;
-        Ok(serde_json::from_str(&body)?)
-    })
-}
-
-/// Returns head and body of the reply to a GET request.
-fn get(address: SocketAddr, path: &str) -> io::Result<(String, String)> {
-    let mut stream = TcpStream::connect_timeout(&address, API_TIMEOUT)?;
-    stream.set_read_timeout(Some(API_TIMEOUT))?;
-    // A server that speaks TLS closes the connection after the first bytes.
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut reply = Vec::new();
-    let end = stream.take(REPLY_MAX).read_to_end(&mut reply);
-    end.map(|_| ()).or_else(|error| if reply.is_empty() { Err(error) } else { Ok(()) })?;
-    let reply = String::from_utf8_lossy(&reply);
-    let (head, body) = reply.split_once("\r\n\r\n").ok_or(ErrorKind::InvalidData)?;
-    let refused = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
-    if head.split(' ').nth(1) == Some("401") {
-        return refused("wants a password");
-    }
-    if body.contains("HTTP request to an HTTPS server") {
-        return refused("speaks TLS");
-    }
-    Ok((head.to_owned(), body.to_owned()))
 }
 
 impl View {
@@ -303,36 +233,4 @@ fn has_hole(version: &str) -> bool {
 fn release(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split('.').map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next()??))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-
-    use super::*;
-
-    /// These are the replies of Alertmanager 0.25 with `--web.config.file`.
-    #[test]
-    fn page_with_a_password_or_tls_is_named() {
-        for (reply, expected) in [
-            (
-                "HTTP/1.0 401 Unauthorized\r\nWww-Authenticate: Basic\r\n\r\nUnauthorized\n",
-                "wants a password",
-            ),
-            (
-                "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n",
-                "speaks TLS",
-            ),
-        ] {
-            let page = TcpListener::bind("127.0.0.1:0").unwrap();
-            let address = page.local_addr().unwrap();
-            let answer = thread::spawn(move || {
-                let (mut client, _) = page.accept().unwrap();
-                let _ = client.read(&mut [0; 1000]);
-                client.write_all(reply.as_bytes()).unwrap();
-            });
-            assert_eq!(ask(address).err().unwrap().to_string(), expected);
-            answer.join().unwrap();
-        }
-    }
 }

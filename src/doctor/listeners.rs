@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
+use crate::alertmanager::discover::Process;
+
 /// A socket that receives connections or datagrams from any address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listener {
@@ -23,13 +25,7 @@ pub(crate) struct Program {
 impl Program {
     /// Returns the value of a flag on its command line, such as `--cluster.label`.
     pub(crate) fn flag(&self, name: &str) -> Option<String> {
-        let command = fs::read_to_string(format!("/proc/{}/cmdline", self.pid)).ok()?;
-        let mut arguments = command.split('\0');
-        let value = arguments.find_map(|it| {
-            it.strip_prefix(name).filter(|it| it.is_empty() || it.starts_with('='))
-        })?;
-        let value = value.strip_prefix('=').or_else(|| arguments.next());
-        value.map(str::to_owned)
+        Process { pid: self.pid.parse().ok()? }.flags().value(name)
     }
 }
 

@@ -24,6 +24,7 @@ pub use parent::{
     Kept, Options, Removed, Service, ServiceEnvironment, closed_without_hushwire, open_networks,
     rights_elsewhere, run, without_metrics, without_tcp,
 };
+pub(crate) use parent::{Mode, run_as};
 pub use worker::run as run_worker;
 
 use crate::config::Config;

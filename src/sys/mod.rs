@@ -19,6 +19,7 @@ pub mod notify;
 pub mod rights;
 pub mod sandbox;
 pub mod scheduler;
+pub(crate) mod signals;
 pub mod tcp;
 pub mod tun;
 pub mod udp;
@@ -36,6 +37,11 @@ use tokio::io::unix::AsyncFd;
 /// Returns the errno of a system call that has returned -1.
 fn checked<T: PartialOrd + Default>(result: T) -> std::io::Result<T> {
     if result < T::default() { Err(std::io::Error::last_os_error()) } else { Ok(result) }
+}
+
+/// Returns the host name. In Kubernetes, that is the name of the pod.
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Makes a program end when the thread that starts it ends, even by SIGKILL.

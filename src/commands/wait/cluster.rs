@@ -25,14 +25,18 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Reads the members from the configuration of the running hushwire.
-    pub(super) fn new(status: &Status, environment: &Environment) -> Result<Self, Failure> {
+    pub(super) fn new(
+        status: &Status,
+        label: Option<String>,
+        environment: &Environment,
+    ) -> Result<Self, Failure> {
         let Some(running) = &status.configuration else {
             let text = "--cluster needs a configuration file, and this interface has none";
             return Err(Failure::failed(text));
         };
         let parse = |text: &str| config::parse(text, &running.path, &environment.config);
         let (config, _) = read_or_kept(&running.path, environment, parse)?;
-        Ok(Self { config, label: None, before: None })
+        Ok(Self { config, label, before: None })
     }
 
     /// Returns what keeps the Alertmanagers from being one cluster, with the same silences on all members.

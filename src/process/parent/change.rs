@@ -94,12 +94,16 @@ impl Parent {
         if is_first {
             self.remove_earlier_firewalls();
         }
+        if let Err(error) = self.publish_membership() {
+            info!(%error, "cannot write to the state directory: `hushwire exec` needs the configuration file");
+        }
         let mut is_asked_again = false;
         if let Some(earlier) = earlier_worker {
             is_asked_again = self.end_earlier(earlier).await;
             info!("configuration reloaded");
         }
         self.hand_over(worker);
+        self.start_error = None;
         if let Some((mut reconciler, _sockets)) = earlier {
             reconciler.remove();
         }

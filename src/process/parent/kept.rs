@@ -3,10 +3,11 @@
 //! Otherwise, one faulty file on all machines would end the cluster at their next reboot.
 
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use crate::config::strict;
 use crate::file;
 
 /// The directory of the copy without systemd, which passes its own.
@@ -32,7 +33,7 @@ impl Kept {
     /// Returns the last configuration that worked, if there is one.
     pub fn read(&self) -> Option<String> {
         let text = file::read(&self.0, file::MOST).ok()?;
-        str::from_utf8(&text).ok().map(str::to_owned)
+        str::from_utf8(&text).ok().map(strict::reveal)
     }
 
     /// Replaces the copy by a configuration that works.
@@ -43,6 +44,7 @@ impl Kept {
         if self.read().as_deref() == Some(text) {
             return Ok(());
         }
+        let text = &strict::hide(text);
         replace(&self.0, text).or_else(|error| {
             // On a full disk, there is still the space of the older copy. That must not stay: it may have the key of a
             // machine that was removed.
@@ -59,15 +61,8 @@ impl Kept {
 /// # Errors
 /// Fails if the directory cannot be written to, or the disk is full. The file is as before.
 pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory)?;
-    }
-    let new = path.with_extension("new");
     // The file contains no secret, and the boot unit reads it as another user.
-    let mut file =
-        fs::File::options().write(true).create(true).truncate(true).mode(0o644).open(&new)?;
-    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| drop(fs::remove_file(&new)))
+    file::replace(path, text.as_bytes(), 0o644)
 }
 
 /// Writes over the bytes of a file, which takes no space if the new text is not longer.

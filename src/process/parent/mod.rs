@@ -28,6 +28,7 @@ mod standing;
 mod start;
 mod tables;
 mod tcp_ports;
+mod watch;
 
 pub use change::rights_elsewhere;
 pub use closed::{closed_without_hushwire, open_networks};
@@ -50,7 +51,8 @@ use rustix::thread::CapabilitySet;
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
-use crate::config::Mtu;
+use crate::alertmanager::membership::Membership;
+use crate::config::{self, Mtu};
 use crate::docker;
 use crate::overlay::{self, Overlay, State};
 use crate::process::error::Error;
@@ -68,6 +70,7 @@ use serving::{Serving, Text};
 use standing::Standing;
 use start::{START_TIMEOUT, Starting};
 use tables::Tables;
+use watch::Watch;
 
 /// Interval of checks of the overlay and the workers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -97,16 +100,30 @@ pub struct Options {
     pub state_directory: Option<PathBuf>,
 }
 
+/// The options for which the public [`Options`] has no field.
+#[derive(Debug, Default)]
+pub(crate) struct Mode {
+    /// Where the key files are, if changed files are to be reloaded.
+    pub(crate) watch: Option<config::Environment>,
+    /// True if the network namespace is Alertmanager's own, and an exit would mark its pod as not ready.
+    pub(crate) is_sidecar: bool,
+}
+
 /// Runs the tunnel until SIGTERM or SIGINT.
 ///
 /// # Errors
 /// [`Error`] if it cannot start or continue.
 pub fn run(options: Options, service: Service) -> Result<(), Error> {
+    run_as(Mode::default(), options, service)
+}
+
+/// Does the same as [`run`], with more options.
+pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(), Error> {
     // First of all: a program that this process starts must not regain capabilities.
     sandbox::drop_rights(KEPT | ELSEWHERE).map_err(Error::Sandbox)?;
     let docker = service.copy_stored(sockets::DOCKER);
     block_on(async {
-        let mut parent = Parent::new(options, service)?;
+        let mut parent = Parent::new(mode, options, service)?;
         let result = parent.run().await;
         let has_started = parent.service.has_started();
         drop(parent);
@@ -130,6 +147,10 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
 
 struct Parent {
     options: Options,
+    is_sidecar: bool,
+    watch: Option<Watch>,
+    /// The reason why a sidecar cannot start, as it was last logged.
+    start_error: Option<String>,
     kept: Kept,
     closed: Closed,
     record: Record,
@@ -161,7 +182,7 @@ struct Parent {
 }
 
 impl Parent {
-    fn new(options: Options, mut service: Service) -> Result<Self, Error> {
+    fn new(mode: Mode, options: Options, mut service: Service) -> Result<Self, Error> {
         let endpoints = match service.take_stored("endpoints") {
             Some(endpoints) => endpoints,
             None => {
@@ -172,6 +193,9 @@ impl Parent {
         service.store("endpoints", &endpoints);
         let kept = Kept::of(&options.config, options.state_directory.as_deref());
         Ok(Self {
+            is_sidecar: mode.is_sidecar,
+            watch: mode.watch.map(|environment| Watch::new(options.config.clone(), environment)),
+            start_error: None,
             closed: Closed::new(&kept),
             record: Record::beside(&kept),
             kept,
@@ -313,6 +337,7 @@ impl Parent {
         if let Some(text) = self.delayed.take() {
             self.start_again(text)?;
         }
+        self.watch_files()?;
         let Some(serving) = &mut self.serving else { return Ok(()) };
         let interface = &serving.config.interface.name;
         for path in serving.sockets.restore(interface, serving.worker.as_ref()) {
@@ -349,6 +374,8 @@ impl Parent {
             if self.serving.as_ref().is_some_and(|serving| serving.unsaved.is_some()) {
                 self.save();
             }
+            // Its first failure was logged.
+            let _ = self.publish_membership();
         }
         Ok(())
     }
@@ -444,6 +471,15 @@ impl Parent {
         if !std::mem::replace(&mut serving.is_proven, true) {
             self.save();
         }
+    }
+
+    /// Tells `hushwire exec` which member this machine is.
+    fn publish_membership(&self) -> std::io::Result<()> {
+        let membership = self.serving.as_ref().and_then(|it| Membership::of(&it.config));
+        let path = Membership::path_beside(self.kept.path());
+        // Without the file, the launcher reads the configuration. An outdated one would mislead it.
+        let published = membership.map_or(Ok(()), |membership| membership.publish(&path));
+        published.inspect_err(|_| drop(std::fs::remove_file(&path)))
     }
 
     /// Copies a configuration that works, for a start with a faulty file.

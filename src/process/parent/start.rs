@@ -2,7 +2,8 @@
 //!
 //! - At the first start, errors of the file lead to the last configuration that worked.
 //! - What another process has may be free in a moment, such as the port of a hushwire that is ending.
-//! - After any other error, hushwire ends, and its service manager starts it again with the same file.
+//! - After any other error, hushwire ends, and its service manager starts it again with the same file. A sidecar
+//!   tries again by itself.
 //! - A reload that fails changes nothing.
 //! - If the file had errors at the first start, it is read again from time to time.
 
@@ -12,9 +13,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
-use super::Parent;
 use super::child::Child;
 use super::serving::Text;
+use super::watch::Watch;
+use super::{Parent, REPAIR_INTERVAL};
 use crate::config;
 use crate::overlay;
 use crate::process::error::Error;
@@ -40,8 +42,39 @@ pub(super) struct Starting {
 impl Parent {
     /// Starts the first worker.
     pub(super) fn start(&mut self) -> Result<(), Error> {
+        self.watch.iter_mut().for_each(Watch::reset);
         let started = self.read().and_then(|text| self.start_worker(text));
-        started.or_else(|error| self.start_with_kept(error))
+        started.or_else(|error| self.start_with_kept(error)).or_else(|error| self.give_up(error))
+    }
+
+    /// Returns the error of a start, unless this is a sidecar, which waits for a fix.
+    fn give_up(&mut self, error: Error) -> Result<(), Error> {
+        if !self.is_sidecar {
+            return Err(error);
+        }
+        let text = error.to_string();
+        if self.start_error.as_ref() != Some(&text) {
+            error!("cannot start, waiting for a fix:\n{text}");
+        }
+        self.start_error = Some(text);
+        self.next_repair = Instant::now() + REPAIR_INTERVAL;
+        Ok(())
+    }
+
+    /// Reloads if a watched file has changed, and retries the start of a sidecar.
+    pub(super) fn watch_files(&mut self) -> Result<(), Error> {
+        if self.starting.is_some() {
+            return Ok(());
+        }
+        let has_changed = self.watch.as_mut().is_some_and(Watch::has_changed);
+        let is_due = self.start_error.is_some() && self.next_repair <= Instant::now();
+        if self.serving.is_none() && (has_changed || is_due) {
+            self.start()?;
+        } else if has_changed {
+            info!("the configuration or a key has changed");
+            self.reload();
+        }
+        Ok(())
     }
 
     /// Reads the configuration file.
@@ -102,6 +135,7 @@ impl Parent {
 
     /// Reads the file again and starts a worker with it. If that fails, nothing changes.
     pub(super) fn reload(&mut self) {
+        self.watch.iter_mut().for_each(Watch::reset);
         self.service.reloading();
         if self.serving.as_ref().is_some_and(|serving| serving.worker.is_some()) {
             // An earlier reload may be under way. This one decides for both.
@@ -195,7 +229,8 @@ impl Parent {
             self.delayed = Some(text.clone());
             return Ok(());
         }
-        if text.problem.is_some() { Err(error) } else { self.start_with_kept(error) }
+        let started = if text.problem.is_some() { Err(error) } else { self.start_with_kept(error) };
+        started.or_else(|error| self.give_up(error))
     }
 
     /// Returns true if the start may wait until another process has ended. Logs the reason the first time.

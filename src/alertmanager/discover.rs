@@ -1,0 +1,68 @@
+//! Finds running Alertmanagers in `/proc`, including those in containers. Only root sees all of their details.
+
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use super::flags::Flags;
+use super::launcher::MODE_VARIABLE;
+
+/// A running process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Process {
+    pub(crate) pid: u32,
+}
+
+/// Returns all processes that this one can see.
+pub(crate) fn processes() -> impl Iterator<Item = Process> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some(Process { pid: entry.file_name().to_str()?.parse().ok()? }))
+}
+
+/// Returns the running Alertmanagers.
+pub(crate) fn alertmanagers() -> impl Iterator<Item = Process> {
+    processes().filter(Process::is_alertmanager)
+}
+
+impl Process {
+    /// Returns true if it has Alertmanager's name, or the launcher has started it.
+    pub(crate) fn is_alertmanager(&self) -> bool {
+        self.name().ends_with("alertmanager") || self.launch_mode().is_some()
+    }
+
+    /// Returns the file name of its binary.
+    pub(crate) fn name(&self) -> String {
+        let binary = self.words("cmdline").into_iter().next().unwrap_or_default();
+        let name = Path::new(&binary).file_name().unwrap_or_default();
+        name.to_string_lossy().escape_debug().to_string()
+    }
+
+    /// Returns its arguments.
+    pub(crate) fn flags(&self) -> Flags {
+        Flags::parse_in(self.words("cmdline").get(1..).unwrap_or_default(), &self.path("cwd"))
+    }
+
+    /// Returns how the launcher has started it: `overlay`, `alone`, or the step of a migration.
+    pub(crate) fn launch_mode(&self) -> Option<String> {
+        self.words("environ").iter().find_map(|variable| {
+            Some(variable.to_str()?.strip_prefix(MODE_VARIABLE)?.strip_prefix('=')?.to_owned())
+        })
+    }
+
+    /// Returns true if it is in the network namespace of the calling thread.
+    pub(crate) fn is_in_this_namespace(&self) -> bool {
+        let own = fs::read_link("/proc/thread-self/ns/net").ok();
+        own.is_some() && own == fs::read_link(self.path("ns/net")).ok()
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        format!("/proc/{}/{file}", self.pid).into()
+    }
+
+    fn words(&self, file: &str) -> Vec<OsString> {
+        let bytes = fs::read(self.path(file)).unwrap_or_default();
+        let words = bytes.strip_suffix(b"\0").unwrap_or(&bytes).split(|byte| *byte == 0);
+        words.map(|word| OsStr::from_bytes(word).to_owned()).collect()
+    }
+}

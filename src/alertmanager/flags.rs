@@ -1,0 +1,215 @@
+//! Alertmanager's argument list: finds the flags with cluster addresses, and replaces them.
+//!
+//! The syntax is that of kingpin, Alertmanager's parser: `--flag=value`, `--flag value`, and `@file` with one argument
+//! per line. All other arguments pass through byte for byte, including those that Alertmanager will refuse.
+
+use std::ffi::{OsStr, OsString};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use clap::ValueEnum;
+
+use super::membership::Membership;
+use crate::file;
+
+pub(crate) const LISTEN: &str = "--cluster.listen-address";
+pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
+pub(crate) const PEER: &str = "--cluster.peer";
+/// The flags that decide where gossip goes.
+pub(crate) const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
+
+/// The most `@file` arguments to expand, since a file can include itself.
+const MAX_FILES: usize = 64;
+
+/// An intermediate step of a live cluster on its way to the overlay. In both, the gossip port is open on all addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Migration {
+    /// Step 1: accept gossip from the overlay too
+    Listen,
+    /// Step 2: also advertise the overlay address
+    Advertise,
+}
+
+/// The arguments of an Alertmanager, without the name of its binary.
+#[derive(Debug, Default)]
+pub(crate) struct Flags {
+    /// The address flags with their values.
+    addresses: Vec<(&'static str, String)>,
+    /// All other arguments. An `@file` stays as it is unless it holds an address flag.
+    others: Vec<OsString>,
+    /// All arguments, with each `@file` expanded.
+    expanded: Vec<OsString>,
+}
+
+impl Flags {
+    /// Parses an argument list, and reads each `@file`.
+    pub(crate) fn parse(arguments: &[OsString]) -> Self {
+        Self::parse_in(arguments, Path::new(""))
+    }
+
+    /// Parses the arguments of a process with another working directory.
+    pub(crate) fn parse_in(arguments: &[OsString], directory: &Path) -> Self {
+        let mut flags = Self::default();
+        let (mut files_left, mut awaits_value) = (MAX_FILES, false);
+        for argument in arguments {
+            let words = expand(argument, directory, &mut files_left);
+            let mut others = words.clone();
+            others.retain(|word| !flags.take_address(word, &mut awaits_value));
+            // A pipe cannot be read a second time.
+            let is_file = included(argument).is_some_and(|path| directory.join(path).is_file());
+            if is_file && others == words && !words.iter().any(|word| word == "--") {
+                flags.others.push(argument.clone());
+            } else {
+                flags.others.extend(others);
+            }
+            flags.expanded.extend(words);
+        }
+        flags
+    }
+
+    /// Records an address flag or its value. Returns false for any other argument.
+    fn take_address(&mut self, word: &OsStr, awaits_value: &mut bool) -> bool {
+        let word = word.to_string_lossy();
+        if std::mem::take(awaits_value)
+            && !word.starts_with('-')
+            && let Some((_, value)) = self.addresses.last_mut()
+        {
+            *value = word.into_owned();
+            return true;
+        }
+        let (name, value) = word.split_once('=').unwrap_or((&word, ""));
+        let Some(flag) = ADDRESS_FLAGS.into_iter().find(|flag| *flag == name) else { return false };
+        *awaits_value = flag == word;
+        self.addresses.push((flag, value.to_owned()));
+        true
+    }
+
+    /// Returns the first value of any flag, such as `--cluster.label`.
+    pub(crate) fn value(&self, name: &str) -> Option<String> {
+        let mut words = self.expanded.iter().map(|word| word.to_string_lossy());
+        let flag = words.find(|word| word.split('=').next() == Some(name))?;
+        match flag.split_once('=') {
+            Some((_, value)) => Some(value.to_owned()),
+            None => words.next().map(String::from),
+        }
+    }
+
+    /// Returns the address flags, each as `--flag=value`.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.addresses.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+
+    /// Returns the arguments with these address flags in place of their own.
+    pub(crate) fn with_addresses(&self, addresses: &[String]) -> Vec<OsString> {
+        let mut arguments = self.others.clone();
+        let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
+        arguments.splice(end..end, addresses.iter().map(OsString::from));
+        arguments
+    }
+
+    /// Returns the address flags for a step of a migration.
+    ///
+    /// A socket on all addresses sends from the address of the outgoing interface. So it reaches members on the overlay
+    /// and outside it, and the firewall needs no exception.
+    pub(crate) fn migrating(&self, step: Migration, membership: &Membership) -> Vec<String> {
+        // Go opens one socket for IPv4 and IPv6.
+        let everywhere = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());
+        let mut flags = vec![format!("{LISTEN}={everywhere}")];
+        match step {
+            Migration::Listen => {
+                let advertised = self.value(ADVERTISE).filter(|value| !value.is_empty());
+                let advertised = advertised.or_else(|| self.value(LISTEN).filter(is_specific));
+                flags.extend(advertised.map(|address| format!("{ADVERTISE}={address}")));
+                flags.extend(self.addresses().into_iter().filter(|flag| flag.starts_with(PEER)));
+            }
+            Migration::Advertise => {
+                flags.push(format!("{ADVERTISE}={}", membership.own));
+                flags.extend(membership.peer_flags());
+            }
+        }
+        flags
+    }
+}
+
+/// Returns the address flags of an Alertmanager without a cluster, whose gossip port is closed.
+pub(crate) fn alone() -> Vec<String> {
+    vec![format!("{LISTEN}=")]
+}
+
+/// Returns true for a single IP address with a port. Go also accepts IPv4 in brackets.
+fn is_specific(address: &impl AsRef<str>) -> bool {
+    let (host, _) = address.as_ref().rsplit_once(':').unwrap_or_default();
+    host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
+}
+
+/// Returns the path of an `@file` argument.
+fn included(argument: &OsStr) -> Option<&Path> {
+    argument.as_bytes().strip_prefix(b"@").map(|path| Path::new(OsStr::from_bytes(path)))
+}
+
+/// Returns the arguments in an `@file`, or the argument itself. Alertmanager reports an unreadable file.
+fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsString> {
+    let path = included(argument).filter(|_| *files_left > 0);
+    let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MOST)) else {
+        return vec![argument.to_owned()];
+    };
+    *files_left -= 1;
+    text.split(|byte| *byte == b'\n')
+        .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+        .filter(|line| !line.starts_with(b"#") && !line.trim_ascii().is_empty())
+        .flat_map(|line| expand(OsStr::from_bytes(line), directory, files_left))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Flags {
+        Flags::parse(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn flag_without_its_value_does_not_swallow_the_next_flag() {
+        let flags = parse("--cluster.peer --log.level debug --cluster.listen-address");
+        assert_eq!(flags.with_addresses(&[]), ["--log.level", "debug"]);
+    }
+
+    #[test]
+    fn value_is_in_the_same_or_the_next_argument() {
+        let flags = parse("--cluster.labels c --cluster.label=a=b --last");
+        assert_eq!(flags.value("--cluster.label").as_deref(), Some("a=b"));
+        assert_eq!(flags.value("--cluster.labels").as_deref(), Some("c"));
+        assert_eq!((flags.value("--cluster"), flags.value("--last")), (None, None));
+    }
+
+    #[test]
+    fn file_that_includes_itself_or_is_missing_is_left_to_alertmanager() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("loop"), "@loop\n@loop\n").unwrap();
+        let arguments = ["@missing".into(), "@loop".into()];
+        assert_eq!(Flags::parse_in(&arguments, directory.path()).with_addresses(&[]), arguments);
+    }
+
+    #[test]
+    fn first_migration_step_keeps_the_advertised_address() {
+        let membership = Membership { own: "10.99.0.1:9094".parse().unwrap(), peers: Vec::new() };
+        for (given, advertised) in [
+            ("", None),
+            ("--cluster.listen-address=:9094", None),
+            ("--cluster.listen-address=[::]:9094 --cluster.advertise-address=", None),
+            ("--cluster.listen-address [192.0.2.1]:9094", Some("[192.0.2.1]:9094")),
+            (
+                "--cluster.listen-address=127.0.0.1:9094 --cluster.advertise-address=a:1",
+                Some("a:1"),
+            ),
+        ] {
+            let flags = parse(&format!("{given} --cluster.peer old:9094"));
+            let mut expected = vec![format!("{LISTEN}=0.0.0.0:9094")];
+            expected.extend(advertised.map(|address| format!("{ADVERTISE}={address}")));
+            expected.push(format!("{PEER}=old:9094"));
+            assert_eq!(flags.migrating(Migration::Listen, &membership), expected, "{given}");
+        }
+    }
+}

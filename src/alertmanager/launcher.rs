@@ -1,0 +1,191 @@
+//! Starts Alertmanager on the overlay, or alone with its gossip port closed. It never falls back to plaintext gossip.
+//!
+//! Normally the launcher execs, and is gone. Only while Alertmanager runs alone does it stay as the parent, to restart it
+//! once when the overlay is there. It has no key and needs no capability.
+
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::flags::{self, Flags, Migration};
+use super::membership::{Membership, Sources};
+use crate::sys::end_with_starter;
+use crate::sys::signals::{self, Blocked};
+
+/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
+pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
+
+/// How often to check the overlay before the start, and while Alertmanager runs alone.
+const WAIT_INTERVAL: Duration = Duration::from_millis(50);
+const ALONE_INTERVAL: Duration = Duration::from_millis(500);
+/// The time for Alertmanager to save its state before the restart.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The signals that stop Alertmanager.
+const STOPPING: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+const OTHERS: [Signal; 4] = [Signal::HUP, Signal::USR1, Signal::USR2, Signal::CHILD];
+
+/// One start of an Alertmanager.
+pub(crate) struct Launcher {
+    pub(crate) program: OsString,
+    pub(crate) flags: Flags,
+    pub(crate) sources: Sources,
+    pub(crate) migration: Option<Migration>,
+    /// True if systemd has passed sockets, as for `--web.systemd-socket`.
+    pub(crate) is_socket_activated: bool,
+}
+
+#[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
+impl Launcher {
+    /// Becomes Alertmanager, after waiting at most this long for the overlay. Returns only if it cannot be executed.
+    pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
+        let signals = Blocked::new(STOPPING.into_iter().chain(OTHERS))?;
+        let started = Instant::now();
+        while self.check_live().is_err() && started.elapsed() < wait {
+            // A request to reload needs no action: Alertmanager has yet to read its configuration.
+            if let Some(signal) = signals.wait(WAIT_INTERVAL).filter(|it| STOPPING.contains(it)) {
+                signals::die_of(signal);
+            }
+        }
+        let membership = match self.check() {
+            Ok(membership) => membership,
+            Err(reason) => self.run_alone(&reason, &signals)?,
+        };
+        let (mode, news) = match self.migration {
+            None => ("overlay", "Alertmanager joins the overlay"),
+            Some(Migration::Listen) => ("listen", "migration step 1, gossip is in plaintext"),
+            Some(Migration::Advertise) => ("advertise", "migration step 2, gossip port still open"),
+        };
+        let addresses = self.addresses(&membership);
+        let mut command = Command::new(&self.program);
+        self.prepare(&mut command, mode, &addresses, news);
+        Err(signals.unblock_in(&mut command).exec())
+    }
+
+    /// Returns the command as a shell line, and the reason if Alertmanager would have to start alone.
+    pub(crate) fn dry_run(&self) -> (String, Option<String>) {
+        let membership = self.sources.find();
+        let addresses = membership.as_ref().map_or(flags::alone(), |it| self.addresses(it));
+        let words = [vec![self.program.clone()], self.flags.with_addresses(&addresses)].concat();
+        // No bind here: the running Alertmanager has the port.
+        let problem = match membership {
+            Ok(membership) => (!membership.is_assigned()).then(|| unassigned(&membership)),
+            Err(reason) => Some(reason),
+        };
+        (shell_line(&words), problem)
+    }
+
+    fn addresses(&self, membership: &Membership) -> Vec<String> {
+        self.migration.map_or(membership.flags(), |step| self.flags.migrating(step, membership))
+    }
+
+    /// Returns the membership if Alertmanager can safely start with it, else the reason.
+    fn check(&self) -> Result<Membership, String> {
+        let membership = self.sources.find()?;
+        // Where hushwire has never run, no firewall keeps gossip off the default route.
+        if !membership.is_assigned() && self.sources.read_published().is_err() {
+            return Err(unassigned(&membership));
+        }
+        membership
+            .try_bind()
+            .map_err(|error| format!("cannot bind {}: {error}", membership.own))?;
+        Ok(membership)
+    }
+
+    /// Returns the membership if the overlay interface is there as well.
+    fn check_live(&self) -> Result<Membership, String> {
+        self.check().and_then(|it| if it.is_assigned() { Ok(it) } else { Err(unassigned(&it)) })
+    }
+
+    /// Runs Alertmanager without a cluster, and stops it when the overlay is there. If it exits first, so does the launcher.
+    fn run_alone(&self, reason: &str, signals: &Blocked) -> io::Result<Membership> {
+        let mut reason = reason.to_owned();
+        loop {
+            let mut child = self.spawn_alone(&reason, signals)?;
+            self.supervise(&mut child, signals)?;
+            // The overlay may have gone while Alertmanager was stopping.
+            match self.check() {
+                Ok(membership) => return Ok(membership),
+                Err(problem) => reason = problem,
+            }
+        }
+    }
+
+    fn spawn_alone(&self, reason: &str, signals: &Blocked) -> io::Result<Child> {
+        let mut command = Command::new(&self.program);
+        if self.is_socket_activated {
+            // Only the process that this variable names accepts the sockets.
+            command = Command::new("/bin/sh");
+            command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(&self.program);
+        }
+        let news = format!(
+            "Alertmanager runs alone, with its gossip port closed, until the overlay is there ({reason})"
+        );
+        self.prepare(&mut command, "alone", &flags::alone(), &news);
+        end_with_starter(signals.unblock_in(&mut command)).spawn()
+    }
+
+    /// Forwards signals to Alertmanager. Returns once it has been stopped for the restart.
+    fn supervise(&self, child: &mut Child, signals: &Blocked) -> io::Result<()> {
+        let pid = Pid::from_child(child);
+        let (mut restarting_since, mut is_stopping) = (None::<Instant>, false);
+        loop {
+            if let Some(signal) = signals.wait(ALONE_INTERVAL).filter(|it| *it != Signal::CHILD) {
+                is_stopping |= STOPPING.contains(&signal);
+                kill_process(pid, signal)?;
+            }
+            match (child.try_wait()?, restarting_since) {
+                (Some(_), Some(_)) if !is_stopping => return Ok(()),
+                (Some(status), _) => signals::exit_like(status),
+                (None, Some(since)) if since.elapsed() > STOP_TIMEOUT => child.kill()?,
+                (None, None) if !is_stopping && self.check_live().is_ok() => {
+                    log("the overlay is there: restarting Alertmanager");
+                    kill_process(pid, Signal::TERM)?;
+                    restarting_since = Some(Instant::now());
+                }
+                (None, _) => {}
+            }
+        }
+    }
+
+    /// Gives a command the rewritten arguments, and logs what has changed.
+    fn prepare(&self, command: &mut Command, mode: &str, addresses: &[String], news: &str) {
+        command.args(self.flags.with_addresses(addresses)).env(MODE_VARIABLE, mode);
+        let mut removed = self.flags.addresses();
+        removed.retain(|flag| !addresses.contains(flag));
+        let mut line = format!("{news}: set {}", shell_line(addresses));
+        if !removed.is_empty() {
+            line += &format!("; removed {}", shell_line(&removed));
+        }
+        log(&line);
+    }
+}
+
+fn unassigned(membership: &Membership) -> String {
+    format!("no interface has {}", membership.own.ip())
+}
+
+/// Writes one line to Alertmanager's log. A closed log must not prevent the start.
+fn log(line: &str) {
+    let line = line.replace(char::is_control, " ");
+    let _ = io::stderr().write_all(format!("hushwire: {line}\n").as_bytes());
+}
+
+/// Joins words into one line that a shell reads back unchanged.
+pub(crate) fn shell_line(words: &[impl AsRef<OsStr>]) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@,+%".contains(c);
+    let quote = |word: &OsStr| match word.to_str() {
+        Some(word) if !word.is_empty() && word.chars().all(is_plain) => word.to_owned(),
+        Some(word) if !word.contains(char::is_control) => {
+            format!("'{}'", word.replace('\'', "'\\''"))
+        }
+        _ => format!("$'{}'", word.as_bytes().escape_ascii()),
+    };
+    words.iter().map(|word| quote(word.as_ref())).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,149 @@
+//! The gossip addresses of one member and its peers, and how a launcher without the private key learns them.
+//!
+//! The daemon publishes them as JSON beside the last good configuration. That file holds no secret, is world-readable,
+//! and survives a reboot. Launchers of other versions read it, so fields may be added and never changed.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::flags::{LISTEN, PEER};
+use crate::config::{self, Config};
+use crate::{file, sys};
+
+/// Where the Alertmanager of this machine listens, and where its peers do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    pub(crate) own: SocketAddr,
+    pub(crate) peers: Vec<SocketAddr>,
+}
+
+impl Membership {
+    /// Returns the membership of the machine that a configuration was loaded for.
+    pub(crate) fn of(config: &Config) -> Option<Self> {
+        let with_port = |address| SocketAddr::new(address, config.gossip_port());
+        let members = config.peers.iter().filter(|peer| peer.has_alertmanager);
+        let peers = members.filter_map(|peer| config.address_of(peer)).map(with_port).collect();
+        Some(Self { own: with_port(config.own_address()?), peers })
+    }
+
+    /// Returns the path of the published file, given that of the last good configuration.
+    pub(crate) fn path_beside(last_good: &Path) -> PathBuf {
+        let mut path = last_good.as_os_str().to_owned();
+        path.push(".member");
+        path.into()
+    }
+
+    /// Reads a published file.
+    pub(crate) fn read(path: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&file::read(path, file::MOST)?)?)
+    }
+
+    /// Publishes the membership, unless the file has it already.
+    pub(crate) fn publish(&self, path: &Path) -> io::Result<()> {
+        if Self::read(path).is_ok_and(|published| published == *self) {
+            return Ok(());
+        }
+        file::replace(path, format!("{}\n", serde_json::to_string(self)?).as_bytes(), 0o644)
+    }
+
+    /// Returns the flags that put Alertmanager on the overlay.
+    pub(crate) fn flags(&self) -> Vec<String> {
+        [format!("{LISTEN}={}", self.own)].into_iter().chain(self.peer_flags()).collect()
+    }
+
+    pub(super) fn peer_flags(&self) -> impl Iterator<Item = String> {
+        self.peers.iter().map(|peer| format!("{PEER}={peer}"))
+    }
+
+    /// Returns true if an interface has this member's address.
+    ///
+    /// With `ip_nonlocal_bind`, a bind proves nothing, and Alertmanager's unit may forbid netlink. Connecting a UDP socket
+    /// sends no packet, and only for a local address does the kernel choose the same one as the source.
+    pub(super) fn is_assigned(&self) -> bool {
+        let source = || {
+            let socket = UdpSocket::bind(if self.own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+            socket.connect(self.own)?;
+            socket.local_addr()
+        };
+        source().is_ok_and(|source| source.ip() == self.own.ip())
+    }
+
+    /// Binds the gossip port as Alertmanager will, and releases it.
+    pub(super) fn try_bind(&self) -> io::Result<()> {
+        UdpSocket::bind(self.own)?;
+        TcpListener::bind(self.own).map(drop)
+    }
+}
+
+/// The places in which a launcher looks for its membership.
+pub(crate) struct Sources {
+    /// The name of this machine's `[[peer]]` block, if the operator has given it.
+    pub(crate) name: Option<String>,
+    /// The paths at which the daemon may have published it.
+    pub(crate) published: Vec<PathBuf>,
+    pub(crate) config: PathBuf,
+}
+
+impl Sources {
+    /// Returns the membership, or the reason why it is unknown.
+    ///
+    /// The daemon has the last word, unless the operator names a block: the file may have changed without a reload.
+    pub(crate) fn find(&self) -> Result<Membership, String> {
+        match (&self.name, self.read_published()) {
+            (None, Ok(published)) => Ok(published),
+            (_, published) => self.read_config().or_else(|problem| {
+                published.map_err(|unpublished| format!("{unpublished}, and {problem}"))
+            }),
+        }
+    }
+
+    pub(super) fn read_published(&self) -> Result<Membership, String> {
+        let mut problem = String::new();
+        for path in &self.published {
+            match Membership::read(path) {
+                Ok(membership) => return Ok(membership),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    problem = format!("hushwire has not published {}", path.display());
+                }
+                Err(error) => problem = format!("cannot read {}: {error}", path.display()),
+            }
+        }
+        Err(problem)
+    }
+
+    /// Finds this machine in the configuration: by the given name, else by its address, else by the host name.
+    fn read_config(&self) -> Result<Membership, String> {
+        let all = config::read(&self.config)
+            .and_then(|text| config::parse_for_all(&text, &self.config))
+            .map_err(|errors| errors.to_string().lines().next().unwrap_or_default().to_owned())?;
+        let of_block = |block| Membership::of(&all.clone().for_block(Some(block)));
+        let named = |name: &str| {
+            let mut names = all.peers.iter().map(|peer| peer.name.as_deref());
+            of_block(names.position(|it| it.is_some_and(|it| it.eq_ignore_ascii_case(name)))?)
+        };
+        let missing = |name| format!("no [[peer]] in {} is named {name:?}", self.config.display());
+        if let Some(name) = &self.name {
+            return named(name).ok_or_else(|| missing(name));
+        }
+        if let Some(own) = all.interface.address.first() {
+            // The file is for this machine alone, which need not have a block.
+            let is_own = |peer: &config::Peer| {
+                peer.allowed_ips.iter().any(|network| network.contains(&own.addr()))
+            };
+            let block = all.peers.iter().position(is_own);
+            if let Some(membership) = Membership::of(&all.clone().for_block(block)) {
+                return Ok(membership);
+            }
+        }
+        let host = sys::host_name();
+        (0..all.peers.len())
+            .filter_map(of_block)
+            .find(Membership::is_assigned)
+            .or_else(|| named(&host))
+            .or_else(|| named(host.split('.').next()?))
+            .ok_or_else(|| missing(&host))
+    }
+}

@@ -1,0 +1,157 @@
+//! The commands and options that version 0.3 does not have.
+//!
+//! [`Command`](super::Command) and its argument types are public and exhaustive, so a new variant or field would break
+//! code that uses them. These private types extend the same clap definition instead.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
+
+use super::{Arguments, ConfigFile, seconds};
+use crate::alertmanager::flags::Migration;
+
+/// The parsed command line, for main.rs.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct CommandLine {
+    /// The part that version 0.3 has.
+    pub arguments: Arguments,
+    matches: ArgMatches,
+}
+
+impl CommandLine {
+    /// Parses the command line, as [`Arguments::read`] does.
+    ///
+    /// # Errors
+    /// A usage error, or the text of `--help` and `--version`.
+    pub fn read(for_device: bool) -> Result<Self, clap::Error> {
+        let matches = Arguments::command().try_get_matches()?;
+        Ok(Self { arguments: Arguments::from_arg_matches(&matches)?.check(for_device)?, matches })
+    }
+
+    /// Returns the command, if it is one of this file.
+    pub(crate) fn added_command(&self) -> Option<AddedCommand> {
+        AddedCommand::from_arg_matches(&self.matches).ok()
+    }
+
+    /// Returns the options that were added to the command.
+    pub(crate) fn added_options<T: FromArgMatches + Default>(&self) -> T {
+        let options = self.matches.subcommand().map(|(_, matches)| T::from_arg_matches(matches));
+        options.and_then(Result::ok).unwrap_or_default()
+    }
+}
+
+/// Returns the definitions of the added commands.
+pub(super) fn commands() -> Vec<clap::Command> {
+    let all = AddedCommand::augment_subcommands(clap::Command::new(""));
+    all.get_subcommands().map(|command| command.clone().display_order(None)).collect()
+}
+
+/// Returns the definitions of added options.
+pub(super) fn options<T: Args>() -> Vec<clap::Arg> {
+    let all = T::augment_args(clap::Command::new(""));
+    all.get_arguments().map(|option| option.clone().display_order(None)).collect()
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AddedCommand {
+    /// Run an Alertmanager on the overlay
+    ///
+    /// Replaces the listen, advertise and peer flags with the overlay's, keeps all
+    /// other arguments, and execs. Needs no privilege and no key.
+    ///
+    /// Alertmanager always starts. If its overlay address is unknown or cannot be
+    /// bound, it runs alone with the gossip port closed, and is restarted once when
+    /// the overlay is there.
+    #[command(
+        verbatim_doc_comment,
+        after_long_help = "\
+Example:
+  hushwire exec -- alertmanager --config.file=alertmanager.yml
+
+Exit codes:
+  0  with --dry-run; otherwise, the exit status is Alertmanager's
+  1  the command cannot be executed
+  2  wrong arguments"
+    )]
+    Exec(Exec),
+
+    /// Copy this binary into a directory, for a container
+    ///
+    /// Alertmanager's container mounts the copy and uses `hushwire exec` as its
+    /// entrypoint. The copy outlives an upgrade, a rollback or a removal of hushwire.
+    #[command(
+        verbatim_doc_comment,
+        after_long_help = "\
+Example:
+  hushwire install-launcher /opt/hushwire
+
+Exit codes:
+  0  done
+  1  the copy cannot be written"
+    )]
+    InstallLauncher {
+        /// The directory, which is created if necessary
+        directory: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Exec {
+    /// Print the command instead of running it
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// The name of this machine in the configuration
+    ///
+    /// By default, the launcher uses what hushwire has published in its state directory.
+    /// Without that, it finds this machine in the configuration by its overlay address or
+    /// its host name.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    /// hushwire's state directory [default: /var/lib/hushwire]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) state_directory: Option<PathBuf>,
+    /// How long to wait for the overlay address before starting without it
+    #[arg(long, value_name = "SECONDS", default_value = "2")]
+    #[arg(value_parser = seconds, allow_negative_numbers = true)]
+    pub(crate) wait: Duration,
+    /// Temporarily keep plaintext gossip, while a live cluster migrates
+    #[arg(long, value_name = "STEP")]
+    pub(crate) migrate: Option<Migration>,
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+    /// Alertmanager's binary and its flags
+    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct UpOptions {
+    /// Reload when the configuration file or a key file changes
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Run in Alertmanager's own network namespace, such as a pod
+    ///
+    /// Implies --watch. hushwire waits for a missing or invalid configuration or key to be
+    /// fixed instead of exiting, and `strict` applies to all sockets.
+    #[arg(long)]
+    pub(crate) sidecar: bool,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct InitOptions {
+    /// Block gossip outside the tunnel for this user, who runs Alertmanager; leave it out
+    /// until an existing cluster has migrated
+    #[arg(long, value_name = "USER", value_parser = crate::config::strict::user)]
+    #[arg(conflicts_with = "block_only")]
+    pub(crate) strict: Option<String>,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct WaitOptions {
+    /// The Alertmanagers' --cluster.label [default: that of the Alertmanager here]
+    #[arg(long, value_name = "LABEL", requires = "cluster")]
+    pub(crate) label: Option<String>,
+}

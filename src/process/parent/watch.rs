@@ -1,0 +1,54 @@
+//! Notices changes of the configuration file and of the key files, for `hushwire up --watch`.
+//!
+//! It polls their metadata. That follows the symbolic links which the kubelet swaps, and reads no key.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+use crate::config::{self, Environment};
+
+/// The inode, size and change time of each file; `None` for a missing one.
+type Fingerprint = Vec<Option<(u64, u64, i64, i64)>>;
+
+pub(super) struct Watch {
+    config: PathBuf,
+    environment: Environment,
+    paths: Vec<PathBuf>,
+    /// The files as they were before the last start or reload.
+    loaded: Fingerprint,
+    /// The files at the last poll.
+    polled: Fingerprint,
+}
+
+impl Watch {
+    pub(super) fn new(config: PathBuf, environment: Environment) -> Self {
+        let (paths, loaded, polled) = Default::default();
+        let mut watch = Self { config, environment, paths, loaded, polled };
+        watch.reset();
+        watch
+    }
+
+    /// Takes the files as they are now for loaded. Call this before reading them.
+    pub(super) fn reset(&mut self) {
+        let parse = |text: String| config::parse_with_additions(&text, &self.config);
+        let parsed = config::read(&self.config).and_then(parse);
+        let keys = parsed.iter().flat_map(|(_, additions)| &additions.key_files);
+        let keys = keys.flat_map(|key| config::key_paths(key, &self.config, &self.environment));
+        self.paths = keys.chain([self.config.clone()]).collect();
+        self.loaded = self.fingerprint();
+    }
+
+    /// Returns true if a file has changed, and has been stable since the last poll: a writer may not have finished.
+    pub(super) fn has_changed(&mut self) -> bool {
+        let now = self.fingerprint();
+        let before = std::mem::replace(&mut self.polled, now);
+        self.polled == before && self.polled != self.loaded
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        let files = self.paths.iter().map(|path| path.metadata().ok());
+        files
+            .map(|file| file.map(|it| (it.ino(), it.size(), it.ctime(), it.ctime_nsec())))
+            .collect()
+    }
+}

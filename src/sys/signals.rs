@@ -1,0 +1,69 @@
+//! Signals for a single-threaded process that stands in for another one.
+//!
+//! They are blocked instead of handled, so that one which arrives just before an exec is not lost.
+
+use std::io;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus};
+use std::ptr::null_mut;
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::checked;
+
+/// Signals that stay pending until [`Blocked::wait`] takes them.
+pub(crate) struct Blocked(libc::sigset_t);
+
+impl Blocked {
+    pub(crate) fn new(signals: impl IntoIterator<Item = Signal>) -> io::Result<Self> {
+        let set = set_of(signals);
+        mask(libc::SIG_BLOCK, &set).map(|()| Self(set))
+    }
+
+    /// Returns the next signal, or `None` after the timeout.
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<Signal> {
+        // SAFETY: a timespec consists of integers.
+        let mut limit: libc::timespec = unsafe { std::mem::zeroed() };
+        (limit.tv_sec, limit.tv_nsec) = (timeout.as_secs() as _, timeout.subsec_nanos() as _);
+        // SAFETY: the set and the timeout live through the call, and the kernel writes nothing.
+        Signal::from_named_raw(unsafe { libc::sigtimedwait(&self.0, null_mut(), &limit) })
+    }
+
+    /// Makes a command start with these signals unblocked.
+    pub(crate) fn unblock_in<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        let set = self.0;
+        // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
+        unsafe { command.pre_exec(move || mask(libc::SIG_UNBLOCK, &set)) }
+    }
+}
+
+/// Exits with the status of another process.
+pub(crate) fn exit_like(status: ExitStatus) -> ! {
+    match status.signal().and_then(Signal::from_named_raw) {
+        Some(signal) => die_of(signal),
+        None => std::process::exit(status.code().unwrap_or(1)),
+    }
+}
+
+/// Exits by a signal. The first process of a container cannot, and uses the exit code that a shell would report.
+pub(crate) fn die_of(signal: Signal) -> ! {
+    let _ = mask(libc::SIG_UNBLOCK, &set_of([signal]));
+    let _ = rustix::process::kill_process(rustix::process::getpid(), signal);
+    std::process::exit(128 + signal.as_raw())
+}
+
+fn set_of(signals: impl IntoIterator<Item = Signal>) -> libc::sigset_t {
+    // SAFETY: on Linux, zeros are the empty set.
+    let mut set = unsafe { std::mem::zeroed() };
+    for signal in signals {
+        // SAFETY: the set is initialized, and the signal is valid.
+        unsafe { libc::sigaddset(&mut set, signal.as_raw()) };
+    }
+    set
+}
+
+fn mask(how: libc::c_int, set: &libc::sigset_t) -> io::Result<()> {
+    // SAFETY: the set lives through the call, and the kernel writes nothing.
+    checked(unsafe { libc::sigprocmask(how, set, null_mut()) }).map(drop)
+}
