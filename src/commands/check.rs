@@ -123,7 +123,7 @@ fn summary(config: &Config, keys: &Keys) -> String {
     if config.has_new_endpoints {
         let order = "on all machines, because 0.2 refuses these endpoints: install it everywhere before you \
             roll out this file. A machine with 0.2 goes on with its last configuration";
-        text += &row("version", format_args!("{} {order}", env!("CARGO_PKG_VERSION")));
+        text += &row("version", format_args!("0.3.0 {order}"));
     }
     if config.peers.is_empty() {
         text += &row("peer", "(none)");
