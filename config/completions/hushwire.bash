@@ -221,7 +221,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__exec)
-            opts="-h --dry-run --name --state-directory --wait --migrate --config --help"
+            opts="-h --dry-run --name --replace-peer-name --state-directory --wait --migrate --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -111,6 +111,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l migrate -d 'T
 advertise\t'Step 2: also advertise the overlay address'"
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l dry-run -d 'Print the command instead of running it'
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l replace-peer-name -d 'Replace the value of --cluster.peer-name with this machine\'s name'
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand install-launcher" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help" -f -a "up" -d 'Run the tunnel, in the foreground'

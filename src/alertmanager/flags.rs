@@ -16,6 +16,7 @@ use crate::file;
 pub(crate) const LISTEN: &str = "--cluster.listen-address";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
 pub(crate) const PEER: &str = "--cluster.peer";
+const PEER_NAME: &str = "--cluster.peer-name";
 /// The flags that decide where gossip goes.
 pub(crate) const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
 
@@ -108,6 +109,18 @@ impl Flags {
         arguments
     }
 
+    /// Returns the same flags with another value for `--cluster.peer-name`. It is never added: Alertmanager before 0.30
+    /// refuses it.
+    pub(crate) fn renamed(&self, name: &str) -> Self {
+        let mut words = self.expanded.clone();
+        let is_flag = |word: &OsString| word.to_string_lossy().split('=').next() == Some(PEER_NAME);
+        if let Some(at) = words.iter().position(is_flag) {
+            let end = words.len().min(at + if words[at] == PEER_NAME { 2 } else { 1 });
+            words.splice(at..end, [format!("{PEER_NAME}={name}").into()]);
+        }
+        Self::parse(&words)
+    }
+
     /// Returns the address flags for a step of a migration.
     ///
     /// A socket on all addresses sends from the address of the outgoing interface. So it reaches members on the overlay
@@ -194,7 +207,8 @@ mod tests {
 
     #[test]
     fn first_migration_step_keeps_the_advertised_address() {
-        let membership = Membership { own: "10.99.0.1:9094".parse().unwrap(), peers: Vec::new() };
+        let membership =
+            Membership { own: "10.99.0.1:9094".parse().unwrap(), peers: Vec::new(), name: None };
         for (given, advertised) in [
             ("", None),
             ("--cluster.listen-address=:9094", None),

@@ -37,6 +37,8 @@ pub(crate) struct Launcher {
     pub(crate) flags: Flags,
     pub(crate) sources: Sources,
     pub(crate) migration: Option<Migration>,
+    /// True if a given `--cluster.peer-name` gets the name of the `[[peer]]` block.
+    pub(crate) replaces_peer_name: bool,
     /// True if systemd has passed sockets, as for `--web.systemd-socket`.
     pub(crate) is_socket_activated: bool,
 }
@@ -62,17 +64,15 @@ impl Launcher {
             Some(Migration::Listen) => ("listen", "migration step 1, gossip is in plaintext"),
             Some(Migration::Advertise) => ("advertise", "migration step 2, gossip port still open"),
         };
-        let addresses = self.addresses(&membership);
         let mut command = Command::new(&self.program);
-        self.prepare(&mut command, mode, &addresses, news);
+        self.prepare(&mut command, mode, Some(&membership), news);
         Err(signals.unblock_in(&mut command).exec())
     }
 
     /// Returns the command as a shell line, and the reason if Alertmanager would have to start alone.
     pub(crate) fn dry_run(&self) -> (String, Option<String>) {
         let membership = self.sources.find();
-        let addresses = membership.as_ref().map_or(flags::alone(), |it| self.addresses(it));
-        let words = [vec![self.program.clone()], self.flags.with_addresses(&addresses)].concat();
+        let words = [vec![self.program.clone()], self.arguments(membership.as_ref().ok())].concat();
         // No bind here: the running Alertmanager has the port.
         let problem = match membership {
             Ok(membership) => (!membership.is_assigned()).then(|| unassigned(&membership)),
@@ -81,7 +81,15 @@ impl Launcher {
         (shell_line(&words), problem)
     }
 
-    fn addresses(&self, membership: &Membership) -> Vec<String> {
+    /// Returns Alertmanager's arguments. Without a membership, it runs alone.
+    fn arguments(&self, membership: Option<&Membership>) -> Vec<OsString> {
+        let name = membership.and_then(|it| it.name.as_ref()).filter(|_| self.replaces_peer_name);
+        let renamed = name.map(|name| self.flags.renamed(name));
+        renamed.as_ref().unwrap_or(&self.flags).with_addresses(&self.addresses(membership))
+    }
+
+    fn addresses(&self, membership: Option<&Membership>) -> Vec<String> {
+        let Some(membership) = membership else { return flags::alone() };
         self.migration.map_or(membership.flags(), |step| self.flags.migrating(step, membership))
     }
 
@@ -127,7 +135,7 @@ impl Launcher {
         let news = format!(
             "Alertmanager runs alone, with its gossip port closed, until the overlay is there ({reason})"
         );
-        self.prepare(&mut command, "alone", &flags::alone(), &news);
+        self.prepare(&mut command, "alone", None, &news);
         end_with_starter(signals.unblock_in(&mut command)).spawn()
     }
 
@@ -155,11 +163,18 @@ impl Launcher {
     }
 
     /// Gives a command the rewritten arguments, and logs what has changed.
-    fn prepare(&self, command: &mut Command, mode: &str, addresses: &[String], news: &str) {
-        command.args(self.flags.with_addresses(addresses)).env(MODE_VARIABLE, mode);
+    fn prepare(
+        &self,
+        command: &mut Command,
+        mode: &str,
+        membership: Option<&Membership>,
+        news: &str,
+    ) {
+        command.args(self.arguments(membership)).env(MODE_VARIABLE, mode);
+        let addresses = self.addresses(membership);
         let mut removed = self.flags.addresses();
         removed.retain(|flag| !addresses.contains(flag));
-        let mut line = format!("{news}: set {}", shell_line(addresses));
+        let mut line = format!("{news}: set {}", shell_line(&addresses));
         if !removed.is_empty() {
             line += &format!("; removed {}", shell_line(&removed));
         }

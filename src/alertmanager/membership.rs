@@ -18,6 +18,8 @@ use crate::{file, sys};
 pub(crate) struct Membership {
     pub(crate) own: SocketAddr,
     pub(crate) peers: Vec<SocketAddr>,
+    /// The name in this machine's `[[peer]]` block.
+    pub(crate) name: Option<String>,
 }
 
 impl Membership {
@@ -26,7 +28,11 @@ impl Membership {
         let with_port = |address| SocketAddr::new(address, config.gossip_port());
         let members = config.peers.iter().filter(|peer| peer.has_alertmanager);
         let peers = members.filter_map(|peer| config.address_of(peer)).map(with_port).collect();
-        Some(Self { own: with_port(config.own_address()?), peers })
+        Some(Self {
+            own: with_port(config.own_address()?),
+            peers,
+            name: config.interface.machine.clone(),
+        })
     }
 
     /// Returns the path of the published file, given that of the last good configuration.

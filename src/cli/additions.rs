@@ -110,6 +110,11 @@ pub(crate) struct Exec {
     /// its host name.
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
+    /// Replace the value of --cluster.peer-name with this machine's name
+    ///
+    /// For pods that have the same name in two Kubernetes clusters. The flag is never added.
+    #[arg(long)]
+    pub(crate) replace_peer_name: bool,
     /// hushwire's state directory [default: /var/lib/hushwire]
     #[arg(long, value_name = "DIR")]
     pub(crate) state_directory: Option<PathBuf>,

@@ -33,6 +33,7 @@ pub(super) fn run(
             config: config.to_owned(),
         },
         migration: arguments.migrate,
+        replaces_peer_name: arguments.replace_peer_name,
         is_socket_activated: environment.service.listen_pid == Some(std::process::id().to_string()),
     };
     if arguments.dry_run {
