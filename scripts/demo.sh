@@ -141,20 +141,19 @@ start_tunnels() {
 
 start_alertmanagers() {
   step 'Three stock Alertmanagers'
-  command_line 'prometheus-alertmanager $(hushwire alertmanager-flags)'
-  local number flags
+  command_line 'hushwire exec -- prometheus-alertmanager --config.file=alertmanager.yml'
+  local number
   printf 'route: {receiver: nobody}\nreceivers: [{name: nobody}]\n' >"$work/alertmanager.yml"
   for number in 1 2 3; do
-    flags=$("$hushwire" alertmanager-flags --config "$work/machine$number/hushwire.toml")
-    ((number > 1)) || tr ' ' '\n' <<<"$flags" | quote
-    # shellcheck disable=SC2086 # the flags are words
     start "alertmanager$number" nsenter --target "${holder[number]}" --net --mount -- \
+      "$hushwire" exec --config "$work/machine$number/hushwire.toml" --state-directory /run/state -- \
       prometheus-alertmanager --config.file="$work/alertmanager.yml" \
-      --storage.path="$work/data$number" --web.listen-address=127.0.0.1:9093 $flags
+      --storage.path="$work/data$number" --web.listen-address=127.0.0.1:9093
   done
   for number in 1 2 3; do
     wait_for 60 "machine$number's Alertmanager does not see three members" sees_three "$number"
   done
+  grep '^hushwire:' "$work/alertmanager1.log" | fold --spaces --width=76 | quote
   say 'each sees all three members'
 }
 
