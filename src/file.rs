@@ -116,7 +116,7 @@ mod tests {
         let open = || File::from(reader.try_clone().unwrap());
         let silent = read_stream(Patient(open(), Some(Duration::from_millis(1))), 9).unwrap_err();
         assert_eq!(silent.to_string(), "it is a pipe, and no program writes to it");
-        io::Write::write_all(&mut writer, b"text").unwrap();
+        writer.write_all(b"text").unwrap();
         drop(writer);
         assert_eq!(*read_stream(Patient(open(), None), 9).unwrap(), *b"text");
     }

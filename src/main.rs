@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use clap::ValueEnum;
 use hushwire::cli::{Command, CommandLine, LogLevel};
 use hushwire::commands::{self, DeviceEnvironment, Environment, Failure};
+use hushwire::doctor::Pod;
 use hushwire::log;
 use hushwire::process::ServiceEnvironment;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -47,8 +48,10 @@ fn main() -> ExitCode {
     if let Some(level) = level {
         start_log(level);
     }
+    let pod = variable("KUBERNETES_SERVICE_HOST").map(|_| Pod { namespace: text("POD_NAMESPACE") });
     let mut out = io::stdout();
-    let result = commands::run_line(line, &environment, &mut out).and_then(|()| Ok(out.flush()?));
+    let result = commands::run_line(line, &environment, pod.as_ref(), &mut out)
+        .and_then(|()| Ok(out.flush()?));
     match level {
         // Nobody may read it, and the process must end all the same.
         Some(_) => {

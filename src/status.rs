@@ -16,6 +16,12 @@ use crate::sys::sandbox::Rights;
 use crate::tunnel::{Counters, SessionState, Tcp, Trouble};
 use crate::wrap::duration;
 
+/// The reason in [`Status::drops`] for datagrams that Alertmanager has addressed to a member outside the overlay.
+pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
+/// The warning in [`ConfigurationStatus::conflicts`] while their number rises.
+pub(crate) const STRAY_WARNING: &str = "in the last minute, Alertmanager has gossiped to a member outside the overlay; \
+    `hushwire doctor` names it";
+
 /// The state of a running hushwire at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {

@@ -40,6 +40,12 @@ impl Segment {
         })
     }
 
+    /// Returns the reset that refuses this SYN (RFC 9293 section 3.5.2).
+    pub(crate) fn refusal(&self) -> Self {
+        let acknowledged = self.sequence.wrapping_add(1);
+        Self { from: self.to, to: self.from, sequence: 0, acknowledged, flags: RST | ACK }
+    }
+
     /// Returns the IP packet with this segment. Both addresses must be of one family, or there is none.
     pub fn to_packet(&self) -> Option<Vec<u8>> {
         let addresses = match (self.from.ip(), self.to.ip()) {

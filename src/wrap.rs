@@ -41,19 +41,28 @@ pub fn words(first: String, indent: usize, text: &str) -> String {
 ///
 /// A command in backticks stays on one line: a part of it, copied into a shell, can do something else.
 pub fn lines(text: &str) -> String {
-    let is_open = |item: &&mut String| item.matches('`').count() % 2 == 1;
     let wrap = |line: &str| {
         let (blanks, text) = line.split_at(line.len() - line.trim_start_matches(' ').len());
-        let mut items: Vec<String> = Vec::new();
-        for word in text.split(' ') {
-            match items.last_mut().filter(is_open) {
-                Some(command) => *command += &format!(" {word}"),
-                None => items.push(word.to_owned()),
-            }
-        }
-        flow(blanks.to_owned(), blanks.len() + 2, " ", &items)
+        flow(blanks.to_owned(), blanks.len() + 2, " ", &words_and_commands(text))
     };
     text.lines().map(wrap).collect()
+}
+
+/// Wraps one line as [`lines`] does, with the same indentation throughout.
+pub(crate) fn indented(indent: usize, line: &str) -> String {
+    flow(" ".repeat(indent), indent, " ", &words_and_commands(line))
+}
+
+fn words_and_commands(text: &str) -> Vec<String> {
+    let is_open = |item: &&mut String| item.matches('`').count() % 2 == 1;
+    let mut items: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match items.last_mut().filter(is_open) {
+            Some(command) => *command += &format!(" {word}"),
+            None => items.push(word.to_owned()),
+        }
+    }
+    items
 }
 
 /// Returns a duration in its two largest units, or in tenths of a second below ten seconds.

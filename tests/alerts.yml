@@ -178,3 +178,17 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="HushwirePacketsRefused", alertstate="firing", severity="warning", instance="machine2", direction="outgoing"}
             value: 1
+
+  - name: a member outside the overlay
+    interval: 15s
+    input_series:
+      # Neither a short mistake nor another reason fires the alert.
+      - { series: 'hushwire_dropped_packets_total{instance="machine1", reason="member_outside_overlay"}', values: "0x20 5x80" }
+      - { series: 'hushwire_dropped_packets_total{instance="machine1", reason="no_peer"}', values: "0+1x100" }
+      - { series: 'hushwire_dropped_packets_total{instance="machine2", reason="member_outside_overlay"}', values: "0+1x100" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine2", reason="member_outside_overlay"}
+            value: 1

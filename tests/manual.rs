@@ -73,6 +73,7 @@ fn program_manual_is_complete() {
         include_str!("../src/doctor/cures.rs"),
         include_str!("../src/doctor/alertmanager.rs"),
         include_str!("../src/doctor/distance.rs"),
+        include_str!("../src/doctor/stray.rs"),
     ];
     for cause in tagged(section("DIAGNOSIS")) {
         let cause = format!("\"{cause}\"");

@@ -123,3 +123,15 @@ groups:
             {{ $value | humanize }} {{ $labels.direction }} packets a second on {{ $labels.instance }} are not allowed by
             [filter].
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
+
+      - alert: HushwireMemberOutsideOverlay
+        expr: rate(hushwire_dropped_packets_total{reason="member_outside_overlay"}[3m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: An Alertmanager has joined the cluster from outside the overlay.
+          description: >-
+            The Alertmanager on {{ $labels.instance }} gossips to an address outside the overlay. Unless [filter] has
+            strict, it sends silences there in plaintext.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay

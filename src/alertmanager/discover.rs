@@ -25,6 +25,11 @@ pub(crate) fn alertmanagers() -> impl Iterator<Item = Process> {
     processes().filter(Process::is_alertmanager)
 }
 
+/// Returns true in the container of `hushwire up --sidecar`.
+pub(crate) fn is_in_sidecar() -> bool {
+    Process { pid: 1 }.words("cmdline").iter().any(|word| word == "--sidecar")
+}
+
 impl Process {
     /// Returns true if it has Alertmanager's name, or the launcher has started it.
     pub(crate) fn is_alertmanager(&self) -> bool {
@@ -36,6 +41,13 @@ impl Process {
         let binary = self.words("cmdline").into_iter().next().unwrap_or_default();
         let name = Path::new(&binary).file_name().unwrap_or_default();
         name.to_string_lossy().escape_debug().to_string()
+    }
+
+    /// Returns its real uid.
+    pub(crate) fn uid(&self) -> Option<u32> {
+        let status = fs::read_to_string(self.path("status")).ok()?;
+        let uids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+        uids.split_whitespace().next()?.parse().ok()
     }
 
     /// Returns its arguments.

@@ -6,6 +6,7 @@
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
 //! - [`flags`]: parses and rewrites an argument list
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is there
+//! - [`strict`]: the users whose gossip must stay in the tunnel
 //! - [`discover`]: the running Alertmanagers; [`api`]: what one reports about its cluster
 
 pub(crate) mod api;
@@ -13,3 +14,4 @@ pub(crate) mod discover;
 pub(crate) mod flags;
 pub(crate) mod launcher;
 pub(crate) mod membership;
+pub(crate) mod strict;

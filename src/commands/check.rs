@@ -8,7 +8,9 @@ use std::path::Path;
 
 use super::unit::Unit;
 use super::{Environment, Failure, remark, running_with};
+use crate::alertmanager::strict;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
+use crate::config::strict::Strict;
 use crate::config::{self, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Rule};
 use crate::doctor::{conflicts, missing_forwarding};
 use crate::overlay;
@@ -24,7 +26,11 @@ pub(super) fn run(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let loaded = load(arguments.path(), environment);
+    // The file may be a pipe, which can be read only once.
+    let loaded = config::read(arguments.path()).and_then(|text| {
+        let loaded = parse(&text, arguments.path(), environment)?;
+        Ok((loaded, config::parse_with_additions(&text, arguments.path())?.1.strict))
+    });
     let kept = Kept::of(arguments.path(), environment.state_directory.as_deref());
     if loaded.is_err() && kept.read().is_some() {
         remark(format_args!(
@@ -32,15 +38,16 @@ pub(super) fn run(
             kept.path().display()
         ));
     }
-    let (config, keys) = loaded?;
+    let ((config, keys), strict) = loaded?;
     config.warnings.iter().for_each(remark);
     let place = place_of(arguments.path(), &config);
     let running = running_with(place);
     let without_right = without_right(&config, place, running.as_ref());
-    for conflict in conflicts(&config, running.as_ref()).into_iter().chain(without_right) {
+    let conflicts = conflicts(&config, running.as_ref()).into_iter().chain(without_right);
+    for conflict in conflicts.chain(strict::warnings(&strict, &config)) {
         remark(wrap::words("warning: ".to_owned(), 2, &conflict).trim_end());
     }
-    let mut text = summary(&config, &keys);
+    let mut text = summary(&config, &keys, &strict);
     let removed = Removed::listed(&kept);
     if !removed.is_empty() {
         let path = Removed::path_beside(&kept);
@@ -51,11 +58,14 @@ pub(super) fn run(
 
 /// Reads a configuration as the service does.
 pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    let text = config::read(path)?;
+    parse(&config::read(path)?, path, environment)
+}
+
+fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
     let parse = |place: Option<&Path>| {
         let service = place.and_then(Unit::find).as_ref().map(Unit::user);
         let environment = config::Environment { service, ..environment.config.clone() };
-        config::parse(&text, path, &environment)
+        config::parse(text, path, &environment)
     };
     if !path.starts_with("/dev") {
         return parse(Some(path));
@@ -82,7 +92,7 @@ fn place_of<'a>(path: &'a Path, config: &Config) -> &'a Path {
     if is_for_default { place } else { path }
 }
 
-fn summary(config: &Config, keys: &Keys) -> String {
+fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
     let interface = &config.interface;
     let mtu = match interface.mtu {
         Mtu::Auto => "auto".to_owned(),
@@ -103,6 +113,13 @@ fn summary(config: &Config, keys: &Keys) -> String {
     text += &row("port", format_args!("{}{tcp}", interface.listen_port));
     text += &row("filter", describe_filter(config, config.filter.as_deref()));
     text += &describe_network(config);
+    match strict {
+        Strict::Off => {}
+        Strict::Users(users) => {
+            text += &row("strict", format_args!("for user {}", users.join(", ")))
+        }
+        Strict::Namespace => text += &row("strict", "for all users"),
+    }
     if let Some(netns) = &interface.netns {
         text += &row("namespace", netns);
     }

@@ -5,7 +5,7 @@ use std::io::Write;
 use super::{Environment, Failure, alertmanager_flags, check, interface_name, past, start_command};
 use crate::cli;
 use crate::config::{self, Config};
-use crate::doctor::{Finding, Outcome, Seen, conflicts, examine};
+use crate::doctor::{Finding, Outcome, Pod, Seen, conflicts, examine};
 use crate::process::Kept;
 use crate::uapi::{ClientError, fetch_cluster, fetch_status};
 use crate::wrap;
@@ -13,12 +13,16 @@ use crate::wrap;
 pub(super) fn run(
     arguments: &cli::Doctor,
     environment: &Environment,
+    pod: Option<&Pod>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     if !arguments.at.is_empty() {
         return past::run(arguments, out);
     }
-    let findings = examine(&look(arguments, environment)?);
+    let mut findings = examine(&look(arguments, environment)?);
+    if let Some(pod) = pod {
+        pod.adapt(&mut findings);
+    }
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&findings).map_err(Failure::failed)? + "\n",
         false => render(&findings),
@@ -95,7 +99,11 @@ fn render(findings: &[Finding]) -> String {
         text += &wrap::words(format!("  {mark} "), 4, &finding.found);
         if let Some(cure) = &finding.cure {
             for line in cure.lines() {
-                text += &wrap::words("      ".into(), 6, line);
+                // A command to copy stays on one line.
+                text += &match line.starts_with("kubectl ") {
+                    true => format!("      {line}\n"),
+                    false => wrap::indented(6, line),
+                };
             }
         }
         if let Some(paragraph) = finding.manual {

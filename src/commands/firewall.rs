@@ -9,10 +9,11 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::{Environment, Failure, read_or_kept, remark};
+use crate::alertmanager::strict;
 use crate::cli;
 use crate::config::{self, values};
 use crate::containers;
-use crate::overlay;
+use crate::overlay::{self, Confined};
 use crate::process::{Kept, Removed, closed_without_hushwire, declared_for_all};
 use crate::uapi;
 
@@ -26,10 +27,10 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let read = |text: &str| config::parse_for_all(text, path);
+    let read = |text: &str| config::parse_with_additions(text, path);
     if arguments.remove {
         let config = config::read(path).and_then(|text| read(&text));
-        let netns = config.ok().and_then(|config| config.interface.netns);
+        let netns = config.ok().and_then(|(config, _)| config.interface.netns);
         let there = netns.as_ref().and_then(containers::namespace);
         let removed = overlay::remove_firewalls(there, is_running);
         let removed = removed.map_err(Failure::failed)?;
@@ -38,7 +39,7 @@ pub(super) fn run(
         return Ok(writeln!(out, "removed: {what}")?);
     }
     let kept = Kept::of(path, environment.state_directory.as_deref());
-    let config = read_or_kept(path, environment, read)
+    let (config, additions) = read_or_kept(path, environment, read)
         .inspect_err(|_| close_addresses_in_faulty_file(path, &kept))?;
     let mut overlay = declared_for_all(&config);
     overlay.closed = closed_without_hushwire(&config, &kept);
@@ -46,7 +47,10 @@ pub(super) fn run(
     if is_kept(&overlay.interface) {
         return Ok(writeln!(out, "kept by the running hushwire: table inet {table}")?);
     }
-    overlay::install_firewall(&overlay).map_err(Failure::failed)?;
+    // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
+    let confined =
+        Confined { everyone: false, ..strict::confined(&additions.strict, &config, false) };
+    overlay::install_confining(&overlay, confined).map_err(Failure::failed)?;
     overlay::remove_legacy(&overlay::Place::Own).map_err(Failure::failed)?;
     Ok(writeln!(out, "installed: table inet {table}")?)
 }

@@ -30,6 +30,7 @@ use std::path::{Path, PathBuf};
 use crate::cli::additions::{AddedCommand, InitOptions, UpOptions, WaitOptions};
 use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
+use crate::doctor::Pod;
 use crate::process::{self, Kept, ServiceEnvironment};
 use crate::status::Status;
 use crate::uapi::{ClientError, SOCKET_DIRECTORY, fetch_status};
@@ -103,6 +104,7 @@ impl From<io::Error> for Failure {
 pub fn run_line(
     mut line: CommandLine,
     environment: &Environment,
+    pod: Option<&Pod>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     if let Some(command) = line.added_command() {
@@ -115,6 +117,7 @@ pub fn run_line(
         (Some(Command::Up(up)), _) => up::run(&up, &line.added_options(), environment, false),
         (Some(Command::Init(init)), _) => init::run(&init, &line.added_options(), out),
         (Some(Command::Wait(wait)), _) => wait::run(&wait, &line.added_options(), environment, out),
+        (Some(Command::Doctor(doctor)), _) => doctor::run(&doctor, environment, pod, out),
         (Some(command), _) => run(command, environment, out),
         (None, Some(name)) => run_device(name, line.arguments.foreground, environment),
         // Without arguments, the parser has returned the help.
@@ -146,7 +149,7 @@ pub fn run(
         Command::Wait(arguments) => {
             wait::run(&arguments, &WaitOptions::default(), environment, out)
         }
-        Command::Doctor(arguments) => doctor::run(&arguments, environment, out),
+        Command::Doctor(arguments) => doctor::run(&arguments, environment, None, out),
         Command::Init(arguments) => init::run(&arguments, &InitOptions::default(), out),
         Command::AlertmanagerFlags(arguments) => {
             alertmanager_flags::run(&arguments, environment, out)

@@ -22,6 +22,14 @@ impl Config {
         choose(&single(peer), self.prefers_ipv4())
     }
 
+    /// Returns true if traffic to an address takes the tunnel or is dropped.
+    pub(crate) fn is_in_overlay(&self, address: IpAddr) -> bool {
+        let mut networks =
+            self.peers.iter().flat_map(|peer| &peer.allowed_ips).chain(&self.network);
+        networks.any(|network| network.contains(&address))
+            || self.own_addresses().contains(&address)
+    }
+
     /// Returns true if the Alertmanagers of this machine and of a peer exchange gossip.
     pub fn gossips_with(&self, peer: &Peer) -> bool {
         self.interface.has_alertmanager

@@ -6,8 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use super::listeners::{self, Listener};
-use super::{Finding, Place, Seen, distance};
+use super::{Finding, Place, Seen, distance, stray};
 use crate::alertmanager::api::{Api, Cluster, Member, ask};
+use crate::alertmanager::discover::{self, Process};
 use crate::status::{PeerStatus, Status};
 use crate::{config, overlay};
 
@@ -21,7 +22,6 @@ pub(super) struct View {
     overlay: Vec<IpAddr>,
     /// The address on which it must listen.
     own: SocketAddr,
-    flags: String,
     /// All sockets with a gossip port that other machines can reach, in each namespace of hushwire.
     gossip: Vec<Listener>,
     /// The overlay addresses of the peers, and their names.
@@ -30,6 +30,10 @@ pub(super) struct View {
     api: Result<Api, String>,
     /// The failure if its probes are too short for a distant peer.
     distance: Option<Finding>,
+    /// The failure if the launcher runs it alone, or in a migration.
+    launch: Option<Finding>,
+    /// The proposal of `strict`, or the failure if that misses its user.
+    strict: Option<Finding>,
 }
 
 /// Looks at Alertmanager. Returns `None` if none can be expected to work: without the overlay interface, for a bare
@@ -80,9 +84,11 @@ pub(super) fn look(seen: &Seen, status: &Status, place: &Place) -> Option<io::Re
         let (all, api) = found;
         let gossip = all.iter().find(|it| it.address == own);
         let distance = gossip.and_then(|it| distance::check(seen, status, it.program.as_ref()));
-        (all, api, distance)
+        let pid = gossip.and_then(|it| it.program.as_ref()?.pid.parse().ok());
+        let strict = stray::check_strict(seen, config, place, pid.map(|pid| Process { pid }));
+        (all, api, distance, strict, check_launch())
     });
-    Some(inside.map(|(mut gossip, api, distance)| {
+    Some(inside.map(|(mut gossip, api, distance, strict, launch)| {
         if matches!(place, Place::Other(_)) {
             // Here, the overlay address is not that of the interface.
             gossip.extend(listeners::all().into_iter().filter(|it| !is_in_overlay(it)));
@@ -100,21 +106,53 @@ pub(super) fn look(seen: &Seen, status: &Status, place: &Place) -> Option<io::Re
         let name = |peer: &config::Peer| peer.name.clone().unwrap_or_else(|| "a peer".to_owned());
         let peers = config.peers.iter();
         let peers = peers.filter_map(|peer| Some((config.address_of(peer)?, name(peer)))).collect();
-        View {
-            overlay: overlay.clone(),
-            own,
-            flags: seen.flags.clone(),
-            gossip,
-            peers,
-            api,
-            distance,
-        }
+        View { overlay: overlay.clone(), own, gossip, peers, api, distance, launch, strict }
     }))
 }
 
+/// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
+pub(super) fn check_launch() -> Option<Finding> {
+    let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
+    here.filter_map(|process| process.launch_mode()).find_map(|mode| match mode.as_str() {
+        "alone" => Some(Finding::failed(
+            "it runs alone, with its gossip port closed; its log has the reason, in the line that begins with \"hushwire:\"",
+            "Running alone",
+        )),
+        "listen" | "advertise" => Some(Finding::failed(
+            &format!(
+                "it runs with --migrate {mode}, so its gossip port accepts plaintext on all addresses; once all members \
+                 have taken this step, take the next one"
+            ),
+            "Migration",
+        )),
+        _ => None,
+    })
+}
+
+/// Returns how to give Alertmanager the flags of the overlay. Adding them would fail on a repeated flag.
+fn fix_for_flags() -> String {
+    "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`"
+        .to_owned()
+}
+
 impl View {
+    /// Returns the gossip addresses of the members that its API lists, unless it is the only one.
+    pub(super) fn members(&self) -> Vec<SocketAddr> {
+        let members = self.api.iter().map(|api| &api.cluster.peers).filter(|all| all.len() > 1);
+        members.flatten().filter_map(|member| member.address.parse().ok()).collect()
+    }
+
+    /// Returns the gossip address that it tells the other members.
+    pub(super) fn advertised(&self) -> Option<SocketAddr> {
+        let Cluster { name, peers } = &self.api.as_ref().ok()?.cluster;
+        peers.iter().find(|member| member.name == *name)?.address.parse().ok()
+    }
+
     /// Returns the findings. `good` are the peers without a failure, whose members must be in the cluster.
-    pub(super) fn judge(&self, good: &[&PeerStatus]) -> Vec<Finding> {
+    pub(super) fn judge(&self, good: &[&PeerStatus], has_strays: bool) -> Vec<Finding> {
+        if let Some(launch) = self.launch.clone().filter(|_| !self.is_listening()) {
+            return vec![launch];
+        }
         let version = self.api.as_ref().ok().map(|api| api.version.version.as_str());
         let hole = version.filter(|version| has_hole(version));
         let mut findings = vec![self.judge_port(hole)];
@@ -131,19 +169,18 @@ impl View {
                 return findings;
             }
         };
-        let Cluster { name, peers: members } = &api.cluster;
-        let own = members.iter().find(|member| member.name == *name);
-        let advertised = own.and_then(|own| own.address.parse::<SocketAddr>().ok());
-        findings.push(match advertised {
-            Some(address) if !self.overlay.contains(&address.ip()) => Finding::failed(
+        findings.extend(match self.advertised() {
+            Some(address) if !self.overlay.contains(&address.ip()) => Some(Finding::failed(
                 &format!(
                     "it advertises {address}, which peers cannot reach; start it without \
                      --cluster.advertise-address"
                 ),
                 "Advertised address",
-            ),
-            _ => self.judge_members(members, good),
+            )),
+            // A stray member would count as missing, too.
+            _ => (!has_strays).then(|| self.judge_members(&api.cluster.peers, good)),
         });
+        findings.extend(self.strict.clone().filter(|it| !has_strays || it.manual.is_some()));
         // The first finding names the hole if it is open to others.
         if findings.iter().all(|it| it.manual != Some("Open port")) {
             let hole = hole.map(|_| ": only peers can use CVE-2026-14362, which 0.34 repairs");
@@ -165,12 +202,16 @@ impl View {
 
     /// Checks where the gossip port is open. `hole` is the version of Alertmanager, if it has a known hole.
     fn judge_port(&self, hole: Option<&str>) -> Finding {
-        let Self { own, flags, .. } = self;
-        let cure = format!("start it with {flags}");
+        let own = self.own;
         let Some(other) = self.gossip.iter().find(|it| !self.is_in_overlay(it)) else {
             return match self.is_listening() {
                 false => {
-                    Finding::failed(&format!("it does not listen on {own}; {cure}"), "Gossip port")
+                    let is_alone = self.api.as_ref().is_ok_and(|api| api.cluster.peers.is_empty());
+                    let alone = if is_alone { "runs alone, and " } else { "" };
+                    Finding::failed(
+                        &format!("it {alone}does not listen on {own}; {}", fix_for_flags()),
+                        "Gossip port",
+                    )
                 }
                 true => Finding::good(format!("it listens on {own}, which only peers can reach")),
             };
@@ -180,7 +221,8 @@ impl View {
             // Without this, two machines with exchanged keys would look like an open port.
             let text = format!(
                 "{program} listens on {address}, the address of {name}; if this is {name}, it has the private key of \
-                 another machine: give each its own. Else {cure}"
+                 another machine: give each its own. Else {}",
+                fix_for_flags()
             );
             return Finding::failed(&text, "Gossip port");
         }
@@ -194,7 +236,7 @@ impl View {
                 format!("let it listen on {} alone", SocketAddr::new(own.ip(), port))
             }
             true => format!("stop {program} if nothing needs it, or close this port to others"),
-            false => cure,
+            false => fix_for_flags(),
         };
         let text = format!(
             "{program} listens on {}, so that others than peers can join the cluster{}; {cure}",
@@ -216,7 +258,7 @@ impl View {
             return Finding::good("its cluster has every peer that can be reached".into());
         }
         let text = format!(
-            "its cluster lacks {}; start both Alertmanagers with the flags of `hushwire alertmanager-flags`",
+            "its cluster lacks {}; start both Alertmanagers through `hushwire attach` or `hushwire exec`, with the same cluster label",
             missing.join(" and ")
         );
         Finding::failed(&text, "Missing member")

@@ -106,7 +106,9 @@ impl Socket {
             true => (AddressFamily::INET, ipproto::ICMP),
             false => (AddressFamily::INET6, ipproto::ICMPV6),
         };
-        let socket = socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, Some(protocol))?;
+        let open = |kind| socket_with(family, kind, SocketFlags::CLOEXEC, Some(protocol));
+        // A sidecar lacks CAP_NET_RAW, but container runtimes allow ping sockets.
+        let socket = open(SocketType::RAW).or_else(|_| open(SocketType::DGRAM))?;
         // Its functions work for every socket with IP addresses.
         Ok(Self { socket: socket.into(), is_ipv4 })
     }
@@ -135,7 +137,7 @@ impl Socket {
             self.socket.set_read_timeout(Some(left))?;
             let Ok((length, from)) = self.socket.recv_from(&mut buffer) else { return Ok(None) };
             let received = buffer.get(..length).unwrap_or_default();
-            // With IPv4, the kernel returns the IP header as well.
+            // With IPv4, a raw socket returns the IP header as well.
             let header =
                 if self.is_ipv4 { Headers::of(received).map_or(0, |it| it.transport) } else { 0 };
             let reply = received.get(header..).unwrap_or_default();

@@ -7,9 +7,11 @@ use std::time::{Duration, SystemTime};
 use super::{Finding, Seen};
 use crate::config::Interface;
 use crate::overlay;
-use crate::status::{InterfaceStatus, Status};
+use crate::status::{InterfaceStatus, STRAY_WARNING, Status};
 use crate::uapi::ClientError;
 use crate::wrap::duration;
+
+pub(super) const FIREWALL_HOLDS: &str = "the firewall keeps gossip in the overlay";
 
 /// The smallest step of the clock that counts. hushwire needs a moment to make its socket.
 const CLOCK_STEP: Duration = Duration::from_secs(10);
@@ -63,7 +65,8 @@ pub(super) fn check(seen: &Seen, status: &Status) -> Vec<Finding> {
             },
         });
         let others = running.conflicts.iter().filter(|it| !seen.conflicts.contains(it));
-        let conflicts = seen.conflicts.iter().chain(others);
+        // `stray.rs` names the member instead.
+        let conflicts = seen.conflicts.iter().chain(others).filter(|it| *it != STRAY_WARNING);
         findings.extend(conflicts.map(|conflict| Finding::failed(conflict, "Configuration")));
         let unsaved = running.unsaved.iter();
         findings.extend(unsaved.map(|problem| Finding::failed(problem, "Configuration")));
@@ -145,7 +148,7 @@ fn firewall(seen: &Seen) -> Finding {
     let others: Vec<_> = others.iter().map(|(address, _)| *address).collect();
     let advice = seen.config.as_ref().and_then(|config| config.proposal(&others));
     let cure = advice.map(|advice| format!("for machines that the file lacks as well: {advice}"));
-    Finding { cure, ..Finding::good("the firewall keeps gossip in the overlay".into()) }
+    Finding { cure, ..Finding::good(FIREWALL_HOLDS.into()) }
 }
 
 /// Returns the failure of a configuration with errors, with the first one.

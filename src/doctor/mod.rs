@@ -16,6 +16,8 @@ mod machine;
 mod pairs;
 mod past;
 mod peers;
+mod pod;
+mod stray;
 
 use std::fs;
 use std::io;
@@ -29,6 +31,7 @@ pub use cures::found;
 pub use machine::missing_forwarding;
 pub use pairs::causes;
 pub use past::{Past, PastOutage};
+pub use pod::Pod;
 
 use crate::cluster::Cluster;
 use crate::config::{Config, Errors, Peer};
@@ -129,11 +132,22 @@ impl Seen {
 pub fn examine(seen: &Seen) -> Vec<Finding> {
     let status = match &seen.status {
         Ok(status) => status,
-        Err(error) => return about(HERE, vec![machine::why_it_does_not_run(seen, error)]),
+        Err(error) => {
+            let here = about(HERE, vec![machine::why_it_does_not_run(seen, error)]);
+            return [
+                here,
+                about("Alertmanager", alertmanager::check_launch().into_iter().collect()),
+            ]
+            .concat();
+        }
     };
     let place = Place::of(&status.interface, seen.config.as_ref());
     thread::scope(|scope| {
-        let alertmanager = scope.spawn(|| alertmanager::look(seen, status, &place));
+        let alertmanager = scope.spawn(|| {
+            let view = alertmanager::look(seen, status, &place);
+            let listed = view.iter().flatten().flat_map(alertmanager::View::members).collect();
+            (view, stray::find(seen, status, &place, listed))
+        });
         let mut findings = about(HERE, machine::check(seen, status));
         let mut known = Known::new(seen, status);
         let peers = peers::examine(seen, status, &place, &known);
@@ -144,10 +158,30 @@ pub fn examine(seen: &Seen) -> Vec<Finding> {
         };
         let good = status.peers.iter().zip(&peers).filter(|_| seen.allows_gossip());
         let good: Vec<_> = good.filter(is_good).map(|(peer, _)| peer).collect();
-        let alertmanager = join(alertmanager).map(|view| match view {
-            Ok(view) => view.judge(&good),
+        let (view, mut strays) = join(alertmanager);
+        if !strays.is_empty() {
+            findings.retain(|finding| finding.found != machine::FIREWALL_HOLDS);
+        }
+        let alertmanager = view.map(|view| match view {
+            Ok(view) => {
+                let mut found = view.judge(&good, !strays.is_empty());
+                // If this is the stray member, its own failure has the cause and the fix.
+                let failure = found.iter_mut().find(|it| it.result == Outcome::Failed);
+                if let (Some(failure), Some(own)) =
+                    (failure, view.advertised().filter(|it| strays.contains(it)))
+                {
+                    failure.found += &format!(
+                        ". {}",
+                        stray::failure(seen, status, own).found.replacen("member", "Member", 1)
+                    );
+                    strays.retain(|address| *address != own);
+                }
+                found
+            }
             Err(_) => vec![Finding::not_checked("not checked: run this as root".into())],
         });
+        let alertmanager =
+            alertmanager.unwrap_or_else(|| alertmanager::check_launch().into_iter().collect());
 
         let mut causes = known.findings(seen, status);
         // The checks of this machine may have found the same.
@@ -168,7 +202,9 @@ pub fn examine(seen: &Seen) -> Vec<Finding> {
         }
         // Those between other machines.
         findings.extend(causes);
-        findings.extend(about("Alertmanager", alertmanager.unwrap_or_default()));
+        findings.extend(about("Alertmanager", alertmanager));
+        let strays = strays.into_iter().map(|address| stray::failure(seen, status, address));
+        findings.extend(about("Alertmanager", strays.collect()));
         findings
     })
 }

@@ -118,7 +118,9 @@ fn one(
             let list = if peer.allow.is_some() { "allow in its [[peer]]" } else { "[filter]" };
             Finding::not_checked(format!("size not checked: {list} has no \"icmp\""))
         }
-        Err(_) => Finding::not_checked("size not checked: run this as root".into()),
+        Err(_) => Finding::not_checked(
+            "size not checked: ping needs CAP_NET_RAW or net.ipv4.ping_group_range".into(),
+        ),
         // It answers a ping, so the tunnel and the overlay addresses are right.
         Ok(_) if gossip_port == GossipPort::Dropped && is_heard(status, peer) => {
             return Examined { gossip_port, ..findings.into() };

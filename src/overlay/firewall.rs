@@ -22,6 +22,7 @@
 //!                   ip saddr { closed networks } jump home; drop }
 //!   chain home    { fib saddr . oif type local accept }
 //!   chain gossip  { see `allowed.rs` }
+//!   chain send    { see `egress.rs` }
 //!   chain arrive  { hook prerouting;   iifgroup != 9094 iifname != "lo" jump enter }
 //!   chain deliver { hook input;        iifgroup != 9094 iifname != "lo" jump enter
 //!                                      iifgroup != 9094 accept
@@ -43,10 +44,11 @@ use std::io;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
+use super::egress::{Confined, Egress, STRAY};
 use super::netlink::Netlink;
 use super::nftables::{
-    self, ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIFGROUP, IIFNAME, L4PROTO, OIFGROUP, OIFNAME, RETURN,
-    SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
+    self, ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIFGROUP, IIFNAME, L4PROTO, LOOPBACK, OIFGROUP,
+    OIFNAME, RETURN, SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
 use super::{Overlay, allowed, group, stale};
 use crate::status::Refused;
@@ -68,10 +70,18 @@ const INSTALLATIONS: usize = 3;
 /// The two counters of packets through the interface that no rule allows.
 const REFUSED: [&str; 2] = ["refused_in", "refused_out"];
 
+/// The optional expressions of a kernel: `CONFIG_NFT_FIB_INET` and `CONFIG_NFT_REJECT_INET`.
+#[derive(Clone, Copy)]
+struct Features {
+    has_fib: bool,
+    can_reject: bool,
+}
+
 /// The table of one interface, in one network namespace.
 #[derive(Clone, Debug)]
 pub struct Firewall {
     table: String,
+    confined: Confined,
     /// The kernel's listing of the table after the last installation.
     installed: Option<Vec<Vec<u8>>>,
     /// The last generation of nftables in which the table was intact, and no stale one was there.
@@ -81,7 +91,12 @@ pub struct Firewall {
 impl Firewall {
     /// Returns a firewall that is not installed, and therefore not intact.
     pub fn new(interface: &str) -> Self {
-        Self { table: table_name(interface), installed: None, generation: None }
+        Self {
+            table: table_name(interface),
+            confined: Confined::default(),
+            installed: None,
+            generation: None,
+        }
     }
 
     /// Installs the table unless it is intact, and deletes stale ones. Returns true if another program had changed it.
@@ -113,7 +128,8 @@ impl Firewall {
         self.generation = Some(generation);
         if !is_intact {
             let (name, present) = (self.table.clone(), present());
-            self.install(kernel, |has_fib| table(&name, overlay, &present, has_fib))?;
+            let confined = self.confined.clone();
+            self.install(kernel, |features| table(&name, overlay, &present, &confined, features))?;
         }
         // Delete stale tables last, so that no packet can leave in clear in between.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
@@ -122,17 +138,21 @@ impl Firewall {
         Ok(was_there && !is_intact)
     }
 
-    fn install(&mut self, kernel: &Netlink, table: impl Fn(bool) -> Table) -> io::Result<()> {
+    fn install(&mut self, kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {
         self.installed = None;
         for _ in 0..INSTALLATIONS {
             let before = nftables::generation(kernel)?;
-            match table(true).install(kernel) {
-                // The kernel has no `fib` expressions (CONFIG_NFT_FIB_INET).
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    table(false).install(kernel)?;
+            let mut installed = Ok(());
+            for (has_fib, can_reject) in
+                [(true, true), (false, true), (true, false), (false, false)]
+            {
+                installed = table(Features { has_fib, can_reject }).install(kernel);
+                // That is the error for an expression that the kernel lacks.
+                if !installed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+                    break;
                 }
-                installed => installed?,
             }
+            installed?;
             let listing = nftables::listing(kernel, &self.table);
             let generation = nftables::generation(kernel)?;
             // The listing counts only if no other program has changed a table in the meantime.
@@ -142,6 +162,19 @@ impl Firewall {
             }
         }
         Ok(())
+    }
+
+    /// Sets the sockets to which `strict` applies.
+    pub(super) fn confine(&mut self, confined: Confined) {
+        if self.confined != confined {
+            self.confined = confined;
+            self.renew();
+        }
+    }
+
+    /// Returns how many datagrams were addressed to members outside the overlay.
+    pub(super) fn strays(&self, kernel: &Netlink) -> io::Result<u64> {
+        nftables::packets(kernel, &self.table, STRAY)
     }
 
     /// Makes the next correction install the table in any case.
@@ -225,9 +258,15 @@ pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
 }
 
 /// Returns the table for `overlay`. Without `fib` expressions, it also closes addresses that another interface has.
-fn table(name: &str, overlay: &Overlay, present: &[IpNet], has_fib: bool) -> Table {
+fn table(
+    name: &str,
+    overlay: &Overlay,
+    present: &[IpNet],
+    confined: &Confined,
+    features: Features,
+) -> Table {
+    let Features { has_fib, can_reject } = features;
     let group = group(&overlay.interface).to_ne_bytes();
-    let lo = b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
     let mut table = Table::new(name);
     REFUSED.iter().for_each(|name| table.counter(name));
 
@@ -241,6 +280,10 @@ fn table(name: &str, overlay: &Overlay, present: &[IpNet], has_fib: bool) -> Tab
     let closed: BTreeSet<IpNet> = addresses.chain(others).collect();
     let networks = closed.clone().into_iter().filter(|closed| !is_single(closed));
     let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
+    if let Some(&port) = overlay.gossip_ports.first() {
+        let (group, ours, closed) = (&group, &ours, &closed);
+        Egress { port, group, ours, closed, confined, can_reject }.add_chains(&mut table);
+    }
     table.chain("beside", None);
     table.rules_to(closed, RETURN);
     table.rule(&[], ACCEPT);
@@ -283,11 +326,11 @@ fn table(name: &str, overlay: &Overlay, present: &[IpNet], has_fib: bool) -> Tab
     allowed::add_chains(&mut table, overlay, &group);
 
     table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
-    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, lo)], jump("enter"));
+    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
 
     // Source routes and address translation change the destination after `arrive`.
     table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
-    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, lo)], jump("enter"));
+    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
     table.rule(&[is_not(IIFGROUP, &group)], ACCEPT);
     // Peers reach the overlay addresses and the networks behind the machine, and no other address of it.
     let behind = || overlay.behind.iter().copied();
@@ -308,7 +351,7 @@ fn table(name: &str, overlay: &Overlay, present: &[IpNet], has_fib: bool) -> Tab
 
     // Not in the `output` hook: after it, a mark can still choose another interface.
     table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
-    table.rule(&[is_not(OIFGROUP, &group), is_not(OIFNAME, lo)], jump("exit"));
+    table.rule(&[is_not(OIFGROUP, &group), is_not(OIFNAME, LOOPBACK)], jump("exit"));
     table.rule(&[is_not(OIFGROUP, &group)], ACCEPT);
     table.rule(&[], jump("gossip"));
     // The kernel sends multicast reports on every interface: not worth counting.

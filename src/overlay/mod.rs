@@ -6,6 +6,7 @@
 
 mod allowed;
 mod device;
+mod egress;
 mod error;
 mod firewall;
 mod interface;
@@ -26,10 +27,12 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 
 pub use device::{InterfaceState, interface_state, make_bare, name_conflict};
+pub(crate) use egress::Confined;
 pub use error::Error;
 pub use firewall::{ALL_TABLES, table_name};
 pub use others::{addresses_of_others, is_hushwires};
 pub use reconciler::Reconciler;
+pub(crate) use tables::install_confining;
 pub use tables::{
     close_addresses, has_firewall, install_firewall, remove_firewall, remove_firewalls,
     remove_legacy,

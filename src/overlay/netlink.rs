@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 
 use rustix::io::Errno;
-use rustix::net::netlink::{NETFILTER, SocketAddrNetlink, XFRM};
+use rustix::net::netlink::{NETFILTER, SOCK_DIAG, SocketAddrNetlink, XFRM};
 use rustix::net::{
     AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt,
 };
@@ -50,6 +50,11 @@ impl Netlink {
     /// Opens a socket for IPsec policies.
     pub fn ipsec() -> io::Result<Self> {
         Self::open(Some(XFRM))
+    }
+
+    /// Opens a socket for listing other sockets.
+    pub(crate) fn sockets() -> io::Result<Self> {
+        Self::open(Some(SOCK_DIAG))
     }
 
     fn open(protocol: Option<Protocol>) -> io::Result<Self> {

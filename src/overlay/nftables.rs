@@ -37,6 +37,10 @@ pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
 pub const IIFNAME: Field = ("meta", &[libc::NFT_META_IIFNAME]);
 pub const OIFGROUP: Field = ("meta", &[libc::NFT_META_OIFGROUP]);
 pub const OIFNAME: Field = ("meta", &[libc::NFT_META_OIFNAME]);
+/// The name of the loopback interface, as [`IIFNAME`] and [`OIFNAME`] have it.
+pub const LOOPBACK: &[u8] = b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+/// The owner of the sending socket.
+pub const SKUID: Field = ("meta", &[libc::NFT_META_SKUID]);
 pub const L4PROTO: Field = ("meta", &[libc::NFT_META_L4PROTO]);
 pub const SPORT: Field = ("payload", &[TRANSPORT, 0, 2]);
 pub const DPORT: Field = ("payload", &[TRANSPORT, 2, 2]);
@@ -106,6 +110,13 @@ impl Table {
         let verdict = expression("immediate", &[&number(0), &list(&[&[], &verdict])]);
         let (chain, expressions) = (self.chain.clone(), expressions.concat());
         self.add(libc::NFT_MSG_NEWRULE, &[&chain, &[], &[expressions, verdict].concat()]);
+    }
+
+    /// Adds a rule that rejects matching TCP segments with a reset.
+    pub fn reset(&mut self, expressions: &[u8]) {
+        let reject = expression("reject", &[&number(libc::NFT_REJECT_TCP_RST)]);
+        let chain = self.chain.clone();
+        self.add(libc::NFT_MSG_NEWRULE, &[&chain, &[], &[expressions, &reject].concat()]);
     }
 
     /// Adds rules for packets to these networks.
@@ -234,6 +245,11 @@ pub fn is_between(field: Field, first: &[u8], last: &[u8]) -> Vec<u8> {
     }
     let (equal, first, last) = (number(0), list(&[first]), list(&[last]));
     [load(field), expression("range", &[&number(REGISTER), &equal, &first, &last])].concat()
+}
+
+/// Returns the expressions that match a packet if the field has one of these bits.
+pub fn has_any_bit(field: Field, mask: &[u8]) -> Vec<u8> {
+    [load(field), and(mask), cmp(libc::NFT_CMP_NEQ, &vec![0; mask.len()])].concat()
 }
 
 /// `tcp flags & (syn | ack) != syn`

@@ -13,7 +13,7 @@ use super::firewall::Firewall;
 use super::namespace::{self, Namespace};
 use super::netlink::Netlink;
 use super::tables::remove_firewall;
-use super::{Error, Overlay, Place, State, ipsec, others, precedence};
+use super::{Confined, Error, Overlay, Place, State, ipsec, others, precedence};
 use crate::status::Refused;
 use crate::sys::tun::Tun;
 
@@ -71,6 +71,12 @@ impl Reconciler {
             self.is_settled = false;
             self.renew_firewalls();
         }
+    }
+
+    /// Declares the sockets to which `strict` applies in hushwire's own namespace. In another one, it applies to all.
+    pub(crate) fn confine(&mut self, is_strict: bool, here: Confined) {
+        self.own_firewall.confine(here);
+        self.firewall.confine(Confined { everyone: is_strict, ..Confined::default() });
     }
 
     /// Declares another MTU.
@@ -307,7 +313,7 @@ impl Reconciler {
     }
 
     /// Runs `work` in the namespace of the interface, if there is one.
-    fn in_its_namespace<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
+    pub(crate) fn in_its_namespace<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
         let there = Namespace::from(self.tun.as_ref()?.namespace().ok()?);
         // Entering a namespace takes a capability, also if it is our own.
         match Namespace::open(Path::new(namespace::OWN)) {
@@ -321,12 +327,24 @@ impl Reconciler {
     /// # Errors
     /// The kernel's error.
     pub fn refused(&self) -> io::Result<Refused> {
+        self.read_firewall(Firewall::refused)
+    }
+
+    /// Returns the number of datagrams that Alertmanager has addressed to members outside the overlay.
+    pub(crate) fn strays(&self) -> u64 {
+        self.read_firewall(Firewall::strays).unwrap_or_default()
+    }
+
+    fn read_firewall<T: Send>(
+        &self,
+        read: fn(&Firewall, &Netlink) -> io::Result<T>,
+    ) -> io::Result<T> {
         match &self.tun {
             Some(tun) if self.place != Place::Own => {
                 let namespace = Namespace::from(tun.namespace()?);
-                namespace.inside(|| self.firewall.refused(&Netlink::netfilter()?))?
+                namespace.inside(|| read(&self.firewall, &Netlink::netfilter()?))?
             }
-            _ => self.own_firewall.refused(&Netlink::netfilter()?),
+            _ => read(&self.own_firewall, &Netlink::netfilter()?),
         }
     }
 }

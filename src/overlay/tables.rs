@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::firewall::{self, Firewall, table_name};
 use super::namespace::Namespace;
 use super::netlink::Netlink;
-use super::{Error, Overlay, Place, legacy, nftables, precedence};
+use super::{Confined, Error, Overlay, Place, legacy, nftables, precedence};
 use crate::config::DEFAULT_GOSSIP_PORT;
 
 /// Installs the firewall of an overlay, with or without its interface.
@@ -16,8 +16,15 @@ use crate::config::DEFAULT_GOSSIP_PORT;
 /// # Errors
 /// The kernel's error.
 pub fn install_firewall(overlay: &Overlay) -> Result<(), Error> {
+    install_confining(overlay, Confined::default())
+}
+
+/// Does the same as [`install_firewall`], with the rules for `strict`.
+pub(crate) fn install_confining(overlay: &Overlay, confined: Confined) -> Result<(), Error> {
     let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
-    let installed = Firewall::new(&overlay.interface).correct(&kernel, overlay, Vec::new);
+    let mut firewall = Firewall::new(&overlay.interface);
+    firewall.confine(confined);
+    let installed = firewall.correct(&kernel, overlay, Vec::new);
     installed.map(|_| ()).map_err(Error::Firewall)
 }
 

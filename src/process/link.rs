@@ -83,7 +83,10 @@ pub enum ToWorker {
     /// The answer to [`FromWorker::OpenTcp`], with the socket. Without a descriptor, it could not be opened.
     Tcp(usize),
     /// The answer to [`FromWorker::Count`]. Everything that happened before the request is in the last state.
-    Counted(Refused),
+    /// The number is that of datagrams to members outside the overlay.
+    Counted(Refused, u64),
+    /// The gossip port has a new listener, which now joins its peers.
+    AlertmanagerStarted,
     /// The answer to [`FromWorker::Docker`]; an error says why the container cannot have the interface.
     Docker(Result<(), String>),
     /// The answer to [`FromWorker::Reload`] if nothing was changed.

@@ -57,6 +57,8 @@ pub struct Gossip {
 /// A WireGuard device without sockets.
 pub struct Device {
     gossip: Option<Gossip>,
+    /// The cluster label in the last datagram of the local Alertmanager.
+    label: Vec<u8>,
     private_key: Option<PrivateKey>,
     identity: Option<Locked<Identity>>,
     mtu: usize,
@@ -98,6 +100,7 @@ impl Device {
     pub fn new(seed: u64, gossip: Option<Gossip>) -> Self {
         Self {
             gossip,
+            label: Vec::new(),
             private_key: None,
             identity: None,
             mtu: DEFAULT_MTU.into(),
@@ -168,6 +171,10 @@ impl Device {
         let step = step.filter(|_| self.is_from_overlay(headers.source));
         let has_left_gossip_port =
             is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port();
+        if has_left_gossip_port {
+            self.label.clear();
+            self.label.extend(cluster_label(headers, packet).unwrap_or_default());
+        }
         let Ok(mut segments) = Segments::new(offload, headers, packet) else {
             return self.drops.count(DropReason::MalformedPacket);
         };
@@ -325,6 +332,18 @@ impl Device {
         }
     }
 
+    /// Handles the start of the local Alertmanager, which now connects to each peer.
+    pub(crate) fn begin_join(&mut self, now: Instant) {
+        self.ids()
+            .into_iter()
+            .for_each(|id| self.with_peer(now, id, |peer, _| peer.join.begin(now)));
+    }
+
+    /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no gossip yet.
+    pub(crate) fn label(&self) -> Vec<u8> {
+        self.label.clone()
+    }
+
     /// Counts packets that the packet loop has dropped.
     pub fn dropped(&mut self, reason: DropReason, packets: usize) {
         self.drops.add(reason, packets);
@@ -452,7 +471,7 @@ impl Device {
             }
             peer.delivered(headers.ecn, ecn);
             if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
-                peer.connections.received(now, step);
+                peer.connection_step_received(now, step);
             }
             // A bare device answers no questions.
             echo = gossip_port
@@ -558,6 +577,15 @@ impl Device {
             rng: &mut self.rng,
         };
         run(peer, &mut cx);
-        self.due = self.due.into_iter().chain(peer.timers.next()).min();
+        self.due =
+            self.due.into_iter().chain(peer.timers.next()).chain(peer.join_deadline(now)).min();
+    }
+}
+
+/// Returns the label at the beginning of a gossip datagram: type 244, a length, and the text (memberlist, label.go).
+fn cluster_label<'a>(headers: &Headers, packet: &'a [u8]) -> Option<&'a [u8]> {
+    match packet.get(headers.transport + 8..)? {
+        [244, length, rest @ ..] => rest.get(..usize::from(*length)),
+        _ => None,
     }
 }

@@ -19,6 +19,7 @@ mod drops;
 mod gossip;
 mod handshake;
 mod health;
+mod join;
 mod key_change;
 mod keys;
 mod load;

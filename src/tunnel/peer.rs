@@ -14,6 +14,7 @@ use super::connections::{Connections, Step};
 use super::drops::{DropReason, Drops};
 use super::gossip::Gossip;
 use super::health::{Health, Signs, Trouble};
+use super::join::Join;
 use super::key_change::OtherKey;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
@@ -27,6 +28,7 @@ use super::{Event, PeerId};
 use crate::datagram::Endpoint;
 use crate::ip::{self, Ecn, Headers};
 use crate::offload::Joiner;
+use crate::tcp::Segment;
 
 /// Packets that may wait for a session (`MAX_STAGED_PACKETS` in the kernel's messages.h).
 const MAX_STAGED: usize = 128;
@@ -71,6 +73,7 @@ pub(super) struct Peer {
     round_trip: Option<Duration>,
     pub(super) signs: Signs,
     pub(super) connections: Connections,
+    pub(super) join: Join,
     /// True if neither this machine nor the peer has an endpoint.
     pub(super) has_no_way: bool,
     /// Datagrams of the peer that have not arrived, lost or late.
@@ -100,6 +103,7 @@ impl Peer {
             round_trip: None,
             signs: Signs::default(),
             connections: Connections::default(),
+            join: Join::default(),
             has_no_way: false,
             missing: 0,
             counters: Counters::default(),
@@ -189,6 +193,7 @@ impl Peer {
             }
         })?;
         self.timers.response_received(cx.now, round_trip.as_ref().map(|it| it.time));
+        round_trip.iter().for_each(|it| self.join.set_round_trip(it.time));
         if let Some(RoundTrip { time, is_exact: true }) = round_trip {
             self.round_trip = Some(time);
         }
@@ -243,6 +248,7 @@ impl Peer {
             // The peer has used the session as soon as it had our response.
             let answered = self.last_initiation.as_ref().map(|(at, _)| *at);
             self.timers.confirmed(cx.now, answered);
+            answered.iter().for_each(|at| self.join.set_round_trip(cx.now - *at));
             self.established(cx);
         }
         self.send_lost_gossip(cx);
@@ -293,7 +299,24 @@ impl Peer {
         let is_peer = |address| self.allowed_ips.contains(&IpNet::from(address));
         if !matches!(step, Step::Request(address) if !is_peer(address)) {
             self.connections.sent(now, self.heard(), step, packet);
+            let segment = Headers::of(packet).and_then(|headers| Segment::of(&headers, packet));
+            if let (Step::Request(_), Some(syn)) = (step, segment) {
+                self.join.syn_sent(now, syn);
+            }
         }
+    }
+
+    /// Handles the same from the peer.
+    pub(super) fn connection_step_received(&mut self, now: Instant, step: Step) {
+        self.connections.received(now, step);
+        if !matches!(step, Step::Request(_)) {
+            self.join.answered(now);
+        }
+    }
+
+    /// Returns when to reset the connection of Alertmanager's initial join.
+    pub(super) fn join_deadline(&self, now: Instant) -> Option<Instant> {
+        self.join.deadline(|| self.health(now).down_since.is_none())
     }
 
     /// Repeats a request for a connection that the peer's firewall has dropped.
@@ -320,6 +343,12 @@ impl Peer {
 
     /// Runs the timers that are due.
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
+        if self.join_deadline(cx.now).is_some_and(|deadline| deadline <= cx.now)
+            && let Some(reset) = self.join.reset().and_then(|reset| reset.to_packet())
+        {
+            debug!(peer = %self.public_key, "no response to Alertmanager's initial join: reset");
+            deliver(cx.packets, &reset);
+        }
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
                 Timer::Retry => self.retry(cx),
@@ -528,5 +557,13 @@ impl Peer {
         }
         self.gossip.answered(cx.now, self.timers.is_set(Timer::Missing));
         self.timers.received(cx.now);
+    }
+}
+
+/// Queues a packet for the TUN, as if it had come out of the tunnel.
+pub(super) fn deliver(packets: &mut Joiner, packet: &[u8]) {
+    if let Some(headers) = Headers::of(packet) {
+        packets.reserve(packet.len()).copy_from_slice(packet);
+        packets.push(&headers);
     }
 }

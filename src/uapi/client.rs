@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
+use super::reply::LABEL;
 use super::{ReloadOutcome, SOCKET_DIRECTORY, socket_path};
 use crate::cluster::Cluster;
 use crate::outages::MachineRecord;
@@ -124,6 +125,20 @@ pub fn fetch_outages(
 ) -> Result<Vec<MachineRecord>, ClientError> {
     let (directory, times) = (Path::new(SOCKET_DIRECTORY), format!("{from}-{to}"));
     call_with(directory, interface, "outages", &times, STATUS_DEADLINE)
+}
+
+/// Returns the cluster label that the hushwire of this interface has seen in the gossip of its Alertmanager.
+pub(crate) fn fetch_label(interface: &str) -> Option<String> {
+    let mut stream =
+        UnixStream::connect(socket_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
+    stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
+    stream.write_all(b"get=1\n\n").ok()?;
+    // Read no further than necessary: the private key follows.
+    let (mut reply, mut name, mut line) =
+        (BufReader::with_capacity(1, stream), Vec::new(), String::new());
+    reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL.as_bytes())?;
+    reply.read_line(&mut line).ok()?;
+    String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
 }
 
 /// Makes the hushwire that has this interface read its configuration again, and returns the outcome.

@@ -12,6 +12,8 @@
 //! - `outages=FROM-TO` returns the [outages](crate::outages) between two Unix times that were recorded, as JSON.
 //! - `reload=1` makes hushwire read its configuration again.
 //!
+//! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`, which `wg` ignores.
+//!
 //! The socket only passes each [`Call`] on. The worker, or the bare device, replies to it.
 #![cfg_attr(
     not(test),
@@ -28,10 +30,12 @@ mod socket;
 use std::path::{Path, PathBuf};
 
 pub use change::{AllowedIpChange, Change, PeerChange, render_set};
+pub(crate) use client::fetch_label;
 pub use client::{
     ClientError, fetch_cluster, fetch_outages, fetch_status, fetch_status_within, request_reload,
 };
 pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
+pub(crate) use reply::with_label;
 pub use reply::{ReloadOutcome, Reply, render_get};
 pub use request::{Errno, Parser, Request, ZoneIndex, parse_request};
 pub use socket::{Call, Listener, ask};

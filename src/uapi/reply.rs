@@ -83,6 +83,17 @@ pub fn render_get(
     text
 }
 
+/// The first line of a reply to `get=1` may begin with this, followed by the cluster label in hexadecimal.
+pub(super) const LABEL: &str = "gossip_label=";
+
+/// Adds the cluster label to a reply to `get=1`, unless it is empty.
+pub(crate) fn with_label(text: Zeroizing<String>, label: &[u8]) -> Zeroizing<String> {
+    if label.is_empty() {
+        return text;
+    }
+    Zeroizing::new([LABEL, &base16ct::lower::encode_string(label), "\n", &text].concat())
+}
+
 /// Returns an upper limit for the length of the text, in bytes.
 ///
 /// The longest lines of a peer have 403 bytes together, and the longest line of an allowed IP has 55.

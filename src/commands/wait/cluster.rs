@@ -1,5 +1,6 @@
 //! The cluster of Alertmanagers, for `hushwire wait --cluster`: who must be in it, and what is missing.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use crate::config::{self, Config};
 use crate::doctor::{Place, listeners};
 use crate::members::{LIMIT, Member, Refusal, State, ask, differences};
 use crate::status::{PeerStatus, Status};
+use crate::uapi::fetch_label;
 
 /// The time for all answers. An Alertmanager itself waits as long for the state of another one.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,22 +60,37 @@ impl Cluster {
         if self.label.is_none() {
             self.label = place.inside(|| self.find_label()).map_err(forbidden)??;
         }
-        let label = self.label.as_deref().unwrap_or_default();
+        // From another container, Alertmanager's command line is out of sight, but its gossip is not.
+        let label = self.label.clone().or_else(|| fetch_label(&status.interface.name));
+        let (is_label_known, label) = (label.is_some(), &label.unwrap_or_default());
         let answers = place.inside(|| ask(&members, label, timeout)).map_err(forbidden)?;
         let mut states = Vec::new();
         for (member, answer) in members.into_iter().zip(answers) {
             match answer {
                 Ok(state) => states.push((member, state)),
-                Err(refusal) => missing.push(describe(&member, &refusal)),
+                Err(refusal) => missing.push(describe(&member, &refusal, is_label_known)),
             }
         }
         let is_complete = missing.is_empty();
         // A member that was away may have entries that the others have never had.
         let before = self.before.take().filter(|_| is_complete);
+        missing.extend(place.inside(|| self.strays(&states)).map_err(forbidden)?);
         let time = status.time as i64;
         missing.extend(differences(&states, before.as_ref().unwrap_or(&states), time));
         self.before = before.or_else(|| is_complete.then_some(states));
         Ok(missing)
+    }
+
+    /// Names the members outside the overlay, unless the Alertmanager here listens on all addresses, as in a migration.
+    fn strays(&self, states: &[(Member, State)]) -> Vec<String> {
+        let all = states.iter().flat_map(|(_, state)| &state.alive).map(|(address, _)| address);
+        let strays: BTreeSet<_> = all.filter(|it| !self.config.is_in_overlay(it.ip())).collect();
+        let is_wildcard =
+            |it: SocketAddr| it.ip().is_unspecified() && it.port() == self.config.gossip_port();
+        if strays.is_empty() || listeners::all().iter().any(|it| is_wildcard(it.address)) {
+            return Vec::new();
+        }
+        strays.iter().map(|address| format!("member {address} is outside the overlay")).collect()
     }
 
     /// Returns the Alertmanagers that can be asked, and why the others cannot.
@@ -125,7 +142,7 @@ impl Cluster {
     }
 }
 
-fn describe(Member { name, address }: &Member, refusal: &Refusal) -> String {
+fn describe(Member { name, address }: &Member, refusal: &Refusal, is_label_known: bool) -> String {
     match refusal {
         Refusal::Unreachable(error) => match error.kind() {
             ErrorKind::ConnectionRefused => format!("{name}: nothing listens on {address}"),
@@ -134,6 +151,9 @@ fn describe(Member { name, address }: &Member, refusal: &Refusal) -> String {
             }
             _ => format!("{name}: {address} cannot be reached: {error}"),
         },
+        Refusal::NoAnswer if !is_label_known => format!(
+            "{name}: {address} accepts connections and does not respond (with a --cluster.label, pass --label)"
+        ),
         Refusal::NoAnswer => format!(
             "{name}: {address} takes connections and does not answer, as with --cluster.tls-config, or with a \
              --cluster.label other than that of the Alertmanager here"

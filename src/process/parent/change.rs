@@ -83,8 +83,12 @@ impl Parent {
             let is_ours = |tun: &Tun| config.docker_plugin || tun.name() == wanted.interface;
             let tun = self.tun.take().filter(is_ours);
             let reconciler = Reconciler::new(wanted, place, tun);
-            self.serving = Some(Serving::new(text, config, reconciler, sockets, container));
+            let mut serving = Serving::new(text, config, reconciler, sockets, container);
+            // An Alertmanager that listens before the interface is there has no join to wait for.
+            serving.poll_alertmanager(self.is_sidecar);
+            self.serving = Some(serving);
         }
+        self.serving.iter_mut().for_each(|serving| serving.confine(self.is_sidecar));
         if let Some(error) = self.apply()
             && error.is_lasting()
             && is_first

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{Parent, REPAIR_INTERVAL};
+use crate::status::STRAY_WARNING;
 
 /// The largest number of conflicts that are shown. They must fit into a message to the worker.
 const MOST: usize = 20;
@@ -20,6 +21,8 @@ impl Parent {
     /// Looks for conflicts, and logs the new ones.
     pub(super) fn look_for_conflicts(&mut self) {
         self.next_conflicts = Instant::now() + REPAIR_INTERVAL;
+        let has_strays =
+            self.serving.as_mut().is_some_and(|it| it.member.has_strays(it.reconciler.strays()));
         let Some(serving) = &self.serving else { return };
         let name = &serving.config.interface.name;
         let others = self.addresses_of_others(name, |_, _| true);
@@ -35,6 +38,7 @@ impl Parent {
             found.extend(by_way.iter().filter_map(|(way, all)| describe(all, way, name)));
         }
         found.extend(serving.sockets.problems().cloned());
+        found.extend(has_strays.then(|| STRAY_WARNING.to_owned()));
         found.truncate(MOST);
         for new in found.iter().filter(|conflict| !serving.conflicts.contains(conflict)) {
             warn!("{new}");

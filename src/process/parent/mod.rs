@@ -17,6 +17,7 @@ mod conflicts;
 mod container;
 mod following;
 mod kept;
+mod member;
 mod names;
 mod record;
 mod removed;
@@ -329,6 +330,7 @@ impl Parent {
         self.next_check = Instant::now() + CHECK_INTERVAL;
         self.names.end_late();
         self.follow();
+        self.serving.iter_mut().for_each(|serving| serving.poll_alertmanager(self.is_sidecar));
         // `apply` has logged the error, and `hushwire status` shows it.
         self.apply();
         if self.starting.as_ref().is_some_and(|it| it.worker.silence.exceeds(START_TIMEOUT)) {
@@ -427,7 +429,7 @@ impl Parent {
             FromWorker::Count => {
                 let refused = serving.reconciler.refused().unwrap_or_default();
                 if let Some(worker) = &serving.worker {
-                    worker.send(&ToWorker::Counted(refused), &[]);
+                    worker.send(&ToWorker::Counted(refused, serving.reconciler.strays()), &[]);
                 }
             }
             FromWorker::Reload => self.reload(),

@@ -13,14 +13,17 @@ use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::child::Child;
 use super::container;
+use super::member::{self, MemberWatch};
 use super::sockets::Sockets;
 use super::standing::Standing;
+use crate::alertmanager::strict;
+use crate::config::strict::Strict;
 use crate::config::{self, Config, Errors, Mtu, Peer, Revoked, Rule};
 use crate::docker::Endpoint;
 use crate::overlay::{self, Overlay, Place, Reconciler};
 use crate::process::clock;
 use crate::process::error::Error;
-use crate::process::link::State;
+use crate::process::link::{State, ToWorker};
 use crate::status::{ConfigurationStatus, ParentStatus};
 use crate::sys::sandbox;
 
@@ -32,6 +35,7 @@ pub(super) struct Text {
     pub(super) text: String,
     /// The configuration for all machines.
     config: Config,
+    strict: Strict,
     /// The problem of the file if this is not its text, but the last one that worked.
     pub(super) problem: Option<String>,
     /// Public keys that the file no longer has. No peer may use them.
@@ -49,10 +53,10 @@ impl Text {
     /// # Errors
     /// All errors, except those of keys.
     pub(super) fn read(text: String, path: &Path) -> Result<Self, Errors> {
-        let config = config::parse_for_all(&text, path)?;
+        let (config, config::Additions { strict, .. }) = config::parse_with_additions(&text, path)?;
         let (hash, loaded) = (hash(&text), clock::unix_time());
         let (revoked, settings) = (Revoked::new(), OnceCell::new());
-        Ok(Self { text, config, problem: None, revoked, settings, hash, loaded })
+        Ok(Self { text, config, strict, problem: None, revoked, settings, hash, loaded })
     }
 
     /// Returns the file for the changes of `wg set`.
@@ -107,6 +111,7 @@ pub(super) struct Serving {
     pub(super) conflicts: Vec<String>,
     /// Overlay addresses of peers to which packets leave by another interface.
     pub(super) astray: Vec<IpAddr>,
+    pub(super) member: MemberWatch,
 }
 
 impl Serving {
@@ -132,6 +137,7 @@ impl Serving {
             unsaved: None,
             conflicts: Vec::new(),
             astray: Vec::new(),
+            member: MemberWatch::default(),
         }
     }
 
@@ -179,6 +185,29 @@ impl Serving {
                 other.remove();
                 Err(error)
             }
+        }
+    }
+
+    /// Declares the rules for `strict`, with the present uids of its users.
+    pub(super) fn confine(&mut self, is_sidecar: bool) {
+        let here = strict::confined(&self.text.strict, &self.config, is_sidecar);
+        self.reconciler.confine(self.text.strict != Strict::Off, here);
+    }
+
+    /// Tells the worker if Alertmanager has started since the last call.
+    pub(super) fn poll_alertmanager(&mut self, is_sidecar: bool) {
+        let Some(own) = self.config.own_address() else { return };
+        let list = || member::listeners((own, self.config.gossip_port()).into());
+        let listeners = match self.reconciler.place() {
+            Place::Own => list(),
+            _ => self.reconciler.in_its_namespace(list).unwrap_or(Ok(Vec::new())),
+        };
+        if listeners.is_ok_and(|listeners| self.member.has_started(listeners)) {
+            if let Some(worker) = &self.worker {
+                worker.send(&ToWorker::AlertmanagerStarted, &[]);
+            }
+            // Its user may be new, or dynamic.
+            self.confine(is_sidecar);
         }
     }
 

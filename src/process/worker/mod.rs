@@ -40,13 +40,13 @@ use crate::process::clock::Clock;
 use crate::process::error::Error;
 use crate::process::link::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::{Signals, block_on, new_device};
-use crate::status::Refused;
+use crate::status::{Refused, STRAY_DROPS};
 use crate::sys::locked;
 use crate::sys::sandbox::{self, Files, Rights};
 use crate::sys::tun::Tun;
 use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Device, Health, PublicKey};
-use crate::uapi::{Call, Errno, ReloadOutcome, Reply, Request, render_get};
+use crate::uapi::{Call, Errno, ReloadOutcome, Reply, Request, render_get, with_label};
 use cluster::Look;
 use endpoints::{Endpoints, content};
 use interfaces::Interfaces;
@@ -310,9 +310,10 @@ impl Worker {
                     let _ = reply.send(result.map(|()| answer));
                 }
             }
-            ToWorker::Counted(refused) => {
+            ToWorker::AlertmanagerStarted => drop(self.packets.with(Device::begin_join).await),
+            ToWorker::Counted(refused, strays) => {
                 if let Some(Question::Status(reply)) = self.question.take() {
-                    let _ = reply.send(self.status(refused).await);
+                    let _ = reply.send(self.status(refused, strays).await);
                 }
             }
             ToWorker::Tun => match fds.pop().map(Tun::from_fd) {
@@ -372,10 +373,12 @@ impl Worker {
     /// Answers a request on the control socket.
     async fn answer(&mut self, Call { request, reply, sent }: Call) {
         let answer = match request {
-            Request::Get => match self.packets.snapshot().await {
-                Ok(device) => {
+            Request::Get => match self.packets.with(|it, now| (it.snapshot(now), it.label())).await
+            {
+                Ok((device, label)) => {
                     let fwmark = self.config.interface.fwmark;
-                    Reply::Get(render_get(&device, self.port, fwmark, &self.clock.wall()))
+                    let text = render_get(&device, self.port, fwmark, &self.clock.wall());
+                    Reply::Get(with_label(text, &label))
                 }
                 Err(_) => Reply::Refused(Errno::Io),
             },
@@ -396,19 +399,12 @@ impl Worker {
     }
 
     /// Returns the status, with the number of refused packets.
-    async fn status(&self, refused: Refused) -> Reply {
-        match self.packets.snapshot().await {
-            Ok(device) => Reply::Status(Box::new(report::status(
-                &self.config,
-                &self.state,
-                refused,
-                self.port,
-                &self.rights,
-                &device,
-                &self.clock,
-            ))),
-            Err(_) => Reply::Refused(Errno::Io),
-        }
+    async fn status(&self, refused: Refused, strays: u64) -> Reply {
+        let Ok(device) = self.packets.snapshot().await else { return Reply::Refused(Errno::Io) };
+        let Self { config, state, port, rights, clock, .. } = self;
+        let mut status = report::status(config, state, refused, *port, rights, &device, clock);
+        status.drops.insert(STRAY_DROPS.to_owned(), strays);
+        Reply::Status(Box::new(status))
     }
 
     /// Sends the outcome of a reload to the clients that have requested it.

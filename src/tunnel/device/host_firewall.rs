@@ -5,11 +5,10 @@ use std::time::Instant;
 
 use super::Device;
 use crate::ip::Headers;
-use crate::offload::Joiner;
 use crate::tcp::{ACK, RST, SYN, Segment};
 use crate::tunnel::PeerId;
 use crate::tunnel::keys::PublicKey;
-use crate::tunnel::peer::Peer;
+use crate::tunnel::peer::{Peer, deliver};
 use crate::tunnel::way_in::{GossipPort, Test};
 
 impl Device {
@@ -117,13 +116,5 @@ impl Device {
     pub fn gossip_port_state(&self) -> GossipPort {
         let found = self.peers.values().map(|peer| peer.connections.gossip_port());
         found.max().unwrap_or_default()
-    }
-}
-
-/// Queues a packet for the TUN, as if it had come out of the tunnel.
-fn deliver(packets: &mut Joiner, packet: &[u8]) {
-    if let Some(headers) = Headers::of(packet) {
-        packets.reserve(packet.len()).copy_from_slice(packet);
-        packets.push(&headers);
     }
 }

@@ -1,0 +1,104 @@
+//! Finds members of the cluster outside the overlay, to which the others send plaintext, and checks `strict`.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{Finding, Place, Seen};
+use crate::alertmanager::discover::{self, Process};
+use crate::alertmanager::strict;
+use crate::config::strict::Strict;
+use crate::config::{self, Config};
+use crate::members::{self, Member};
+use crate::status::{PeerStatus, Status};
+use crate::uapi::fetch_label;
+
+/// The paragraph of the manual.
+pub(super) const STRAY: &str = "Member outside the overlay";
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the members outside the overlay. `listed` are the members that the local API reports.
+pub(super) fn find(
+    seen: &Seen,
+    status: &Status,
+    place: &Place,
+    listed: Vec<SocketAddr>,
+) -> Vec<SocketAddr> {
+    let Some(config) = &seen.config else { return Vec::new() };
+    let mut all = BTreeSet::from_iter(listed);
+    // A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
+    let reachable = status.peers.iter().filter(|peer| peer.up && peer.trouble.is_none());
+    let unlisted = reachable.filter_map(|peer| {
+        let (_, configured) = seen.configured(peer).filter(|(_, it)| it.has_alertmanager)?;
+        let address = SocketAddr::new(config.address_of(configured)?, config.gossip_port());
+        let is_allowed =
+            config.rules_for(configured).is_none_or(|it| config.gossip_refused_by(it).is_empty());
+        (is_allowed && !all.contains(&address))
+            .then(|| Member { name: peer.label().to_owned(), address })
+    });
+    let unlisted: Vec<_> = unlisted.collect();
+    let label = fetch_label(&seen.interface).unwrap_or_default();
+    let states = place.inside(|| members::ask(&unlisted, &label, TIMEOUT)).unwrap_or_default();
+    all.extend(states.iter().flatten().flat_map(|state| &state.alive).map(|(address, _)| *address));
+
+    all.retain(|address| !config.is_in_overlay(address.ip()));
+    all.into_iter().collect()
+}
+
+/// Returns the failure for a member outside the overlay.
+pub(super) fn failure(seen: &Seen, status: &Status, address: SocketAddr) -> Finding {
+    let is_there = |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| it.ip() == address.ip());
+    let machine = status.peers.iter().find(is_there).map(|peer| format!(" ({})", peer.label()));
+    let (effect, prevention) = match configured(seen) {
+        Strict::Off => {
+            ("members that list it send it silences in plaintext", ". Then set strict in [filter]")
+        }
+        _ => ("strict blocks gossip with it, so alerts can be notified twice", ""),
+    };
+    let text = format!(
+        "member {address}{} is outside the overlay: {effect}; on its machine, run `hushwire attach UNIT`, or start it \
+         through `hushwire exec`{prevention}",
+        machine.unwrap_or_default()
+    );
+    Finding::failed(&text, STRAY)
+}
+
+/// Returns `strict` of the configuration file, or of the last good one.
+fn configured(seen: &Seen) -> Strict {
+    let paths = seen.config.iter().map(|config| &config.path).chain([&seen.kept]);
+    let mut parsed = paths.filter_map(|path| {
+        config::parse_with_additions(&config::strict::reveal(&config::read(path).ok()?), path).ok()
+    });
+    parsed.next().map(|(_, additions)| additions.strict).unwrap_or_default()
+}
+
+/// Proposes `strict`, or fails if it misses the user of the Alertmanager that runs here.
+pub(super) fn check_strict(
+    seen: &Seen,
+    config: &Config,
+    place: &Place,
+    process: Option<Process>,
+) -> Option<Finding> {
+    let uid = process.filter(|_| matches!(place, Place::Own)).and_then(|process| process.uid());
+    let value = match (uid, place) {
+        (Some(uid), _) => format!("{:?}", strict::user_name(uid)),
+        (None, Place::Own) if !discover::is_in_sidecar() => "\"USER\"".to_owned(),
+        _ => "true".to_owned(),
+    };
+    match (configured(seen), uid) {
+        (Strict::Off, _) if config.filter.is_some() => Some(Finding {
+            cure: Some(format!(
+                "to block plaintext to such a member, add below [filter] once all machines run 0.4 or later:\nstrict = {value}"
+            )),
+            ..Finding::good("it lists no member outside the overlay".into())
+        }),
+        (Strict::Users(users), Some(uid)) if !strict::uids(&users).contains(&uid) => {
+            let text = format!(
+                "it runs as {value}, which strict does not name; add that user to strict in [filter]"
+            );
+            Some(Finding::failed(&text, STRAY))
+        }
+        _ => None,
+    }
+}
