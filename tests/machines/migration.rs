@@ -9,12 +9,14 @@
 //! The same goes from machine2 to machine1. socat brings the datagrams to HAProxy. There is no TLS here, which makes
 //! no difference to Alertmanager.
 
+use std::process::Command;
+
 use crate::alerts::{Alerts, CONFIGURATION};
-use crate::rolling::wait_for_cluster;
-use crate::support::alertmanager::Alertmanager;
+use crate::doctor::failures;
+use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
-use crate::support::process::Process;
+use crate::support::process::{Process, need, succeed};
 use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{Scratch, seconds, wait_for};
 
@@ -39,34 +41,42 @@ listen from-peer-udp
     server socat unix@/run/from-peer.sock
 ";
 
-#[test]
-fn each_alert_is_notified_once_in_a_move_from_a_cluster_without_a_tunnel() {
-    let lab = Lab::new(2);
-    let flags = |own, peer| {
-        [
-            format!("--cluster.advertise-address=192.0.2.{own}:9094"),
+/// The options of `hushwire exec` and `hushwire attach` in each step.
+const STEPS: [&[&str]; 3] = [&["--migrate", "listen"], &["--migrate", "advertise"], &[]];
+
+/// Returns the flags of both members of a plaintext cluster. `kind` is `listen` or `advertise`.
+fn plaintext(kind: &str) -> [Vec<String>; 2] {
+    [(1, 2), (2, 1)].map(|(own, peer)| {
+        vec![
+            format!("--cluster.{kind}-address=192.0.2.{own}:9094"),
             format!("--cluster.peer=192.0.2.{peer}:9094"),
         ]
-    };
-    move_cluster(&lab, [&flags(1, 2), &flags(2, 1)], &[], ());
+    })
+}
+
+#[test]
+fn each_alert_is_notified_once_in_a_move_from_a_cluster_without_a_tunnel() {
+    move_cluster(&Lab::new(2), &plaintext("advertise"), &STEPS[1..], ());
 }
 
 #[test]
 fn each_alert_is_notified_once_in_a_move_from_explicit_addresses() {
-    let lab = Lab::new(2);
-    let flags = |listen: &str, own, peer| {
-        [
-            format!("--cluster.{listen}-address=192.0.2.{own}:9094"),
-            format!("--cluster.peer=192.0.2.{peer}:9094"),
-        ]
-    };
-    let on_all = |own, peer| {
-        let mut flags = flags("advertise", own, peer).to_vec();
-        flags.push("--cluster.listen-address=0.0.0.0:9094".to_owned());
-        flags
-    };
-    let first = [(1, &on_all(1, 2)[..]), (2, &on_all(2, 1))];
-    move_cluster(&lab, [&flags("listen", 1, 2), &flags("listen", 2, 1)], &first, ());
+    move_cluster(&Lab::new(2), &plaintext("listen"), &STEPS, ());
+}
+
+#[test]
+fn each_alert_is_notified_once_in_a_move_from_a_cluster_with_tls() {
+    let scratch = Scratch::new("tls");
+    let script = "
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout key -out cert \
+            -addext subjectAltName=IP:192.0.2.1,IP:192.0.2.2,IP:10.99.0.1,IP:10.99.0.2
+        files=\"cert_file: $PWD/cert, key_file: $PWD/key\"
+        echo \"{tls_server_config: {$files}, tls_client_config: {$files, ca_file: $PWD/cert}}\" >tls.yml";
+    need("openssl");
+    succeed(Command::new("sh").args(["-ec", script]).current_dir(scratch.path()));
+    let tls = format!("--cluster.tls-config={}/tls.yml", scratch.path().display());
+    let flags = plaintext("listen").map(|flags| [flags, vec![tls.clone()]].concat());
+    move_cluster(&Lab::new(2), &flags, &STEPS, ());
 }
 
 #[test]
@@ -79,7 +89,7 @@ fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
         "peer=127.0.0.1:8084",
     ];
     let flags = flags.map(|flag| format!("--cluster.{flag}"));
-    move_cluster(&lab, [&flags, &flags], &[(1, &flags[1..])], old_way);
+    move_cluster(&lab, &[flags.to_vec(), flags.to_vec()], &STEPS, old_way);
 }
 
 /// Starts HAProxy and socat on a machine, which is connected to machine `peer`.
@@ -102,28 +112,32 @@ fn old_way(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
     (scratch, processes)
 }
 
-/// Starts Alertmanagers with their old flags, and then one after the other with those of hushwire. Before that, the
-/// machines in `first` get these flags.
-fn move_cluster(lab: &Lab, old: [&[String]; 2], first: &[(usize, &[String])], old_way: impl Sized) {
+/// Starts Alertmanagers with their old flags, and restarts one after the other through the launcher for each step.
+fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], old_way: impl Sized) {
     Alerts::watch(lab, 2, |alerts| {
         let start =
-            |number| Alertmanager::start_with(lab.machine(number), CONFIGURATION, old[number - 1]);
+            |number| Alertmanager::start_with(lab.machine(number), CONFIGURATION, &old[number - 1]);
         // One after the other: HAProxy and socat never form a cluster if both ends start at once.
         let mut alertmanagers = [start(1), start(2)];
         wait_until_ready(&alertmanagers);
         alerts.fire();
 
         let tunnels = Tunnel::start_all(lab, &Identity::all(2, Family::V4, &[Family::V4]));
-        let [one, two] = [0, 1].map(|index: usize| tunnels[index].alertmanager_flags());
-        let moves = [(2, &two[..]), (1, &one)];
-        for (step, (number, flags)) in first.iter().copied().chain(moves).enumerate() {
-            println!("machine{number} restarts with {}", flags.join(" "));
-            alertmanagers[number - 1].restart(flags);
-            match step < first.len() {
-                true => wait_until_ready(&alertmanagers),
-                false => wait_for_cluster(&tunnels[0]),
+        for (step, index) in steps.iter().flat_map(|step| [(step, 1), (step, 0)]) {
+            alertmanagers[index].restart_through(&tunnels[index].launcher(step), &old[index]);
+            wait_until_ready(&alertmanagers);
+            for (from, to) in [(0, 1), (1, 0)] {
+                let id = alertmanagers[from].silence("in a migration");
+                let (_, time) = alertmanagers[to].wait_for_silence(&id, seconds(2));
+                println!("machine{} with {step:?}: a silence takes {time:.1?}", index + 1);
             }
+            let found = failures(&tunnels[index].hushwire("doctor", &[]));
+            assert_eq!(found.contains(&"Alertmanager: Migration".to_owned()), !step.is_empty());
             alerts.wait_for_notifications();
+        }
+        for (alertmanager, tunnel) in alertmanagers.iter().zip(&tunnels) {
+            alertmanager.wait_for_members(&members(2, Family::V4), seconds(10));
+            assert_eq!(tunnel.status().drops["member_outside_overlay"], 0, "gossip was dropped");
         }
         drop(old_way);
         alerts.assert_notified_once();

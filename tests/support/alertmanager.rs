@@ -41,10 +41,21 @@ impl<'lab> Alertmanager<'lab> {
         configuration: &str,
         flags: &[String],
     ) -> Self {
+        Self::start_through(machine, &[], configuration, flags)
+    }
+
+    /// Starts Alertmanager through another command, such as [`Tunnel::launcher`].
+    #[track_caller]
+    pub(crate) fn start_through(
+        machine: &'lab Machine,
+        before: &[String],
+        configuration: &str,
+        flags: &[String],
+    ) -> Self {
         let scratch = Scratch::new("alertmanager");
         std::fs::write(scratch.path().join("alertmanager.yml"), configuration)
             .expect("cannot write a file");
-        let process = launch(machine, &scratch, flags);
+        let process = launch(machine, before, &scratch, flags);
         let web = SocketAddr::from(([127, 0, 0, 1], 9093));
         let mut this = Self { machine, web, process, scratch };
         this.wait_until_it_answers();
@@ -54,9 +65,19 @@ impl<'lab> Alertmanager<'lab> {
     /// Ends Alertmanager and starts it with other cluster flags. It keeps its data.
     #[track_caller]
     pub(crate) fn restart(&mut self, flags: &[String]) {
+        self.restart_through(&[], flags);
+    }
+
+    /// Does the same through another command.
+    #[track_caller]
+    pub(crate) fn restart_through(&mut self, before: &[String], flags: &[String]) {
         self.process.terminate(seconds(20));
-        self.process = launch(self.machine, &self.scratch, flags);
+        self.process = launch(self.machine, before, &self.scratch, flags);
         self.wait_until_it_answers();
+    }
+
+    pub(crate) fn process(&mut self) -> &mut Process {
+        &mut self.process
     }
 
     #[track_caller]
@@ -168,17 +189,18 @@ impl<'lab> Alertmanager<'lab> {
     }
 }
 
-fn launch(machine: &Machine, scratch: &Scratch, flags: &[String]) -> Process {
+fn launch(machine: &Machine, before: &[String], scratch: &Scratch, flags: &[String]) -> Process {
     let path = |name: &str| scratch.path().join(name).display().to_string();
     let mut arguments = vec![
+        "prometheus-alertmanager".to_owned(),
         format!("--config.file={}", path("alertmanager.yml")),
         format!("--storage.path={}", path("data")),
         "--web.listen-address=127.0.0.1:9093".to_owned(),
         "--log.level=debug".to_owned(),
     ];
     arguments.extend_from_slice(flags);
-    let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
-    machine.start("prometheus-alertmanager", &arguments)
+    let arguments: Vec<_> = before.iter().chain(&arguments).map(String::as_str).collect();
+    machine.start(arguments[0], &arguments[1..])
 }
 
 /// Returns the gossip addresses of machines 1 to `count`, as Alertmanager shows them.

@@ -218,6 +218,13 @@ impl<'lab> Tunnel<'lab> {
         text.split_whitespace().map(str::to_owned).collect()
     }
 
+    /// Returns the words before a command that run it through `hushwire exec`, with these options.
+    pub(crate) fn launcher(&self, options: &[&str]) -> Vec<String> {
+        let config = self.config_path().display().to_string();
+        let words = [&[HUSHWIRE, "exec", "--config", &config], options, &["--"]].concat();
+        words.into_iter().map(str::to_owned).collect()
+    }
+
     /// Returns the output of `hushwire status --json`.
     #[track_caller]
     pub(crate) fn status(&self) -> Status {
