@@ -5,6 +5,9 @@
 //! others. Rules that can be tested at a lower level are tested in `src/` and `tests/`.
 //!
 //! - [`cluster`]: two and three Alertmanagers gossip, in every mix of address families and in every size
+//! - [`launcher`]: `hushwire exec` always starts Alertmanager; [`join`]: unreachable peers do not delay it
+//! - [`stray`]: a member outside the overlay is detected, and gets no plaintext with `strict`
+//! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
 //! - [`start`]: both ends start and send at the same moment
 //! - [`interop`]: wireguard-go and boringtun-cli as peers
@@ -60,7 +63,9 @@ mod endpoints;
 mod fallback;
 mod host_firewall;
 mod interop;
+mod join;
 mod keys;
+mod launcher;
 mod lifecycle;
 mod load;
 mod metrics;
@@ -80,8 +85,10 @@ mod rights;
 mod rolling;
 mod rulesets;
 mod service;
+mod sidecar;
 mod start;
 mod stranger;
+mod stray;
 #[expect(dead_code, reason = "other suites and the bench use the rest")]
 #[path = "../support/mod.rs"]
 mod support;

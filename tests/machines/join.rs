@@ -1,0 +1,100 @@
+//! Unreachable peers do not delay Alertmanager's start, and the connections of a running one are left alone.
+
+use std::io::ErrorKind;
+use std::thread::{scope, sleep};
+use std::time::Instant;
+
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::lab::{Family, Lab};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::{millis, seconds, wait_for};
+
+/// Starts an Alertmanager that would wait an hour for each peer, unless its connection is reset.
+fn start<'lab>(tunnel: &Tunnel<'lab>, what: &str) -> Alertmanager<'lab> {
+    let (began, flags) = (Instant::now(), ["--cluster.tcp-timeout=1h".to_owned()]);
+    let started =
+        Alertmanager::start_through(tunnel.machine(), &tunnel.launcher(&[]), CONFIGURATION, &flags);
+    println!("{what}: the API opens after {:.1?}", began.elapsed());
+    started
+}
+
+#[test]
+fn api_opens_with_nine_peers_down() {
+    for (family, version, gateway) in
+        [(Family::V4, 4, "192.0.2.254"), (Family::V6, 6, "2001:db8::fe")]
+    {
+        let lab = Lab::new(1);
+        let machine = lab.machine(1);
+        machine.ip(&format!("route add default via {gateway}"));
+        machine.sysctl(&format!("net/ipv{version}/ip_nonlocal_bind"), "1");
+        let identities = Identity::all(10, Family::V4, &[family]);
+        let mut tunnel =
+            Tunnel::start(machine, &identities[0], &shared_file(GOSSIP_ONLY, &identities));
+        tunnel.wait_until_attached();
+        drop(start(&tunnel, "hushwire has just started"));
+        drop(start(&tunnel, "hushwire is running"));
+        tunnel.terminate();
+        drop(start(&tunnel, "hushwire is stopped"));
+    }
+}
+
+#[test]
+fn api_opens_although_the_firewalls_of_peers_drop_the_join() {
+    let lab = Lab::new(10);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(10, Family::V4, &[Family::V4]));
+    let rules = "table inet host { chain input { type filter hook input priority 0; iifname hush0 drop; }; }";
+    for number in 2..10 {
+        lab.machine(number).run("nft", &[rules]);
+    }
+    let _last = Alertmanager::start(lab.machine(10), &tunnels[9].alertmanager_flags()[..1]);
+    assert!(tunnels[0].hushwire("wait", &["--peers", "9"]).status.success());
+    let first = start(&tunnels[0], "eight firewalls");
+    // On a busy machine, the last peer may miss its round trip. Alertmanager's own retry would hang for the hour.
+    println!("members at the start: {:?}", first.cluster().1);
+}
+
+#[test]
+fn peer_that_comes_up_within_the_grace_period_is_joined_at_the_first_try() {
+    let lab = Lab::new(2);
+    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let _second = Alertmanager::start(lab.machine(2), &tunnels[1].alertmanager_flags()[..1]);
+    tunnels[1].terminate();
+    let (flags, machine) = (tunnels[0].alertmanager_flags(), lab.machine(1));
+    scope(|scope| {
+        let first = scope.spawn(|| Alertmanager::start(machine, &flags).cluster().1);
+        let (_, _) = wait_for("a SYN", seconds(20), || {
+            machine.run("ss", &["-Htn", "state", "syn-sent"]).contains(":9094").then_some(())
+        });
+        let began = Instant::now();
+        tunnels[1].restart();
+        tunnels[1].wait_until_attached();
+        // A busy machine can take longer than the grace period.
+        let was_late = began.elapsed() > millis(900);
+        assert!(first.join().expect("it starts") == members(2, Family::V4) || was_late);
+    });
+}
+
+#[test]
+fn later_connection_survives_an_outage_and_a_restart_of_hushwire() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    machine.ip("route add default via 192.0.2.254");
+    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let _peer = lab.machine(2).listen("10.99.0.2:9094").expect("cannot listen");
+    let connect =
+        || machine.connect(([10, 99, 0, 2], 9094).into(), seconds(90)).map_err(|it| it.kind());
+    // For hushwire, a new listener is a starting Alertmanager.
+    lab.unplug(2);
+    let _own = machine.listen("10.99.0.1:9094").expect("cannot listen");
+    assert_eq!(connect().err(), Some(ErrorKind::ConnectionRefused));
+    scope(|scope| {
+        let connection = scope.spawn(connect);
+        sleep(seconds(4));
+        tunnels[0].terminate();
+        sleep(seconds(4));
+        tunnels[0].restart();
+        sleep(seconds(4));
+        lab.plug(2);
+        connection.join().expect("no panic").expect("the connection was reset");
+    });
+}

@@ -1,0 +1,120 @@
+//! An Alertmanager rejoins the cluster with its underlay address: every machine names it, and `strict` stops the leak.
+
+use std::io::ErrorKind;
+
+use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::lab::{Family, Lab};
+use crate::support::machine::Machine;
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::{http, random_text, seconds, wait_for};
+
+/// Counts gossip on the underlay.
+const COUNTER: &str = "table inet seen { chain in { type filter hook prerouting priority -500; \
+    iifname eth0 meta l4proto { tcp, udp } th dport 9094 counter; }; }";
+
+fn has_received_plaintext(machine: &Machine) -> bool {
+    !machine.run("nft", &["list table inet seen"]).contains("packets 0 ")
+}
+
+/// Restarts the second of two members without its flags. Returns true if it gets plaintext.
+fn leaks(strict: &str) -> bool {
+    let lab = Lab::new(3);
+    let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+    identities[2].extra = "alertmanager = false".into();
+    let head = format!("{GOSSIP_ONLY}{strict}\n[metrics]\nlisten = \":9586\"\n");
+    let tunnels = Tunnel::start_all_with(&lab, &head, &identities);
+    let [first, mut second] = [0, 1].map(|index: usize| {
+        let flags =
+            [tunnels[index].alertmanager_flags(), vec!["--cluster.reconnect-interval=1s".into()]];
+        Alertmanager::start(tunnels[index].machine(), &flags.concat())
+    });
+    first.wait_for_members(&members(2, Family::V4), seconds(20));
+    let strays = || {
+        let (_, text) =
+            http::request(lab.machine(1), ([127, 0, 0, 1], 9586).into(), "GET", "/metrics", "")
+                .ok()?;
+        let series = "hushwire_dropped_packets_total{reason=\"member_outside_overlay\"} ";
+        text.lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
+    };
+    assert_eq!(strays(), Some(0));
+    let healthy = crate::doctor::diagnosed(&tunnels[0], "healthy", &[]);
+    assert_eq!(healthy.contains("strict = \"root\""), strict.is_empty(), "{healthy}");
+
+    lab.machine(2).run("nft", &[COUNTER]);
+    second.restart(&["--cluster.advertise-address=192.0.2.2:9094".into()]);
+    wait_for("the metric to rise", seconds(30), || strays().filter(|count| *count > 0));
+    first.silence(&random_text(2000));
+    for tunnel in &tunnels {
+        let (said, _) = wait_for("doctor to name the member", seconds(30), || {
+            Some(tunnel.said("doctor"))
+                .filter(|said| said.to_lowercase().contains("member 192.0.2.2:9094"))
+        });
+        println!("{said}");
+        assert_eq!(said.contains("in plaintext"), strict.is_empty(), "{said}");
+        assert!(!said.contains("the firewall keeps gossip"), "{said}");
+    }
+    wait_for("a warning in the status", seconds(20), || {
+        tunnels[0].said("status").contains("gossiped to a member outside").then_some(())
+    });
+    let waited = tunnels[0].hushwire("wait", &["--cluster", "--timeout", "3"]);
+    assert_eq!(waited.status.code(), Some(1));
+    has_received_plaintext(lab.machine(2))
+}
+
+#[test]
+fn stray_member_is_named_on_every_machine() {
+    assert!(leaks(""), "the test cannot see plaintext");
+}
+
+#[test]
+fn stray_member_gets_no_plaintext_with_strict() {
+    assert!(!leaks("strict = \"root\""));
+}
+
+#[test]
+fn strict_spares_other_users_loopback_and_other_overlays() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let mut tunnels = Tunnel::start_all(&lab, &identities);
+    let mut others = Identity::all(2, Family::V4, &[Family::V6]);
+    for (number, identity) in (1..).zip(&mut others) {
+        identity.endpoint = Some(format!("192.0.2.{number}:51821"));
+    }
+    let _others = Tunnel::start_all_with(&lab, "[interface]\nname = \"hush1\"", &others);
+    let _listeners = [lab.machine(2).listen("[::]:9094"), machine.listen("127.0.0.1:9094")];
+    let connect = |address: &str| {
+        let address = format!("{address}:9094").parse().expect("an address");
+        machine.connect(address, seconds(30)).map(drop).map_err(|error| error.kind())
+    };
+    let refused = Err(ErrorKind::ConnectionRefused);
+    for (value, expected, warning) in [
+        ("true", refused, ""),
+        ("54321", Ok(()), ""),
+        ("\"no-such-user\"", Ok(()), "strict has no effect"),
+        ("false", Ok(()), ""),
+        ("[\"no-such-user\", \"root\"]", refused, "all programs of root"),
+    ] {
+        tunnels[0]
+            .write_config(&shared_file(&format!("{GOSSIP_ONLY}strict = {value}"), &identities));
+        assert!(tunnels[0].hushwire("reload", &[]).status.success());
+        for address in ["192.0.2.2", "[2001:db8::2]"] {
+            assert_eq!(connect(address), expected, "{value}: {address}");
+        }
+        for address in ["10.99.0.2", "[fd99::2]", "127.0.0.1"] {
+            assert_eq!(connect(address), Ok(()), "{value}: {address}");
+        }
+        let said = String::from_utf8(tunnels[0].hushwire("check", &[]).stderr).expect("text");
+        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(said.contains(warning) && said.is_empty() == warning.is_empty(), "{value}: {said}");
+    }
+
+    // The rule is in a saved rule set, and in the table that is installed at boot from the last good file.
+    tunnels[0].terminate();
+    machine.run("sh", &["-ec", "nft list table inet hushwire_hush0 >/run/saved; nft delete table inet hushwire_hush0; nft -f /run/saved"]);
+    assert_eq!((connect("192.0.2.2"), connect("[fd99::2]")), (refused, Ok(())));
+    machine.run("nft", &["delete table inet hushwire_hush0"]);
+    tunnels[0].write_config("broken");
+    assert!(tunnels[0].hushwire("firewall", &[]).status.success());
+    assert_eq!(connect("192.0.2.2"), refused);
+}
