@@ -1,10 +1,12 @@
-//! Users of versions 0.1 and 0.2 wrote configuration, commands and names of files. All of it goes on working.
+//! Users of versions 0.1, 0.2 and 0.3 wrote configuration, commands, names of files and Rust. All of it goes on working.
 //!
 //! `promises/` has them, each with the version that allowed it. `config_files/` has whole files, and
 //! `running/status_of_0_1.json` the fields of `hushwire status --json`.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
+#[path = "promises/api_of_0_3.rs"]
+mod api_of_0_3;
 #[expect(dead_code, reason = "other suites use the rest")]
 #[path = "support/mod.rs"]
 mod support;
@@ -13,6 +15,7 @@ use std::fs;
 use std::path::Path;
 
 use hushwire::config::{Environment, load};
+use hushwire::tunnel::PrivateKey;
 use support::lab::{Family, Lab};
 use support::machine::Machine;
 use support::process::need;
@@ -127,6 +130,28 @@ fn commands_of_earlier_versions_do_the_same() {
     }
     assert!(broken.is_empty(), "scripts of users would break:\n\n{broken}");
     assert!(count > 20, "only {count} commands found");
+}
+
+/// Version 0.3 wrote these files for /run/hushwire.toml. It was stopped once, and machine3 was removed meanwhile.
+#[test]
+fn state_of_version_0_3_is_read() {
+    let machine = Machine::new("machine1");
+    let state = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/state_of_0_3");
+    let script = "cd /run; cp -r \"$0\" state; (cat state/*.toml; echo broken) >hushwire.toml
+        umask 077; echo \"$1\" >private.key";
+    machine.run("sh", &["-ec", script, state, &PrivateKey::from_random([1; 32]).to_base64()]);
+    let _hushwire = machine.start(HUSHWIRE, &["up", "--config", "/run/hushwire.toml"]);
+    machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
+
+    let flags = machine.run(HUSHWIRE, &["exec", "--config", "/run/hushwire.toml", "--", "echo"]);
+    assert_eq!(flags, "--cluster.listen-address=10.99.0.1:9094 --cluster.peer=10.99.0.2:9094\n");
+    assert!(machine.run("nft", &["list chain inet hushwire_hush0 beside"]).contains("10.99.0.3"));
+    let history =
+        ["TZ=UTC", HUSHWIRE, "doctor", "--interface", "hush0", "--at", "2026-12-25T13:52:25Z"];
+    let history = String::from_utf8(machine.attempt("env", &history).stdout).expect("text");
+    for part in ["13:52:09", "no route", "13:52:15", "13:52:20", "stopped"] {
+        assert!(history.contains(part), "no {part} in:\n{history}");
+    }
 }
 
 /// Installs hushwire and the files in a directory where users have them.
