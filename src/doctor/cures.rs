@@ -140,7 +140,7 @@ pub(super) fn cure(cluster: &Cluster, cause: &Cause) -> (String, &'static str) {
             (format!("run `hushwire doctor` on {one}, which has the reason"), "Interface")
         }
         Kind::NoAlertmanager => (
-            format!("start it on {one}; if it runs, `hushwire doctor` there has the fix"),
+            format!("start it on {one}, through `hushwire attach UNIT` or `hushwire exec`"),
             "Gossip port",
         ),
     }

@@ -10,6 +10,7 @@ use crate::alertmanager::strict;
 use crate::config::strict::Strict;
 use crate::config::{self, Config};
 use crate::members::{self, Member};
+use crate::process::{Kept, Removed};
 use crate::status::{PeerStatus, Status};
 use crate::uapi::fetch_label;
 
@@ -42,7 +43,9 @@ pub(super) fn find(
     let states = place.inside(|| members::ask(&unlisted, &label, TIMEOUT)).unwrap_or_default();
     all.extend(states.iter().flatten().flat_map(|state| &state.alive).map(|(address, _)| *address));
 
-    all.retain(|address| !config.is_in_overlay(address.ip()));
+    // The firewall blocks the addresses of removed machines.
+    let removed = Removed::listed(&Kept::of(&config.path, seen.kept.parent()));
+    all.retain(|it| !config.is_in_overlay(it.ip()) && !removed.contains(&it.ip().into()));
     all.into_iter().collect()
 }
 
