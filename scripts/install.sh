@@ -14,7 +14,7 @@ readonly FILES='
   config/systemd/hushwire-firewall.service                lib/systemd/system/hushwire-firewall.service
   config/systemd/hushwire-docker.socket                   lib/systemd/system/hushwire-docker.socket
   config/systemd/hushwire-containers.service              lib/systemd/system/hushwire-containers.service
-  config/docker/start-containers                          lib/hushwire/start-containers
+  config/systemd/sysusers.conf                            lib/sysusers.d/hushwire.conf
   config/systemd/nftables.service.d/hushwire.conf         lib/systemd/system/nftables.service.d/hushwire.conf
   config/systemd/sysctl.conf                              lib/sysctl.d/50-hushwire.conf
   config/systemd/alertmanager-args                        lib/hushwire/alertmanager-args
@@ -25,6 +25,7 @@ readonly FILES='
   config/completions/_hushwire                            share/zsh/site-functions/_hushwire
   config/completions/hushwire.fish                        share/fish/vendor_completions.d/hushwire.fish
   config/hushwire.toml                                    share/doc/hushwire/examples/hushwire.toml
+  config/migration/README.md                              share/doc/hushwire/migration/README.md
   config/prometheus/README.md                             share/doc/hushwire/prometheus/README.md
   config/prometheus/alerts.yml                            share/doc/hushwire/prometheus/alerts.yml
   config/prometheus/dashboard.json                        share/doc/hushwire/prometheus/dashboard.json

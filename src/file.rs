@@ -4,7 +4,7 @@
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::time::Duration;
 
@@ -52,10 +52,22 @@ pub fn read_stream(stream: impl Read, most: usize) -> io::Result<Zeroizing<Vec<u
 /// # Errors
 /// The directory cannot be written to, or the disk is full. The file is as before.
 pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    replace_as(path, content, mode, None)
+}
+
+/// Does the same as [`replace`], with the mode and the owner of another file.
+pub(crate) fn replace_like(path: &Path, content: &[u8], other: &fs::Metadata) -> io::Result<()> {
+    replace_as(path, content, other.mode() & 0o7777, Some((other.uid(), other.gid())))
+}
+
+fn replace_as(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>) -> io::Result<()> {
     path.parent().map_or(Ok(()), create_readable_directory)?;
-    let new = path.with_extension("new");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+    let new = path.with_extension("hushwire-new");
+    // Never follow a link that another user has put there.
+    let _ = fs::remove_file(&new);
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&new)?;
     let mut write = || {
+        owner.map_or(Ok(()), |(uid, gid)| fchown(&file, Some(uid), Some(gid)))?;
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(content)?;
         file.sync_all()?;

@@ -1,5 +1,5 @@
 //! Runs the scripts of the packages in a directory that stands for the machine's root, with a `systemctl` that only
-//! writes down what it is asked. scripts/boot.sh tests the packages on a booted machine.
+//! writes down what it is asked. scripts/boot_attach.sh tests the removal, which needs a real systemd.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -29,7 +29,7 @@ impl Root {
     fn new() -> Self {
         let root = Self(TempDir::new().unwrap());
         let hushwire = env!("CARGO_BIN_EXE_hushwire");
-        for folder in ["bin", "run", "etc/hushwire", "etc/default"] {
+        for folder in ["bin", "run", "var/lib", "etc/hushwire", "etc/default"] {
             fs::create_dir_all(root.path(folder)).unwrap();
         }
         std::os::unix::fs::symlink(hushwire, root.path("bin/hushwire")).unwrap();
@@ -65,26 +65,17 @@ impl Root {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Runs a shell script, whose absolute paths lead into this root. `flags` is $ARGS, as systemd sets it.
+    /// Runs a shell script, for which this root has /etc, /run and /var/lib. `flags` is $ARGS, as systemd sets it.
     fn run(&self, script: &str, arguments: &[&str], flags: &str) -> Output {
         let root = self.0.path().to_str().unwrap();
-        let mut script = script.replace("/usr/bin/hushwire", "hushwire");
-        for folder in ["/etc/", "/run/", "/var/", "/lib/", "/proc/"] {
-            for before in [" ", "\"", ">", "(", "="] {
-                let (from, to) = (format!("{before}{folder}"), format!("{before}{root}{folder}"));
-                script = script.replace(&from, &to);
-            }
-        }
-        // Only the configuration below this root counts.
-        script = script.replace(
-            "hushwire alertmanager-flags)",
-            "hushwire alertmanager-flags --config \"$CONFIG\")",
-        );
+        let mounts =
+            "for it in etc run var/lib; do mount --bind \"$ROOT/$it\" /$it || exit; done\n";
+        let script = mounts.to_owned() + &script.replace("/usr/bin/hushwire", "hushwire");
         let path = format!("{root}/bin:{}", "/usr/bin:/bin");
-        let mut shell = Command::new("sh");
+        let mut shell = Command::new("unshare");
+        shell.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "sh"]);
         shell.args(["-c", &script, "script"]).args(arguments).env_clear().env("PATH", path);
         shell.env("ROOT", root).env("ARGS", flags);
-        shell.env("CONFIG", format!("{root}/etc/hushwire/hushwire.toml"));
         shell.output().unwrap()
     }
 
@@ -96,10 +87,6 @@ impl Root {
         assert!(output.status.success(), "{output:?}");
         let read = "file=$ROOT/run/hushwire-alertmanager; [ ! -e \"$file\" ] || . \"$file\"; printf %s \"$ARGS\"";
         String::from_utf8(self.run(read, &[], flags).stdout).unwrap()
-    }
-
-    fn has(&self, path: &str) -> bool {
-        self.path(path).exists()
     }
 }
 
@@ -126,7 +113,7 @@ fn cluster_of_the_operator_stays_as_it_is() {
     ] {
         assert_eq!(root.flags_after_start(own), own);
     }
-    root.write("show", "argv[]=/usr/bin/prometheus-alertmanager --cluster.peer=a:9094 $ARGS");
+    root.write("show", "Id=a.service\nLoadState=loaded\nExecStart={ path=am ; argv[]=am --cluster.peer=a:9094 $ARGS ; }");
     assert_eq!(root.flags_after_start("--log.level=debug"), "--log.level=debug");
 }
 
@@ -145,37 +132,32 @@ fn alertmanager_runs_alone_without_a_good_configuration() {
 const PRERM: &str = include_str!("../config/debian/prerm");
 
 #[test]
-fn removal_waits_until_no_file_gives_alertmanager_an_overlay_address() {
+fn remove_from_keeps_mode_link_and_backups_and_leaves_an_invalid_file_alone() {
     let root = Root::new();
-    let defaults = "etc/default/prometheus-alertmanager";
-    root.write(defaults, &format!("# Flags\nARGS=\"{FLAGS} --log.level=debug\"\n"));
-    let refused = root.run(PRERM, &["remove"], "");
-    let said = String::from_utf8(refused.stderr).unwrap();
-    assert_eq!(refused.status.code(), Some(1), "{said}");
-    assert!(said.contains(&format!("{defaults}:2:ARGS=\"{FLAGS}")), "{said}");
-    assert!(!root.has("asked"), "systemctl was called");
-
-    let take = "hushwire alertmanager-flags --config \"$CONFIG\" --remove-from \"$ROOT/etc/default/prometheus-alertmanager\"";
-    let taken = root.run(take, &[], "");
-    assert_eq!(String::from_utf8(taken.stderr).unwrap(), "");
-    let rest = fs::read_to_string(root.path(defaults)).unwrap();
-    assert_eq!(rest, "# Flags\nARGS=\"--log.level=debug\"\n");
-    assert!(root.run(PRERM, &["remove"], "").status.success());
-}
-
-#[test]
-fn removal_ignores_other_clusters_and_a_removed_alertmanager() {
-    let root = Root::new();
-    let defaults = "etc/default/prometheus-alertmanager";
-    root.write(
-        defaults,
-        "# --cluster.peer=10.99.0.2:9094\nARGS=\"--cluster.peer=192.0.2.1:9094\"\n",
-    );
-    assert!(root.run(PRERM, &["remove"], "").status.success());
-    root.write("etc/default/alertmanager", &format!("ARGS=\"{FLAGS}\"\n"));
-    assert!(root.run(PRERM, &["remove"], "").status.success());
-    root.program("alertmanager", "");
-    assert!(!root.run(PRERM, &["remove"], "").status.success());
+    let before = format!("# Flags\nARGS=\"{FLAGS} --log.level=debug\"\n");
+    let read = |name: &str| fs::read_to_string(root.path(name)).unwrap();
+    std::os::unix::fs::symlink("../flags", root.path("etc/default/prometheus-alertmanager"))
+        .unwrap();
+    let remove = || {
+        root.run(
+            "hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager",
+            &[],
+            "",
+        )
+    };
+    for backup in ["etc/flags.hushwire-backup", "etc/flags.hushwire-backup~"] {
+        root.write("etc/flags", &before);
+        fs::set_permissions(root.path("etc/flags"), fs::Permissions::from_mode(0o750)).unwrap();
+        assert_eq!(String::from_utf8(remove().stderr).unwrap(), "");
+        assert_eq!(read("etc/flags"), "# Flags\nARGS=\"--log.level=debug\"\n");
+        assert_eq!(read(backup), before);
+        assert_eq!(root.path("etc/flags").metadata().unwrap().permissions().mode() & 0o777, 0o750);
+    }
+    let invalid = before.replace("debug\"", "debug");
+    root.write("etc/flags", &invalid);
+    let refused = remove();
+    assert_eq!((refused.status.code(), read("etc/flags")), (Some(1), invalid));
+    assert!(String::from_utf8(refused.stderr).unwrap().contains("line 2: a quote is not closed"));
 }
 
 #[test]
@@ -209,10 +191,9 @@ fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
 }
 
 #[test]
-fn flags_of_the_overlay_replace_the_one_of_an_earlier_removal() {
+fn flags_of_the_overlay_replace_the_one_of_a_removal_of_version_0_3() {
     let root = Root::new();
     let mark = "# With hushwire, its flags replace --cluster.listen-address= here.";
-    assert!(PRERM.contains(mark));
     let left = "--cluster.listen-address= --log.level=debug";
     assert_eq!(root.flags_after_start(left), left);
     root.write("etc/default/prometheus-alertmanager", &format!("ARGS=\"{left}\"\n{mark}\n"));
@@ -222,83 +203,17 @@ fn flags_of_the_overlay_replace_the_one_of_an_earlier_removal() {
 }
 
 #[test]
-fn removal_lets_alertmanager_start_alone_with_its_own_flags() {
-    let defaults = "etc/default/prometheus-alertmanager";
-    let mark = "# With hushwire, its flags replace --cluster.listen-address= here.\n";
-    for (before, after) in [
-        // The first file has no end of line.
-        ("ARGS=\"-x\"", "ARGS=\"--cluster.listen-address= -x\"\n"),
-        ("  ARGS = '-x'\n", "  ARGS = '--cluster.listen-address= -x'\n"),
-        ("# ARGS=\n", "# ARGS=\nARGS=--cluster.listen-address= \n"),
-    ] {
-        let root = Root::new();
-        fs::create_dir_all(root.path("run/systemd/system")).unwrap();
-        root.write("run/hushwire-alertmanager", "");
-        root.write(defaults, before);
-        for _ in 0..2 {
-            let output = root.run(PRERM, &["remove"], "");
-            assert!(output.status.success(), "{output:?}");
-            let text = fs::read_to_string(root.path(defaults)).unwrap();
-            assert_eq!(text, format!("{after}{mark}"));
-        }
-    }
+fn removal_waits_for_a_process_on_the_overlay_that_no_unit_runs() {
     let root = Root::new();
-    fs::create_dir_all(root.path("run/systemd/system")).unwrap();
-    root.write("run/hushwire-alertmanager", "");
-    root.write(defaults, "ARGS=\"--cluster.peer=192.0.2.1:9094\"\n");
-    assert!(root.run(PRERM, &["remove"], "").status.success());
-    let text = fs::read_to_string(root.path(defaults)).unwrap();
-    assert_eq!(text, "ARGS=\"--cluster.peer=192.0.2.1:9094\"\n");
-}
-
-/// Version 0.2 gives Alertmanager no flags, and with its default it does not start on every machine.
-#[test]
-fn way_back_to_an_older_version_keeps_the_flags_of_alertmanager() {
-    let defaults = "etc/default/prometheus-alertmanager";
-    for before in [
-        "ARGS=\"-x\"\n",
-        "ARGS=\"--cluster.listen-address= -x\"\n# With hushwire, its flags replace --cluster.listen-address= here.\n",
-    ] {
-        let root = Root::new();
-        root.program("ip", "");
-        fs::create_dir_all(root.path("run/systemd/system")).unwrap();
-        root.write("run/hushwire-alertmanager", "");
-        root.write(defaults, before);
-        let output = root.run(PRERM, &["upgrade", "0.2.0-1"], "");
-        assert!(output.status.success(), "{output:?}");
-        let text = fs::read_to_string(root.path(defaults)).unwrap();
-        assert_eq!(text, format!("ARGS=\"{FLAGS} -x\"\n"));
-        let flags = format!("{FLAGS} -x");
-        assert_eq!(root.flags_after_start(&flags), flags, "this version changes them");
-    }
-}
-
-#[test]
-fn removal_waits_for_an_alertmanager_in_a_container() {
-    let root = Root::new();
-    fs::create_dir_all(root.path("proc/7")).unwrap();
-    root.write("proc/7/cgroup", "0::/system.slice/docker-1.scope\n");
-    let command = format!("alertmanager {FLAGS}").replace(' ', "\0");
-    root.write("proc/7/cmdline", &command);
-    let said = String::from_utf8(root.run(PRERM, &["remove"], "").stderr).unwrap();
-    assert!(said.contains(&format!("alertmanager {FLAGS}")), "{said}");
-    root.write("proc/7/cgroup", "0::/system.slice/prometheus-alertmanager.service\n");
-    assert!(root.run(PRERM, &["remove"], "").status.success());
-}
-
-#[test]
-fn removal_does_not_take_endpoints_for_overlay_addresses() {
-    let root = Root::new();
-    let file = fs::read_to_string(root.path("etc/hushwire/hushwire.toml")).unwrap();
-    let list =
-        "endpoint = [\"192.0.2.8:51820\",\n  \"[2001:db8::9]:51820\", \"tcp:192.0.2.9:443\"]";
-    root.write("etc/hushwire/hushwire.toml", &file.replace("endpoint = \"192.0.2.1:51820\"", list));
-    fs::create_dir_all(root.path("proc/7")).unwrap();
-    root.write("proc/7/cgroup", "0::/system.slice/docker-1.scope\n");
-    for address in ["192.0.2.8", "192.0.2.9", "2001:db8::9"] {
-        root.write("proc/7/cmdline", &format!("am\0--cluster.listen-address={address}\0"));
-        let output = root.run(PRERM, &["remove"], "");
-        assert!(output.status.success(), "{address}: {output:?}");
+    for (address, is_refused) in [("10.99.0.1", true), ("10.99.0.11", false), ("192.0.2.1", false)]
+    {
+        let flag = format!("--cluster.listen-address={address}:9094");
+        let start = format!(
+            "sh -c ': >/run/{address}; sleep 600; :' {flag} & until [ -e /run/{address} ]; do :; done"
+        );
+        let output = root.run(&format!("{start}\n{PRERM}"), &["remove"], "");
+        assert_eq!(!output.status.success(), is_refused, "{output:?}");
+        assert_eq!(String::from_utf8(output.stderr).unwrap().contains(&flag), is_refused);
     }
 }
 
@@ -311,7 +226,7 @@ fn removal_takes_the_networks_out_of_docker() {
           ps*=gossip*) cat \"$ROOT/containers\" ;;
         esac";
     root.program("docker", answers);
-    root.write("containers", "docker network disconnect gossip am\n");
+    root.write("containers", "am\n");
     let refused = root.run(PRERM, &["remove"], "");
     let said = String::from_utf8(refused.stderr).unwrap();
     assert_eq!(refused.status.code(), Some(1), "{said}");

@@ -19,8 +19,14 @@ _hushwire() {
             hushwire,alertmanager-flags)
                 cmd="hushwire__subcmd__alertmanager__subcmd__flags"
                 ;;
+            hushwire,attach)
+                cmd="hushwire__subcmd__attach"
+                ;;
             hushwire,check)
                 cmd="hushwire__subcmd__check"
+                ;;
+            hushwire,detach)
+                cmd="hushwire__subcmd__detach"
                 ;;
             hushwire,docker-plugin)
                 cmd="hushwire__subcmd__docker__subcmd__plugin"
@@ -67,8 +73,14 @@ _hushwire() {
             hushwire__subcmd__help,alertmanager-flags)
                 cmd="hushwire__subcmd__help__subcmd__alertmanager__subcmd__flags"
                 ;;
+            hushwire__subcmd__help,attach)
+                cmd="hushwire__subcmd__help__subcmd__attach"
+                ;;
             hushwire__subcmd__help,check)
                 cmd="hushwire__subcmd__help__subcmd__check"
+                ;;
+            hushwire__subcmd__help,detach)
+                cmd="hushwire__subcmd__help__subcmd__detach"
                 ;;
             hushwire__subcmd__help,docker-plugin)
                 cmd="hushwire__subcmd__help__subcmd__docker__subcmd__plugin"
@@ -119,7 +131,7 @@ _hushwire() {
 
     case "${cmd}" in
         hushwire)
-            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help"
+            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach install-launcher help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -154,6 +166,28 @@ _hushwire() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hushwire__subcmd__attach)
+            opts="-h --no-restart --migrate --force --config --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --migrate)
+                    COMPREPLY=($(compgen -W "listen advertise" -- "${cur}"))
+                    return 0
+                    ;;
+                --config)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hushwire__subcmd__check)
             opts="-h --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -165,6 +199,20 @@ _hushwire() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hushwire__subcmd__detach)
+            opts="-h --no-restart --restore --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
                 *)
                     COMPREPLY=()
                     ;;
@@ -309,7 +357,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help)
-            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec install-launcher help"
+            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach install-launcher help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -336,7 +384,35 @@ _hushwire() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hushwire__subcmd__help__subcmd__attach)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hushwire__subcmd__help__subcmd__check)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hushwire__subcmd__help__subcmd__detach)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )

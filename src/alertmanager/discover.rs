@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use super::flags::Flags;
+use super::flags::{Flags, LISTEN};
 use super::launcher::MODE_VARIABLE;
 
 /// A running process.
@@ -41,6 +41,30 @@ impl Process {
         let binary = self.words("cmdline").into_iter().next().unwrap_or_default();
         let name = Path::new(&binary).file_name().unwrap_or_default();
         name.to_string_lossy().escape_debug().to_string()
+    }
+
+    /// Returns true if it is an Alertmanager, or has the listen flag of one.
+    pub(crate) fn may_gossip(&self) -> bool {
+        let has_flag =
+            self.words("cmdline").iter().any(|word| word.as_bytes().starts_with(LISTEN.as_bytes()));
+        self.is_alertmanager() || has_flag && self.name() != "hushwire"
+    }
+
+    /// Returns the system service that it belongs to.
+    pub(crate) fn unit(&self) -> Option<String> {
+        let groups = fs::read_to_string(self.path("cgroup")).ok()?;
+        let mut paths =
+            groups.lines().filter(|line| line.starts_with("0::") || line.contains("name=systemd"));
+        paths
+            .find_map(|path| path.split('/').find(|part| part.ends_with(".service")))
+            .map(str::to_owned)
+    }
+
+    /// Returns the engine and the id of its container.
+    pub(crate) fn container(&self) -> Option<(&'static str, String)> {
+        let groups = fs::read_to_string(self.path("cgroup")).ok()?;
+        let id = groups.split(|c: char| !c.is_ascii_hexdigit()).find(|part| part.len() == 64)?;
+        Some((if groups.contains("libpod") { "podman" } else { "docker" }, id.to_owned()))
     }
 
     /// Returns its real uid.

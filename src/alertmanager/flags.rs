@@ -32,6 +32,16 @@ pub(crate) enum Migration {
     Advertise,
 }
 
+impl Migration {
+    /// Returns the value of `--migrate`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Listen => "listen",
+            Self::Advertise => "advertise",
+        }
+    }
+}
+
 /// The arguments of an Alertmanager, without the name of its binary.
 #[derive(Debug, Default)]
 pub(crate) struct Flags {
@@ -99,6 +109,15 @@ impl Flags {
     /// Returns the address flags, each as `--flag=value`.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.addresses.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+
+    /// Returns the values of `--cluster.peer`.
+    pub(crate) fn peers(&self) -> Vec<String> {
+        self.addresses
+            .iter()
+            .filter(|(name, _)| *name == PEER)
+            .map(|(_, value)| value.clone())
+            .collect()
     }
 
     /// Returns the arguments with these address flags in place of their own.

@@ -6,12 +6,21 @@
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
 //! - [`flags`]: parses and rewrites an argument list
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is there
+//! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
+//! - [`debian`]: the automatic drop-in for Debian's unit
+//! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
 //! - [`strict`]: the users whose gossip must stay in the tunnel
 //! - [`discover`]: the running Alertmanagers; [`api`]: what one reports about its cluster
 
 pub(crate) mod api;
+pub(crate) mod attach;
+pub(crate) mod debian;
 pub(crate) mod discover;
+pub(crate) mod edit;
 pub(crate) mod flags;
 pub(crate) mod launcher;
 pub(crate) mod membership;
 pub(crate) mod strict;
+pub(crate) mod systemd;
+pub(crate) mod uninstall;
+mod words;

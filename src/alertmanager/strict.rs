@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::discover::{self, Process};
@@ -23,7 +22,7 @@ pub(crate) fn confined(strict: &Strict, config: &Config, is_sidecar: bool) -> Co
 pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
     let port = config.gossip_port();
     let users = match strict {
-        Strict::Namespace if !is_elsewhere(config) && Path::new("/run/systemd/system").exists() => {
+        Strict::Namespace if !is_elsewhere(config) && super::systemd::is_booted() => {
             return vec![format!(
                 "strict = true blocks port {port} outside the tunnel for every program on this machine; name \
                  Alertmanager's user instead"

@@ -78,6 +78,44 @@ Exit codes:
     )]
     Exec(Exec),
 
+    /// Put the Alertmanager of a systemd service on the overlay
+    ///
+    /// From now on the service starts through `hushwire exec`. If it is running, it is
+    /// restarted. None of its files is edited, and your later changes to them take
+    /// effect. For a wrapper script, this prints the line to change.
+    #[command(
+        verbatim_doc_comment,
+        after_long_help = "\
+Example:
+  hushwire attach alertmanager.service
+
+Exit codes:
+  0  done
+  1  refused, or rolled back because the service did not stay up
+  2  the configuration has errors, and there is no last good one"
+    )]
+    Attach(Attach),
+
+    /// Take the Alertmanager of a systemd service off the overlay
+    ///
+    /// It runs alone from now on, with its gossip port closed, also after hushwire is
+    /// uninstalled. If it is running, it is restarted.
+    #[command(
+        verbatim_doc_comment,
+        after_long_help = "\
+Example, to return to the cluster that it had before:
+  hushwire detach alertmanager.service --restore
+
+Exit codes:
+  0  done
+  1  refused, or rolled back because the service did not stay up"
+    )]
+    Detach(Detach),
+
+    /// Make a decision for the package's scripts
+    #[command(hide = true, subcommand)]
+    MaintainerScript(Script),
+
     /// Copy this binary into a directory, for a container
     ///
     /// Alertmanager's container mounts the copy and uses `hushwire exec` as its
@@ -130,6 +168,52 @@ pub(crate) struct Exec {
     /// Alertmanager's binary and its flags
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UnitChoice {
+    /// The service, such as alertmanager or prometheus-alertmanager
+    pub(crate) unit: String,
+    /// Do not restart it; the change takes effect at its next start
+    #[arg(long)]
+    pub(crate) no_restart: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Attach {
+    #[command(flatten)]
+    pub(crate) unit: UnitChoice,
+    /// Temporarily keep plaintext gossip, while a live cluster migrates
+    #[arg(long, value_name = "STEP")]
+    pub(crate) migrate: Option<Migration>,
+    /// Attach it even if that splits a live cluster
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Detach {
+    #[command(flatten)]
+    pub(crate) unit: UnitChoice,
+    /// Use the service's own cluster flags again, which may mean plaintext gossip
+    #[arg(long)]
+    pub(crate) restore: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Script {
+    /// Update the scripts of attached services
+    PostInstall,
+    /// Take every Alertmanager off the overlay, and stop hushwire
+    PreRemove,
+    /// Prepare for a version before 0.3, and print the overlay addresses
+    PreDowngrade,
+    /// Start the containers that failed without the network driver
+    StartContainers,
+    /// Write the environment file of the drop-in for Debian's Alertmanager
+    AlertmanagerArgs { args: String },
 }
 
 #[derive(Debug, Default, Args)]

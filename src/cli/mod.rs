@@ -541,7 +541,7 @@ pub struct AlertmanagerFlags {
     pub one_per_line: bool,
     /// Take the flags out of this file instead of printing them
     ///
-    /// Keeps all other flags in the file. Afterwards, hushwire can be removed.
+    /// Keeps all other flags, and a backup. A file with another cluster stays as it is.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["peer_name", "one_per_line"])]
     pub remove_from: Option<PathBuf>,
     #[command(flatten)]

@@ -4,9 +4,11 @@
 //! only on request, because Alertmanager before 0.30 exits with an error when it gets this flag.
 
 use std::io::Write;
+use std::path::Path;
 
-use super::{Environment, Failure, former_flags, read_or_kept, remark};
+use super::{Environment, Failure, read_or_kept, remark};
 use crate::alertmanager::membership::Membership;
+use crate::alertmanager::{debian, edit};
 use crate::cli::AlertmanagerFlags;
 use crate::config::{self, Config};
 
@@ -23,7 +25,7 @@ pub(super) fn run(
         remark(text);
     }
     if let Some(file) = &arguments.remove_from {
-        return former_flags::remove(file, &flags, out);
+        return remove_from(file, flags.first().map_or("", String::as_str), out);
     }
     if arguments.peer_name {
         let Some(name) = &config.interface.machine else {
@@ -37,6 +39,23 @@ pub(super) fn run(
     }
     let separator = if arguments.one_per_line { "\n" } else { " " };
     Ok(writeln!(out, "{}", flags.join(separator))?)
+}
+
+/// Takes the overlay's flags out of a file. `own` is the flag with this machine's address.
+fn remove_from(file: &Path, own: &str, out: &mut dyn Write) -> Result<(), Failure> {
+    let name = file.display();
+    let removed = edit::remove_flags(file, own).map_err(|error| {
+        Failure::failed(format_args!("cannot change {name}: {error}\nThe file is unchanged. `hushwire attach UNIT` needs no edit."))
+    })?;
+    let Some((flags, backup)) = removed else {
+        return Ok(writeln!(out, "{name} has no flags of the overlay")?);
+    };
+    if !file.ends_with(debian::DEFAULTS.trim_start_matches('/')) {
+        remark(
+            "hushwire: without flags, Alertmanager opens its gossip port to everyone.\nBefore it restarts, run `hushwire attach UNIT` or `hushwire detach UNIT`.",
+        );
+    }
+    Ok(writeln!(out, "removed from {name}: {}\nbackup: {}", flags.join(" "), backup.display())?)
 }
 
 /// Returns the flags, and a remark for each peer that Alertmanager cannot reach.
@@ -74,8 +93,6 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::config::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};

@@ -4,6 +4,7 @@
 //! never ends the process: main.rs does.
 
 mod alertmanager_flags;
+mod attach;
 mod check;
 mod container;
 mod device;
@@ -11,11 +12,11 @@ mod doctor;
 mod exec;
 mod firewall;
 mod former_fields;
-mod former_flags;
 mod init;
 mod keyfile;
 mod keys;
 mod matrix;
+mod package;
 mod past;
 mod reload;
 mod resolve;
@@ -110,6 +111,9 @@ pub fn run_line(
     if let Some(command) = line.added_command() {
         return match command {
             AddedCommand::Exec(arguments) => exec::run(&arguments, environment, out),
+            AddedCommand::Attach(arguments) => attach::attach(&arguments, environment, out),
+            AddedCommand::Detach(arguments) => attach::detach(&arguments, out),
+            AddedCommand::MaintainerScript(script) => package::run(&script, environment, out),
             AddedCommand::InstallLauncher { directory } => exec::install_launcher(&directory, out),
         };
     }

@@ -37,7 +37,8 @@ impl Unit {
     pub(super) fn user(&self) -> ServiceUser {
         ServiceUser {
             name: self.name.clone(),
-            is_dynamic: self.values("DynamicUser").last() == Some("yes"),
+            is_dynamic: self.values("DynamicUser").last() == Some("yes")
+                || self.values("User").last() == Some("hushwire"),
             credentials: self.credentials(),
         }
     }

@@ -13,7 +13,7 @@ use super::error::{Report, ValueError};
 pub struct ServiceUser {
     /// The name of the service, without `.service`.
     pub name: String,
-    /// True if no file can belong to it, so that it reads only copies, and files for every user.
+    /// True if it owns no configuration file, so that it reads only copies, and files for every user.
     pub is_dynamic: bool,
     /// The key files that systemd copies for it: their names in the configuration, and their paths.
     pub credentials: Vec<(PathBuf, PathBuf)>,

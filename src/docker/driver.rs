@@ -170,7 +170,7 @@ fn refuse_second_container(
                 network => format!(" --filter network={}", network.get(..12).unwrap_or(network)),
             };
             Err(format!(
-                "this machine's overlay address {} is in use by another container, and only one can have it: \
+                "this machine's overlay address {} is {ADDRESS_IN_USE}, and only one can have it: \
                  stop that one first (docker ps{filter})",
                 list(config),
             ))
@@ -178,6 +178,9 @@ fn refuse_second_container(
         _ => Ok(()),
     }
 }
+
+/// Part of the refusal of a second container. Docker stores it, and [`super::client`] reads it back.
+pub(super) const ADDRESS_IN_USE: &str = "in use by another container";
 
 const ANOTHER_MANAGER: &str =
     "make the network with `docker network create -d hushwire --ipam-driver hushwire NAME`";

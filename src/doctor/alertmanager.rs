@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::listeners::{self, Listener};
 use super::{Finding, Place, Seen, distance, stray};
 use crate::alertmanager::api::{Api, Cluster, Member, ask};
+use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
 use crate::status::{PeerStatus, Status};
 use crate::{config, overlay};
@@ -131,8 +132,9 @@ pub(super) fn check_launch() -> Option<Finding> {
 
 /// Returns how to give Alertmanager the flags of the overlay. Adding them would fail on a repeated flag.
 fn fix_for_flags() -> String {
-    "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`"
-        .to_owned()
+    let general =
+        "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
+    attach::explain().unwrap_or_else(|| general.to_owned())
 }
 
 impl View {

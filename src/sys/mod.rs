@@ -12,6 +12,7 @@
 )]
 
 pub mod background;
+pub(crate) mod command;
 pub mod inherit;
 pub mod locked;
 mod message;

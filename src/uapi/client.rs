@@ -18,7 +18,7 @@ use crate::status::Status;
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 /// A reload starts a process, which can take long on a busy machine. systemd waits for 90 s.
 const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
-/// Where systemd makes the directory of a service. `wg` finds it by a link, which can be removed.
+/// Where the service of version 0.3 has its directory. `wg` finds it by a link, which can be removed.
 const SERVICE_DIRECTORY: &str = "/run/private/wireguard";
 /// The largest reply, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;

@@ -77,8 +77,9 @@ fn container_starts_while_hushwire_is_stopped_faulty_or_without_its_port() {
     wait_for("the end of hushwire", seconds(20), || hushwire.ended());
     let _hushwire = hold_socket(&machine, &config);
     let start_containers = || {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/config/docker/start-containers");
-        machine.run("sh", &["-c", "systemctl() { :; }; . \"$0\"", script]);
+        // No systemd runs here, which would say that Docker is active.
+        let script = "ln -sf /bin/true /run/systemctl; PATH=/run:$PATH \"$0\" maintainer-script start-containers";
+        machine.run("sh", &["-c", script, HUSHWIRE]);
     };
     start_containers();
     has_address(&docker);

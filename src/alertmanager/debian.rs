@@ -1,0 +1,51 @@
+//! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at each start.
+//!
+//! It leaves a unit with address flags of its own alone. `hushwire attach` supersedes it.
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::{fs, io};
+
+use super::flags::Flags;
+use super::systemd::Service;
+use super::words;
+use crate::file;
+
+pub(crate) const UNIT: &str = "prometheus-alertmanager.service";
+pub(crate) const DEFAULTS: &str = "/etc/default/prometheus-alertmanager";
+/// The environment file that the drop-in reads.
+pub(crate) const GENERATED: &str = "/run/hushwire-alertmanager";
+
+/// Uninstalling version 0.3 left this comment, and an empty listen address at the start of `$ARGS`.
+const MARKER: &str = "# With hushwire, its flags replace";
+
+/// Returns true if the drop-in gives a service the overlay's flags, unless a record supersedes it.
+pub(crate) fn is_automatic(service: &Service) -> bool {
+    service.name() == UNIT && (service.address_flag().is_none() || has_marker())
+}
+
+fn has_marker() -> bool {
+    fs::read_to_string(DEFAULTS).is_ok_and(|text| text.lines().any(|line| line.starts_with(MARKER)))
+}
+
+/// Writes `$ARGS` with these flags in front, unless the operator has set address flags.
+pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
+    if has_marker() {
+        let rest = args.strip_prefix("--cluster.listen-address=");
+        args = rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args);
+    }
+    let mut given: Vec<OsString> = match words::split(args) {
+        Ok(words) => words.iter().map(|word| word.text().into()).collect(),
+        // systemd tolerates an unclosed quote.
+        Err(_) => args.split_whitespace().map(OsString::from).collect(),
+    };
+    given.extend(Service::load(UNIT).iter().flat_map(Service::command).map(OsString::from));
+    if !Flags::parse(&given).addresses().is_empty() {
+        return Ok(());
+    }
+    let escaped = ['\\', '"', '$', '`']
+        .iter()
+        .fold(args.to_owned(), |text, c| text.replace(*c, &format!("\\{c}")));
+    let line = format!("ARGS=\"{} {escaped}\"\n", overlay().join(" "));
+    file::replace(Path::new(GENERATED), line.as_bytes(), 0o644)
+}

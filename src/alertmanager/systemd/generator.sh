@@ -1,0 +1,69 @@
+#!/bin/sh
+# A systemd generator, installed by `hushwire attach`. It starts each unit that has a record in /etc/systemd/hushwire
+# through the script `launch` there. It runs at each daemon-reload, so later changes to the unit take effect.
+#
+# It does not need hushwire, and stays after an uninstall. To get rid of it, delete it and /etc/systemd/hushwire.
+
+directories='/etc/systemd/system.control /run/systemd/system.control /etc/systemd/system /run/systemd/system
+  /usr/local/lib/systemd/system /usr/lib/systemd/system /lib/systemd/system'
+launch=/etc/systemd/hushwire/launch
+
+# files NAME...: prints the unit file, then its drop-ins in the order in which systemd applies them.
+files() {
+  for name; do
+    for directory in $directories; do
+      [ -e "$directory/$name" ] && printf '%s\n' "$directory/$name" && break 2
+    done
+  done
+  for directory in $directories; do
+    for name in "$@" service; do
+      for file in "$directory/$name.d"/*.conf; do
+        [ -e "$file" ] && printf '%s%s\n' "${file##*/}" "$file"
+      done
+    done
+  done | LC_ALL=C sort -s -u -t / -k 1,1 | sed 's,^[^/]*,,'
+}
+
+# Reads the text of a unit, and prints the drop-in. The command is copied as written, with its quotes and specifiers.
+drop_in() {
+  awk -v launch="$launch" '
+    { sub(/\r$/, "") }
+    /^[ \t]*[#;]/ { next }
+    match($0, /\\+$/) && RLENGTH % 2 { pending = pending substr($0, 1, length($0) - 1) " "; next }
+    { $0 = pending $0; pending = ""; sub(/^[ \t]+/, "") }
+    /^[^=]*\[[^=]*\][ \t]*$/ { in_service = /\[Service\]/ }
+    !in_service { next }
+    /^SyslogIdentifier[ \t]*=/ { has_identifier = 1 }
+    sub(/^ExecStart[ \t]*=[ \t]*/, "") { commands = $0 == "" ? 0 : commands + 1; command = $0 }
+    END {
+      if (commands != 1) exit
+      match(command, /^[-@:+!]*/)
+      prefix = substr(command, 1, RLENGTH)
+      command = substr(command, RLENGTH + 1)
+      # With @, the second word is only the name of the process.
+      if (sub(/@/, "", prefix)) sub(/[ \t]+[^ \t]+/, "", command)
+      print "[Service]"
+      print "ExecStartPre=+-/bin/sh " launch " --prepare %n"
+      print "ExecStart="
+      print "ExecStart=" prefix "/bin/sh " launch " %n " command
+      split(command, words)
+      sub(/.*\//, "", words[1])
+      gsub(/["\047]/, "", words[1])
+      if (!has_identifier) print "SyslogIdentifier=" words[1]
+    }'
+}
+
+[ -r "$launch" ] || exit 0
+for record in /etc/systemd/hushwire/*.service; do
+  [ -r "$record" ] || continue
+  unit=${record##*/} mode='' names=''
+  # shellcheck source=/dev/null
+  . "$record"
+  mkdir -p "$1/$unit.d"
+  # shellcheck disable=SC2086 # a list of words
+  files "$unit" $names | while read -r file; do cat "$file" && printf '\n\n'; done |
+    drop_in >"$1/$unit.d/zzz-hushwire-launch.conf"
+  case $mode in
+    overlay | alone) echo '# Supersedes the automatic drop-in for Debian.' >"$1/$unit.d/zz-hushwire.conf" ;;
+  esac
+done

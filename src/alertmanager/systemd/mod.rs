@@ -1,0 +1,309 @@
+//! The systemd services that run an Alertmanager: their commands, files and processes.
+//!
+//! The operator's files are only read. A unit changes through its [`record`] alone.
+
+pub(crate) mod record;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::discover::{self, Process};
+use super::flags::ADDRESS_FLAGS;
+use crate::file;
+use crate::sys::command::run;
+use record::{LAUNCH, Mode};
+
+const UNIT_DIRECTORIES: [&str; 3] =
+    ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/lib/systemd/system"];
+const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,MainPID,ExecStart,FragmentPath,DropInPaths,\
+    EnvironmentFiles,RootDirectory,RootImage";
+
+/// Returns true if systemd manages this machine.
+pub(crate) fn is_booted() -> bool {
+    Path::new("/run/systemd/system").exists()
+}
+
+pub(crate) fn systemctl(arguments: &[&str]) -> io::Result<String> {
+    run("systemctl", arguments)
+}
+
+/// A line in one of a service's files that is not a comment.
+pub(crate) struct Line {
+    pub(crate) file: PathBuf,
+    pub(crate) number: usize,
+    pub(crate) text: String,
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:{}", self.file.display(), self.number, self.text)
+    }
+}
+
+/// A service as systemd had loaded it at one moment.
+pub(crate) struct Service(String);
+
+impl Service {
+    pub(crate) fn load(name: &str) -> io::Result<Self> {
+        let service = Self(systemctl(&["show", PROPERTIES, "--", name])?);
+        match service.get("LoadState") {
+            "loaded"
+                if service.name().ends_with(".service") && service.values("Id").count() == 1 =>
+            {
+                Ok(service)
+            }
+            "masked" => Err(io::Error::other(format!("{name} is masked"))),
+            _ => Err(io::Error::other(format!("systemd has no service {name:?}"))),
+        }
+    }
+
+    /// Returns the services that run an Alertmanager, or would if they were started.
+    pub(crate) fn all() -> Vec<Self> {
+        if !is_booted() {
+            return Vec::new();
+        }
+        let files = UNIT_DIRECTORIES.iter().flat_map(fs::read_dir).flatten().flatten();
+        // The operator's own units may call a wrapper of any name.
+        let is_candidate = |path: &Path| {
+            path.starts_with("/etc")
+                || read_text(path).is_some_and(|text| text.contains("alertmanager"))
+        };
+        let files = files.filter(|it| is_candidate(&it.path()));
+        let mut names: BTreeSet<_> =
+            files.filter_map(|it| it.file_name().into_string().ok()).collect();
+        // Instances of a template have no file.
+        let loaded =
+            systemctl(&["list-units", "--all", "--plain", "--no-legend", "*alertmanager*"])
+                .unwrap_or_default();
+        names.extend(
+            loaded.lines().filter_map(|line| Some(line.split_whitespace().next()?.to_owned())),
+        );
+        names.extend(discover::alertmanagers().filter_map(|process| process.unit()));
+        names.extend(record::units());
+        let names =
+            names.iter().filter(|name| name.ends_with(".service") && !name.starts_with("hushwire"));
+        let mut all: Vec<_> = names.flat_map(|name| Self::load(name)).collect();
+        all.retain(|it| {
+            it.is_direct() || it.wrapper_line().is_some() || record::read(it.name()).is_some()
+        });
+        all.sort_by(|one, other| one.name().cmp(other.name()));
+        all.dedup_by(|one, other| one.name() == other.name());
+        all
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.get("Id")
+    }
+
+    /// Returns false if it was stopped or never started. A failed service is meant to run.
+    pub(crate) fn should_run(&self) -> bool {
+        self.get("ActiveState") != "inactive"
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.get("ActiveState") == "failed"
+    }
+
+    /// Returns true if it starts a container, or has a root directory of its own.
+    pub(crate) fn is_container(&self) -> bool {
+        let program =
+            self.command().first().and_then(|it| it.rsplit('/').next()).unwrap_or_default();
+        ["docker", "podman", "docker-compose"].contains(&program)
+            || ["RootDirectory", "RootImage"].iter().any(|root| !self.get(root).is_empty())
+    }
+
+    /// Returns true if `ExecStart` is Alertmanager itself.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.command().first().is_some_and(|program| record::is_alertmanager(program))
+    }
+
+    /// Returns true if a record decides its flags: it is direct, or its wrapper calls the launch script.
+    pub(crate) fn obeys_record(&self) -> bool {
+        !self.is_container()
+            && (self.is_direct() || self.lines().iter().any(|line| line.text.contains(LAUNCH)))
+    }
+
+    /// Returns true if the generator's drop-in is in effect.
+    pub(crate) fn is_generated(&self) -> bool {
+        self.get("ExecStart").contains(LAUNCH)
+    }
+
+    /// Returns the words of `ExecStart`, without our own launchers. systemd shows no quotes.
+    pub(crate) fn command(&self) -> Vec<&str> {
+        let field = |name| {
+            self.get("ExecStart")
+                .split(" ; ")
+                .find_map(|it| it.trim_start_matches("{ ").strip_prefix(name))
+        };
+        let arguments = field("argv[]=").unwrap_or_default().split(' ').skip(1);
+        let mut words: Vec<_> = field("path=").into_iter().chain(arguments).collect();
+        if let ["/bin/sh", LAUNCH, _, ..] = words[..] {
+            words.drain(..3);
+        }
+        if let ([program, "exec", ..], Some(end)) =
+            (&words[..], words.iter().position(|it| *it == "--"))
+            && program.ends_with("hushwire")
+        {
+            words.drain(..=end);
+        }
+        words
+    }
+
+    /// Returns the operator's files that decide its command: unit, drop-ins, environment files, script and `@file`.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        let units = self.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
+        let environment =
+            self.values("EnvironmentFiles").filter_map(|it| Some(it.rsplit_once(" (")?.0));
+        let command = self.command();
+        let is_script = |word: &&str| {
+            word.ends_with(".sh")
+                || read_text(Path::new(word)).is_some_and(|text| text.starts_with("#!"))
+        };
+        let scripts =
+            command.iter().copied().filter(|word| word.starts_with('/')).filter(is_script);
+        let included = command.iter().filter_map(|word| word.strip_prefix('@'));
+        let is_ours = |path: &&str| {
+            path.ends_with("/zz-hushwire.conf")
+                || ["/run/systemd/generator", "/run/hushwire", LAUNCH]
+                    .iter()
+                    .any(|it| path.starts_with(it))
+        };
+        units
+            .chain(environment)
+            .chain(scripts)
+            .chain(included)
+            .filter(|it| !is_ours(it))
+            .map(PathBuf::from)
+            .collect()
+    }
+
+    /// Returns the lines of those files.
+    pub(crate) fn lines(&self) -> Vec<Line> {
+        let mut lines = Vec::new();
+        for file in self.files() {
+            for (text, number) in
+                read_text(&file).unwrap_or_default().lines().map(str::trim).zip(1..)
+            {
+                if !text.starts_with(['#', ';']) {
+                    lines.push(Line {
+                        file: file.clone(),
+                        number,
+                        text: text.replace(char::is_control, " "),
+                    });
+                }
+            }
+        }
+        lines
+    }
+
+    /// Returns the first address flag that the operator has given it, and its line.
+    pub(crate) fn address_flag(&self) -> Option<(&'static str, Line)> {
+        self.lines().into_iter().find_map(|line| {
+            let mut words = line.text.split([' ', '=', '"', '\'']);
+            Some((
+                words.find_map(|word| ADDRESS_FLAGS.into_iter().find(|flag| *flag == word))?,
+                line,
+            ))
+        })
+    }
+
+    /// Returns the line in which a wrapper seems to start Alertmanager, and the position of its binary there.
+    pub(crate) fn wrapper_line(&self) -> Option<(Line, usize)> {
+        self.lines().into_iter().rev().find_map(|line| invocation(&line.text).map(|at| (line, at)))
+    }
+
+    /// Returns its running Alertmanager.
+    pub(crate) fn process(&self) -> Option<Process> {
+        let main =
+            self.get("MainPID").parse().ok().filter(|pid| *pid != 0).map(|pid| Process { pid });
+        let mut all =
+            discover::processes().filter(|process| process.unit().as_deref() == Some(self.name()));
+        // Its binary may have any name.
+        let program = self.command().first().and_then(|path| path.rsplit('/').next());
+        all.find(|it| {
+            it.is_alertmanager()
+                || Some(*it) == main && Some(it.name().as_str()) == program && self.is_direct()
+        })
+    }
+
+    /// Writes its record, or deletes it. This takes effect with a `daemon-reload`.
+    pub(crate) fn set_mode(&self, mode: Option<Mode<'_>>) -> io::Result<()> {
+        let aliases =
+            self.get("Names").split(' ').filter(|name| *name != self.name()).map(str::to_owned);
+        let template = self.name().split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));
+        let names: Vec<_> = aliases.chain(template).collect();
+        let text = mode.map(|mode| mode.render(&names)).transpose()?;
+        record::write(self.name(), text.as_deref()).map_err(|error| {
+            io::Error::other(format!("cannot write to {}: {error}", record::DIRECTORY))
+        })
+    }
+
+    /// Restarts it, also after it has hit its start limit.
+    pub(crate) fn restart(&self) -> io::Result<()> {
+        let _ = systemctl(&["reset-failed", "--", self.name()]);
+        systemctl(&["restart", "--", self.name()]).map(drop)
+    }
+
+    fn get(&self, property: &'static str) -> &str {
+        self.values(property).next().unwrap_or_default()
+    }
+
+    fn values(&self, property: &'static str) -> impl Iterator<Item = &str> {
+        self.0.lines().filter_map(move |line| line.strip_prefix(property)?.strip_prefix('='))
+    }
+}
+
+fn read_text(path: &Path) -> Option<String> {
+    let bytes = file::read(Some(path).filter(|path| path.is_file())?, file::MOST).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the position of a word that looks like Alertmanager's binary with its arguments.
+fn invocation(line: &str) -> Option<usize> {
+    let words: Vec<_> = line.split(' ').collect();
+    let mut at = 0;
+    for (index, word) in words.iter().enumerate() {
+        let is_named = word.trim_matches(['"', '\'', '}']).to_lowercase().ends_with("alertmanager")
+            && !word.contains('=');
+        let previous = index.checked_sub(1).map_or("", |index| words[index]);
+        let next = words[index + 1..].iter().find(|word| !word.is_empty());
+        let has_arguments = next.is_some_and(|next| {
+            ["--", "$", "@", "\\"]
+                .iter()
+                .any(|it| next.trim_start_matches(['"', '\'']).starts_with(it))
+        });
+        let is_value = previous.starts_with("--") && previous != "--" && !previous.contains('=');
+        if is_named && !is_value && (has_arguments || previous.ends_with("exec")) {
+            // A quote that the word does not close belongs to `sh -c`.
+            return Some(
+                at + usize::from(
+                    word.starts_with(['"', '\'']) && word.matches(['"', '\'']).count() == 1,
+                ),
+            );
+        }
+        at += word.len() + 1;
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binary_is_found_in_the_lines_of_wrappers() {
+        for marked in [
+            "exec ^bin/alertmanager/alertmanager \\",
+            "^\"$DIR/alertmanager\" \"$@\"",
+            "exec nice ^${ALERTMANAGER}  --config.file=a.yml",
+            "ExecStart=/bin/sh -c '^/usr/bin/prometheus-alertmanager $ARGS'",
+            "cd /opt/alertmanager",
+            "--storage.path /var/lib/alertmanager \\",
+            "--storage.path=/var/lib/alertmanager \\",
+        ] {
+            assert_eq!(invocation(&marked.replace('^', "")), marked.find('^'), "{marked}");
+        }
+    }
+}

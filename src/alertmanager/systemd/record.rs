@@ -1,0 +1,99 @@
+//! How an attached or detached unit starts: its record, and the two scripts that act on it.
+//!
+//! None of these files belongs to the package, or lies in `/etc/hushwire`: they must outlive a rollback and a purge.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use crate::alertmanager::flags::Migration;
+use crate::alertmanager::launcher::shell_line;
+use crate::file;
+
+pub(crate) const DIRECTORY: &str = "/etc/systemd/hushwire";
+pub(crate) const LAUNCH: &str = "/etc/systemd/hushwire/launch";
+const GENERATOR: &str = "/etc/systemd/system-generators/hushwire";
+const LAUNCH_SCRIPT: &str = include_str!("launch.sh");
+
+/// The cluster flags with which a unit starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode<'a> {
+    /// Those of the overlay.
+    Overlay { config: &'a Path, migration: Option<Migration> },
+    /// None: the gossip port is closed.
+    Alone,
+    /// Its own, or those of Debian's drop-in. Without any, the gossip port is closed.
+    ClosedByDefault,
+    /// Its own. The record only keeps the script in place, which a wrapper calls.
+    Unchanged,
+}
+
+impl Mode<'_> {
+    /// Returns the text of a record. `names` are the unit's aliases and its template.
+    pub(super) fn render(self, names: &[String]) -> io::Result<String> {
+        let mode = match self {
+            Self::Overlay { config, migration } => {
+                format!(
+                    "overlay\nhushwire={}\nconfig={}\nmigrate={}",
+                    shell_line(&[std::env::current_exe()?]),
+                    shell_line(&[std::path::absolute(config)?]),
+                    migration.map_or("", Migration::name),
+                )
+            }
+            Self::Alone => "alone".to_owned(),
+            Self::ClosedByDefault => "closed-by-default".to_owned(),
+            Self::Unchanged => "unchanged".to_owned(),
+        };
+        Ok(format!(
+            "# Written by `hushwire attach` or `detach`. Without this file, the unit starts with its own flags.\n\
+             mode={mode}\nnames={}\n",
+            shell_line(&[names.join(" ")])
+        ))
+    }
+}
+
+pub(crate) fn path(unit: &str) -> PathBuf {
+    Path::new(DIRECTORY).join(unit)
+}
+
+pub(crate) fn read(unit: &str) -> Option<String> {
+    fs::read_to_string(path(unit)).ok()
+}
+
+/// Returns true if the record puts the unit on the overlay.
+pub(crate) fn is_attached(unit: &str) -> bool {
+    read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
+}
+
+/// Writes or deletes a record. The scripts exist as long as any record does.
+pub(crate) fn write(unit: &str, text: Option<&str>) -> io::Result<()> {
+    match text {
+        Some(text) => file::replace(&path(unit), text.as_bytes(), 0o644)?,
+        None if path(unit).exists() => fs::remove_file(path(unit))?,
+        None => {}
+    }
+    update_scripts()
+}
+
+/// Installs the scripts of this version, or deletes them after the last record.
+pub(crate) fn update_scripts() -> io::Result<()> {
+    if units().is_empty() {
+        let _ = [fs::remove_file(GENERATOR), fs::remove_file(LAUNCH), fs::remove_dir(DIRECTORY)];
+        return Ok(());
+    }
+    file::replace(Path::new(LAUNCH), LAUNCH_SCRIPT.as_bytes(), 0o755)?;
+    file::replace(Path::new(GENERATOR), include_bytes!("generator.sh"), 0o755)
+}
+
+/// Returns the units that have a record.
+pub(super) fn units() -> Vec<String> {
+    let entries = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name.ends_with(".service")).collect()
+}
+
+/// Returns true if the launch script takes this program for Alertmanager itself, and not for a wrapper.
+pub(super) fn is_alertmanager(program: &str) -> bool {
+    let arguments = ["-c", LAUNCH_SCRIPT, "launch", "--is-alertmanager", program];
+    Command::new("/bin/sh").args(arguments).output().is_ok_and(|output| output.status.success())
+}

@@ -1,0 +1,148 @@
+//! Decides what an uninstall does to each Alertmanager that depends on the overlay.
+//!
+//! Afterwards, each must start with its gossip port closed. Where that cannot be arranged, nothing is removed.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::discover::{self, Process};
+use super::flags::LISTEN;
+use super::membership::Membership;
+use super::systemd::record::{self, Mode};
+use super::systemd::{Service, systemctl};
+use super::{debian, edit};
+use crate::config;
+
+const CONFIG_DIRECTORY: &str = "/etc/hushwire";
+const STATE_DIRECTORY: &str = "/var/lib/hushwire";
+
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// The services to take off the overlay, each with the mode that it keeps.
+    pub(crate) services: Vec<(Service, Mode<'static>)>,
+    /// The containers whose launcher will start Alertmanager alone after a restart: the engine, and the id.
+    pub(crate) containers: Vec<(&'static str, String)>,
+    /// What would keep an Alertmanager from starting, each with its fix.
+    pub(crate) obstacles: Vec<String>,
+}
+
+impl Plan {
+    /// Examines this machine, and changes nothing.
+    pub(crate) fn new() -> Self {
+        let (mut plan, addresses) = (Self::default(), overlay_addresses());
+        let services = Service::all();
+        let covered: Vec<_> =
+            services.iter().filter(|it| it.obeys_record()).filter_map(Service::process).collect();
+        for process in discover::processes()
+            .filter(|it| !covered.contains(it) && is_on_overlay(it, &addresses))
+        {
+            match process.container().filter(|_| process.launch_mode().is_some()) {
+                Some(container) => plan.containers.push(container),
+                None => plan.obstacles.push(format!(
+                    "process {} runs on the overlay: {}\nRestart it with {LISTEN}= instead, or with its former cluster.",
+                    process.pid,
+                    [vec![process.name()], process.flags().addresses()].concat().join(" "),
+                )),
+            }
+        }
+        services.into_iter().for_each(|service| plan.add(service, &addresses));
+        plan
+    }
+
+    fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
+        let (name, obeys) = (service.name(), service.obeys_record());
+        let mut is_dependent = false;
+        for line in service.lines() {
+            let web = line.text.split("--").find(|flag| flag.starts_with("web.listen-address"));
+            let calls_binary = ["hushwire exec ", "hushwire alertmanager-flags"]
+                .iter()
+                .any(|it| line.text.contains(it));
+            // A container has a copy of the launcher.
+            let depends =
+                calls_binary && !service.is_container() || mentions(&line.text, addresses);
+            if web.is_some_and(|flag| mentions(flag, addresses)) {
+                self.obstacles
+                    .push(format!("{line}\nGive its API an address outside the overlay."));
+            } else if line.text.contains("hushwire wait") && !line.text.contains("=-") {
+                self.obstacles.push(format!("{line}\nRemove the call of hushwire."));
+            } else if depends && !obeys {
+                self.obstacles
+                    .push(format!("{line}\nRun `hushwire detach {name}`, and follow its advice."));
+            }
+            is_dependent |= depends;
+        }
+        let uses_drop_in = name == debian::UNIT
+            && (Path::new(debian::GENERATED).exists()
+                || !service.should_run() && !addresses.is_empty());
+        // With the flags taken out of its files, it would listen on all addresses.
+        let has_lost_flags = service.address_flag().is_none()
+            && (uses_drop_in
+                || service.files().iter().any(|file| edit::backup_path(file).exists()));
+        if record::is_attached(name) && obeys || is_dependent {
+            self.services.push((service, Mode::Alone));
+        } else if has_lost_flags && !obeys {
+            self.obstacles
+                .push(format!("{name} would open its gossip port.\nRun `hushwire detach {name}`."));
+        } else if has_lost_flags && record::read(name).is_none() {
+            self.services.push((service, Mode::ClosedByDefault));
+        } else if obeys && service.process().is_some_and(|it| is_on_overlay(&it, addresses)) {
+            // Its files have changed since it started, or it gets the flags from one that is out of sight.
+            let is_explained = has_lost_flags || service.address_flag().is_some();
+            self.services
+                .push((service, if is_explained { Mode::ClosedByDefault } else { Mode::Alone }));
+        }
+    }
+
+    /// Restarts the services without the overlay. A failed restart is reported, and does not stop the others.
+    pub(crate) fn detach_services(&self, report: impl Fn(io::Error)) -> io::Result<()> {
+        if self.services.is_empty() {
+            return Ok(());
+        }
+        for (service, mode) in &self.services {
+            // Debian's drop-in is still installed, and would add the flags again.
+            let is_automatic = debian::is_automatic(service);
+            service.set_mode(Some(if is_automatic { Mode::Alone } else { *mode }))?;
+        }
+        systemctl(&["daemon-reload"])?;
+        for (service, _) in self.services.iter().filter(|(service, _)| service.should_run()) {
+            service.restart().unwrap_or_else(&report);
+        }
+        self.services.iter().try_for_each(|(service, mode)| service.set_mode(Some(*mode)))
+    }
+}
+
+/// Deletes the published memberships, so that no launcher uses an overlay address any more.
+pub(crate) fn unpublish() -> io::Result<()> {
+    files_in(STATE_DIRECTORY, "member").try_for_each(fs::remove_file)
+}
+
+/// Returns the overlay addresses of all configurations, including the last good ones.
+pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
+    let files = files_in(CONFIG_DIRECTORY, "toml").chain(files_in(STATE_DIRECTORY, "toml"));
+    let mut addresses = BTreeSet::new();
+    for config in files.flat_map(|path| config::parse_for_all(&config::read(&path)?, &path)) {
+        let own = config.interface.address.iter().copied();
+        addresses.extend(config.single_addresses().chain(own).map(|address| address.addr()));
+    }
+    let published = files_in(STATE_DIRECTORY, "member").flat_map(|path| Membership::read(&path));
+    addresses.extend(published.map(|membership| membership.own.ip()));
+    addresses
+}
+
+fn files_in(directory: &str, extension: &str) -> impl Iterator<Item = PathBuf> {
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.filter(move |path| path.extension().is_some_and(|it| it == extension))
+}
+
+fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
+    process.may_gossip() && process.flags().addresses().iter().any(|flag| mentions(flag, addresses))
+}
+
+/// Returns true if a text has one of the addresses, with or without a port.
+fn mentions(text: &str, addresses: &BTreeSet<IpAddr>) -> bool {
+    let tokens = text.split(|c: char| !c.is_ascii_hexdigit() && c != '.' && c != ':');
+    let mut hosts = tokens.flat_map(|token| [token, token.split(':').next().unwrap_or_default()]);
+    hosts.any(|host| host.parse().is_ok_and(|address| addresses.contains(&address)))
+}

@@ -1,0 +1,104 @@
+//! Splits text into words by the quoting rules that shell scripts, units and environment files have in common.
+//!
+//! Each word knows its place in the original text, also inside a quoted list such as `ARGS="--a='b' --c"`. Nothing is
+//! expanded.
+
+use std::ops::Range;
+
+/// A character, and the bytes that stand for it in the original text.
+type Char = (char, Range<usize>);
+
+/// A word without its quotes.
+#[derive(Debug, Default)]
+pub(super) struct Word {
+    chars: Vec<Char>,
+    /// Its bytes in the original text, with its quotes.
+    pub(super) span: Range<usize>,
+    /// True for a quoted value after `NAME=`.
+    pub(super) is_quoted_value: bool,
+}
+
+/// The position of a quote that is never closed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Unclosed(pub(super) usize);
+
+impl Word {
+    pub(super) fn text(&self) -> String {
+        self.chars.iter().map(|(c, _)| c).collect()
+    }
+
+    /// Splits its content into words in turn.
+    pub(super) fn split(&self) -> Result<Vec<Word>, Unclosed> {
+        split_chars(&self.chars)
+    }
+}
+
+/// Returns the words of a text without its comments. `NAME=` is a word of its own.
+pub(super) fn split(text: &str) -> Result<Vec<Word>, Unclosed> {
+    split_chars(&text.char_indices().map(|(at, c)| (c, at..at + c.len_utf8())).collect::<Vec<_>>())
+}
+
+fn split_chars(mut rest: &[Char]) -> Result<Vec<Word>, Unclosed> {
+    let (mut words, mut is_line_start) = (Vec::<Word>::new(), true);
+    while let [(c, span), tail @ ..] = rest {
+        if let Some(tail) = after_continuation(rest) {
+            rest = tail;
+        } else if c.is_whitespace() || *c == '\u{feff}' {
+            is_line_start |= *c == '\n';
+            rest = tail;
+        } else if *c == '#' || *c == ';' && is_line_start {
+            rest = &rest[rest.iter().position(|(c, _)| *c == '\n').unwrap_or(rest.len())..];
+        } else {
+            let follows_name = words.last().is_some_and(|last| last.span.end == span.start);
+            let is_quoted_value = follows_name && matches!(c, '"' | '\'');
+            words.push(Word { is_quoted_value, ..take_word(&mut rest)? });
+            is_line_start = false;
+        }
+    }
+    Ok(words)
+}
+
+/// Takes one word from a text that begins with it.
+fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
+    let (all, mut chars) = (*rest, Vec::<Char>::new());
+    let mut quote = None::<(char, usize)>;
+    loop {
+        let open = quote.map(|(quote, _)| quote);
+        *rest = match *rest {
+            [] => break,
+            [(c, _), ..] if open.is_none() && c.is_whitespace() => break,
+            _ if open.is_none() && after_continuation(rest).is_some() => break,
+            [('\\', backslash), (c, span), tail @ ..]
+                if open.is_none() || open == Some('"') && "\"\\$`".contains(*c) =>
+            {
+                chars.push((*c, backslash.start..span.end));
+                tail
+            }
+            [(c @ ('"' | '\''), span), tail @ ..] if open.is_none_or(|open| open == *c) => {
+                quote = quote.xor(Some((*c, span.start)));
+                tail
+            }
+            [next, tail @ ..] => {
+                chars.push(next.clone());
+                tail
+            }
+        };
+        if let (None, [name @ .., ('=', _)]) = (quote, &chars[..])
+            && name.iter().all(|(c, _)| c.is_ascii_alphanumeric() || "_+".contains(*c))
+        {
+            break;
+        }
+    }
+    let span = all[0].1.start..all[all.len() - rest.len() - 1].1.end;
+    quote.map_or(Ok(Word { chars, span, is_quoted_value: false }), |(_, at)| Err(Unclosed(at)))
+}
+
+/// Returns the text after a backslash at the end of a line, if it begins with one.
+fn after_continuation(text: &[Char]) -> Option<&[Char]> {
+    match text {
+        [('\\', _), ('\n', _), tail @ ..] | [('\\', _), ('\r', _), ('\n', _), tail @ ..] => {
+            Some(tail)
+        }
+        _ => None,
+    }
+}
