@@ -1,4 +1,5 @@
-//! The commands of config/docker/README.md, as typed.
+//! The commands of config/docker/README.md, as typed. scripts/boot_attach.sh types its first block, which needs the static
+//! binary.
 
 use std::net::SocketAddr;
 
@@ -94,18 +95,12 @@ fn drop_in_makes_hushwire_the_driver_with_the_file_of_all_machines() {
 }
 
 #[test]
-fn page_leads_from_the_host_network_to_the_driver() {
+fn page_leads_to_a_member_on_the_driver() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::new(lab.machine(1), &identities);
-    let docker = docker(lab.machine(1));
-
-    member.sees_joining("docker run --network host", || {
-        operator.type_in(block_after("# Alertmanager in Docker"));
-    });
-    docker.cli(&["rm", "--force", "alertmanager"]);
-
+    let _docker = docker(lab.machine(1));
     operator.type_in(block_after("Make hushwire the driver first."));
     member.sees_joining("docker run --network gossip", || {
         operator.type_in(block_after("Then make the network once"));

@@ -1,0 +1,17 @@
+# The stock Alertmanager image on the host's network, started through `hushwire exec`. hushwire runs on the host.
+#
+#   hushwire install-launcher /opt/hushwire   # once
+#   docker compose -f launcher.yml up --detach
+services:
+  alertmanager:
+    image: prom/alertmanager
+    restart: unless-stopped
+    network_mode: host
+    entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]
+    # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.
+    command:
+      - --config.file=/etc/alertmanager/alertmanager.yml
+      - --storage.path=/alertmanager
+    volumes:
+      - /opt/hushwire:/opt/hushwire:ro
+      - /var/lib/hushwire:/var/lib/hushwire:ro
