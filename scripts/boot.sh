@@ -11,6 +11,7 @@
 # underlay.
 #
 # The machine runs the Debian release of this host, or the one that is named, such as trixie. Needs root and some minutes.
+# With --short, it runs the steps of boot_attach.sh instead of those of boot_steps.sh.
 # The first run takes longer: it downloads a tree of 150 MB for each release, and builds three packages.
 set -euo pipefail
 
@@ -18,18 +19,20 @@ readonly PROGRAMS='mmdebstrap:mmdebstrap systemd-nspawn:systemd-container dpkg-s
   unshare:util-linux nsenter:util-linux flock:util-linux ping:iputils-ping perl:perl-base tcpdump:tcpdump curl:curl
   prometheus-alertmanager:prometheus-alertmanager amtool:prometheus-alertmanager'
 readonly BOOT=target/boot
-# The last commits of versions 0.1 and 0.2, to test upgrades and the way back.
-readonly OLD=ca651cb PREVIOUS=e3dc3ef
+# The last commits of versions 0.1, 0.2 and 0.3, to test upgrades and the way back.
+readonly OLD=ca651cb PREVIOUS=e3dc3ef LAST=2c05149
 # Longest interruption of gossip by an accident, in milliseconds.
 readonly SOON=1000
 
 main() {
   if [[ ${1-} == inside ]]; then
-    release=$2
+    release=$2 steps=$3
     inside
     return
   fi
-  [[ $# -le 1 && ${1-} != -* ]] || { echo 'usage: scripts/boot.sh [RELEASE]' >&2; exit 2; }
+  local steps=long_steps
+  [[ ${1-} != --short ]] || { steps=short_steps && shift; }
+  [[ $# -le 1 && ${1-} != -* ]] || { echo 'usage: scripts/boot.sh [--short] [RELEASE]' >&2; exit 2; }
   release=${1:-$(. /etc/os-release && echo "$VERSION_CODENAME")}
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   ((EUID == 0)) || { echo 'only root can boot a system' >&2; exit 1; }
@@ -38,16 +41,22 @@ main() {
   programs $PROGRAMS
   mkdir -p "$BOOT"
   cp "$(scripts/package.sh)" "$BOOT/new.deb"
-  if [[ ! -e $BOOT/old.deb ]]; then
+  if [[ $steps == short_steps && ! -e $BOOT/0.3.deb ]]; then
+    sources "$LAST" "$BOOT/0.3"
+    mkdir -p "$BOOT/0.3/target"
+    cp -a target/tools "$BOOT/0.3/target/"
+    cp "$BOOT/0.3/$("$BOOT/0.3/scripts/package.sh")" "$BOOT/0.3.deb"
+  fi
+  if [[ $steps == long_steps && ! -e $BOOT/old.deb ]]; then
     sources "$OLD" "$BOOT/old"
     "$BOOT/old/scripts/package.sh" --output "$PWD/$BOOT/old.deb"
   fi
-  if [[ ! -e $BOOT/previous.deb ]]; then
+  if [[ $steps == long_steps && ! -e $BOOT/previous.deb ]]; then
     sources "$PREVIOUS" "$BOOT/previous"
     cp "$BOOT/previous/$("$BOOT/previous/scripts/package.sh")" "$BOOT/previous.deb"
   fi
   local packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,nftables,curl,prometheus-alertmanager
-  packages+=,docker.io,ufw,firewalld
+  packages+=,docker.io,docker-compose,ufw,firewalld
   # Debian 12 has Docker's client in docker.io, and a podman without Quadlet.
   [[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit
   if [[ ! -e $BOOT/$release.tar || $(cat "$BOOT/$release.packages" 2>/dev/null) != "$packages" ]]; then
@@ -59,7 +68,7 @@ main() {
     mv "$BOOT/new.tar" "$BOOT/$release.tar"
     echo "$packages" >"$BOOT/$release.packages"
   fi
-  in_namespaces scripts/boot.sh inside "$release"
+  in_namespaces scripts/boot.sh inside "$release" "$steps"
 }
 
 # sources COMMIT DIRECTORY: unpacks the files of a commit.
@@ -70,13 +79,20 @@ sources() {
 
 inside() {
   # Process id on the machine whose network namespace Alertmanager uses.
-  at=1
+  at=1 alerts=0
   . scripts/boot_steps.sh
+  . scripts/boot_attach.sh
   exec {lock}>"$BOOT/lock"
   flock --nonblock "$lock" || { echo 'another scripts/boot.sh runs here' >&2; exit 1; }
   trap clean_up EXIT
   prepare
   boot
+  "$steps"
+  echo
+  echo 'All good.'
+}
+
+long_steps() {
   step 'install version 0.1, and form a cluster' install_old
   step 'upgrade from version 0.1' firing upgrade
   step 'back to version 0.2, and an upgrade from there' firing way_back
@@ -98,8 +114,6 @@ inside() {
   step 'a new installation' install_new
   # Quadlet units for pods need podman 5.
   [[ $release == bookworm ]] || step 'podman, with the pod as Quadlet units' quadlet
-  echo
-  echo 'All good.'
 }
 
 step() {
@@ -110,7 +124,7 @@ step() {
 
 fail() {
   printf 'Failed: %s: %s\n' "$current" "$*" >&2
-  [[ -z ${leader-} ]] || on journalctl --no-pager --lines 40 --unit 'hushwire*' --unit prometheus-alertmanager >&2 || true
+  [[ -z ${leader-} ]] || on journalctl --no-pager --lines 40 >&2 || true
   exit 1
 }
 
@@ -136,7 +150,7 @@ prepare() {
   rm -rf --one-file-system "$tree" "$BOOT"/{peer,clear}
   mkdir -p "$tree" "$BOOT/peer"
   tar --extract --file "$BOOT/$release.tar" --directory "$tree" --numeric-owner
-  cp "$BOOT"/{old,previous,new}.deb "$tree/root/"
+  cp "$BOOT"/*.deb "$tree/root/"
   printf '[Match]\nName=eth0\n[Network]\nAddress=192.0.2.2/24\nGateway=192.0.2.1\n' >"$tree/etc/systemd/network/eth0.network"
   systemctl --root="$tree" enable --quiet systemd-networkd nftables
   # udev gives this device the same mode.
@@ -178,7 +192,7 @@ boot() {
   nspawn=$!
   until_true 20 ip link set outside0 up || { cat "$BOOT/console" >&2; fail 'systemd-nspawn did not start the machine'; }
   ip address add 192.0.2.1/24 dev outside0
-  tcpdump -n -l --immediate-mode -i outside0 net 10.99.0.0/24 >>"$BOOT/clear" 2>"$BOOT/tcpdump" &
+  tcpdump -n -l --immediate-mode -i outside0 net 10.99.0.0/24 or port 9094 >>"$BOOT/clear" 2>"$BOOT/tcpdump" &
   # The first process of the machine is a child or grandchild of systemd-nspawn, with process id 1 in the machine.
   until_true 20 find_leader || fail 'no first process'
   until_true 60 is_booted || fail "systemd does not start: $(tail -n 5 "$BOOT/console")"

@@ -89,8 +89,8 @@ is_another() {
   now=$("$1") && [[ $now && $now != 0 && $now != "$2" ]]
 }
 
-install_old() {
-  on dpkg --install /root/old.deb >"$BOOT/install" 2>&1 || fail "dpkg: $(cat "$BOOT/install")"
+# start_peer FLAG...: configures both machines, and starts hushwire and Alertmanager on this host.
+start_peer() {
   target/image/hushwire init --name here --address 10.99.0.1 --endpoint 192.0.2.1:51820 \
     --config "$BOOT/peer/hushwire.toml" >"$BOOT/peer/blocks" 2>/dev/null
   on hushwire init --name there --address 10.99.0.2 --endpoint 192.0.2.2:51820 --block-only 2>/dev/null >>"$BOOT/peer/blocks"
@@ -106,9 +106,14 @@ install_old() {
   started+=("$!")
   until_true 10 target/image/hushwire wait || fail "hushwire does not start here: $(cat "$BOOT/hushwire.log")"
   # shellcheck disable=SC2046
-  prometheus-alertmanager --config.file="$BOOT/alertmanager.yml" --storage.path="$BOOT/peer/data" \
+  prometheus-alertmanager --config.file="$BOOT/alertmanager.yml" --storage.path="$BOOT/peer/data" "$@" \
     $(target/image/hushwire alertmanager-flags --config "$BOOT/peer/hushwire.toml") >"$BOOT/alertmanager.log" 2>&1 &
   started+=("$!")
+}
+
+install_old() {
+  on dpkg --install /root/old.deb >"$BOOT/install" 2>&1 || fail "dpkg: $(cat "$BOOT/install")"
+  start_peer
   on systemctl enable --now --quiet hushwire || fail 'hushwire does not start'
   echo "ARGS=\"$(on hushwire alertmanager-flags) --cluster.peer-timeout=1s\"" >"$tree/etc/default/prometheus-alertmanager"
   on systemctl enable --now --quiet prometheus-alertmanager 2>/dev/null || fail 'Alertmanager does not start'
@@ -174,12 +179,9 @@ way_back() {
   tail -n 1 "$BOOT/upgrade"
 }
 
-# Takes the flags of version 0.1 out of Alertmanager's file. Until then, hushwire cannot be removed.
+# Takes the flags of version 0.1 out of Alertmanager's file.
 flags_from_package() {
   local defaults=/etc/default/prometheus-alertmanager
-  if on dpkg --remove hushwire >"$BOOT/remove" 2>&1; then fail 'a removal left flags that need hushwire'; fi
-  grep -q "^$defaults:1:ARGS=" "$BOOT/remove" || fail "dpkg: $(cat "$BOOT/remove")"
-  is_well || fail 'a refused removal changed something'
   on hushwire alertmanager-flags --remove-from "$defaults"
   [[ $(on cat "$defaults") == 'ARGS="--cluster.peer-timeout=1s"' ]] || fail "$(on cat "$defaults")"
   # The flags of the last configuration that worked.
@@ -202,8 +204,7 @@ way_back_with_flags() {
   on dpkg --install /root/new.deb >"$BOOT/install" 2>&1 || fail "dpkg: $(cat "$BOOT/install")"
   cp "$BOOT/hushwire.toml" "$file"
   on systemctl reload hushwire
-  on hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager
-  on systemctl restart prometheus-alertmanager
+  on hushwire detach prometheus-alertmanager --restore
   is_whole_within 30
 }
 
@@ -279,7 +280,6 @@ accidents() {
   accident 'firewall flushed' on nft flush ruleset
   accident 'nftables restarted' on systemctl restart nftables
   accident 'systemd-networkd restarted' on systemctl restart systemd-networkd
-  # On this machine, /run/wireguard is a link to the directory of the service.
   on rm -r /run/wireguard
   on hushwire status >/dev/null || fail 'no status without /run/wireguard'
   accident 'reload without /run/wireguard' renewed worker_pid on systemctl reload hushwire
@@ -360,7 +360,7 @@ faulty_configuration() {
 faulty_without_copy() {
   local alertmanager start
   on systemctl stop hushwire
-  rm -r "$tree/var/lib/private/hushwire"
+  rm -r "$tree/var/lib/hushwire"
   break_configuration
   power_off
   boot
@@ -493,6 +493,10 @@ removal() {
 
 purge() {
   on dpkg --purge hushwire >"$BOOT/purge" 2>&1 || fail "dpkg: $(cat "$BOOT/purge")"
+  # These keep Alertmanager's gossip port closed, or are backups of the operator's files.
+  on sh -c 'rm -r /etc/systemd/hushwire /etc/systemd/system-generators/hushwire /etc/default/*.hushwire-backup' ||
+    fail 'the files that must stay are gone'
+  on systemctl daemon-reload
   local left
   left=$(on find / -xdev -path /root -prune -o -path /proc -prune -o -path /sys -prune -o -iname '*hushwire*' \
     -not -path '/var/log/*' -print; on systemctl list-units --all --no-legend 'hushwire*'; rules | grep -i hush;

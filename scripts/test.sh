@@ -7,8 +7,8 @@ set -euo pipefail
 
 readonly USAGE='usage: scripts/test.sh [--quick | --all]
   --quick  omits tests that take over half a minute
-  --all    also runs the fuzz targets, the benchmark and the tests of Docker and podman, builds all packages, and checks
-           the dependencies'
+  --all    also runs the fuzz targets, the benchmark and the tests with Docker, podman, systemd and Kubernetes, builds
+           all packages, and checks the dependencies'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage notified_once)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
@@ -16,7 +16,7 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
   ethtool:ethtool tcpdump:tcpdump systemd-analyze:systemd man:man-db mandoc:mandoc iptables:iptables
   node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl
-  ufw:ufw firewalld:firewalld dbus-daemon:dbus'
+  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck'
 # For --all.
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
@@ -45,6 +45,8 @@ main() {
   part 'virtual time' virtual_time
   if [[ $mode == --all ]]; then
     part 'containers' containers
+    part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
+    part 'booted system' as_root scripts/boot.sh --short
     part 'fuzz' fuzz
     part 'bench, shortly' env HUSHWIRE=target/image/hushwire scripts/bench.sh --quick start
   fi
@@ -60,9 +62,9 @@ omitted() {
     echo "Omitted, scripts/test.sh runs them: tests/netns, and tests named *$(sed 's/ /*, */g' <<<"${SLOW[*]}")*"
   fi
   if [[ $mode != --all ]]; then
-    echo 'Omitted, scripts/test.sh --all runs them: tests/containers, fuzz targets, benchmark, packages, dependencies'
+    echo 'Omitted, scripts/test.sh --all runs them: containers, boot, Kubernetes, fuzz targets, benchmark, packages, dependencies'
   fi
-  echo 'Omitted, for a release: scripts/boot.sh, scripts/ansible.sh and scripts/unstable.sh. They boot whole systems.'
+  echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of scripts/boot.sh and scripts/unstable.sh'
 }
 
 took=()
@@ -99,6 +101,7 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/boot_attach.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings &&
     cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings
 }
@@ -182,6 +185,10 @@ packages() {
     in_namespaces rpm --root "$root" --install --nodeps --noscripts target/packages/*."$ARCH".rpm &&
     "$root/usr/bin/hushwire" --version || return 1
   rm -r "$root"
+}
+
+as_root() {
+  if ((EUID == 0)); then "$@"; else echo "NOT RUN, because it needs root: $*"; fi
 }
 
 # Each test starts Docker or podman, which needs root.

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Tests hushwire with Alertmanager and Docker of Debian's unstable release. Their programs run on Debian 12 too: this
 # unpacks them to target/unstable, and puts them first in PATH. Docker uses the runc of this host. Needs root.
+#
+# With --launcher, it tests only that this Alertmanager accepts the flags of `hushwire exec`.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -16,15 +18,19 @@ echo 'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.
 apt=(apt-get --quiet=2 -o APT::Sandbox::User=root -o Dir::Etc::SourceList="$TREE/sources" -o Dir::Etc::SourceParts=-
   -o Dir::State::Lists="$TREE/lists" -o Dir::State::Status=/dev/null -o Dir::Cache="$TREE/cache")
 "${apt[@]}" update
-(cd "$TREE" && "${apt[@]}" download prometheus-alertmanager docker.io docker-cli containerd)
+packages=(prometheus-alertmanager)
+[[ ${1-} == --launcher ]] || packages+=(docker.io docker-cli containerd)
+(cd "$TREE" && "${apt[@]}" download "${packages[@]}")
 for package in "$TREE"/*.deb; do
   dpkg --extract "$package" "$TREE"
 done
 PATH=$TREE/usr/bin:$TREE/usr/sbin:$PATH
-prometheus-alertmanager --version | head -n 1
-dockerd --version
+prometheus-alertmanager --version | sed -n 1p
 
 cargo test --locked --no-run --quiet --test machines --test containers
 test=(in_namespaces cargo test --locked --offline --quiet)
+"${test[@]}" --test machines launcher:: -- --test-threads=2
+[[ ${1-} != --launcher ]] || exit 0
+dockerd --version
 "${test[@]}" --test machines cluster:: -- --test-threads=2 --show-output
 "${test[@]}" --test containers driver:: -- --test-threads=2 --show-output

@@ -1,0 +1,359 @@
+# The steps of `boot.sh --short`: every kind of Alertmanager joins the overlay, and notifies whatever happens to hushwire.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2016 # boot.sh sets $tree and $booted; single quotes hold text for the booted machine
+
+readonly DEBIAN=prometheus-alertmanager DEFAULTS=/etc/default/prometheus-alertmanager UNITS=/etc/systemd/system
+readonly BASICS='--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager'
+
+short_steps() {
+  step 'install version 0.3, and upgrade' upgrade_from_0_3
+  step "Debian's unit, with flags of the operator" debian_unit
+  step 'the binary is missing' missing_binary
+  step 'roll back to version 0.3, and upgrade again' rollback
+  step "Debian's unit: faults and removal" faults systemctl restart "$DEBIAN"
+  step "removal with Debian's automatic drop-in" automatic_drop_in
+  step 'other shapes of units' unit_shapes
+  step 'a wrapper script' wrapper
+  step 'removal with overlay addresses in files' hard_coded_addresses
+  step 'a hand-written unit' own_unit
+  step 'a hand-written unit: faults and removal' faults systemctl restart own
+  step 'Docker and Compose' compose
+  step 'Compose: faults and removal' faults docker-compose -f /root/launcher.yml restart
+  step 'the former cluster, and a migration from it' former_cluster
+}
+
+# succeeds COMMAND...: runs a command on the machine, and keeps its output.
+succeeds() {
+  on "$@" >"$BOOT/said" 2>&1 || fail "$*: $(<"$BOOT/said")"
+}
+
+# refuses TEXT COMMAND...: runs a command that must fail with this text.
+refuses() {
+  if on "${@:2}" >"$BOOT/said" 2>&1; then fail "${*:2} succeeded: $(<"$BOOT/said")"; fi
+  said "$1"
+}
+
+said() {
+  tr -s ' \n' ' ' <"$BOOT/said" | grep --fixed-strings -e "$1" >/dev/null || fail "no \"$1\" in: $(<"$BOOT/said")"
+}
+
+# listens ADDRESS: waits for Alertmanager's API, and checks its gossip port. An empty address means closed.
+listens() {
+  local found
+  until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not start'
+  found=$(on ss -Hltn 'sport = 9094' | awk '{print $4}')
+  [[ $found == "$1" ]] || fail "the gossip port is at '$found', not at '$1'"
+}
+
+is_member() {
+  listens 10.99.0.2:9094
+  is_whole_within 60
+}
+
+# has_argument UNIT ARGUMENT
+has_argument() {
+  on grep --quiet --null-data --line-regexp --fixed-strings -e "$2" "/proc/$(main_pid "$1")/cmdline" ||
+    fail "$1 has lost the argument $2"
+}
+
+restart() {
+  on systemctl reset-failed
+  succeeds systemctl restart "$@"
+}
+
+reinstall() {
+  succeeds dpkg --install /root/new.deb
+  restart hushwire
+}
+
+upgrade_from_0_3() {
+  succeeds dpkg --install /root/0.3.deb
+  start_peer --cluster.reconnect-interval=1s
+  succeeds systemctl enable --now hushwire
+  succeeds systemctl enable --now "$DEBIAN"
+  is_member
+  local before log
+  before=$(main_pid "$DEBIAN") log=$(on head -n 1 /var/lib/hushwire/etc-hushwire-hushwire.record)
+  succeeds dpkg --install /root/new.deb
+  succeeds hushwire status --json
+  said "\"version\": \"$(target/image/hushwire --version | cut -d ' ' -f 2)\""
+  is_member
+  [[ $(main_pid "$DEBIAN") == "$before" ]] || fail 'the upgrade restarted Alertmanager'
+  [[ $(on head -n 1 /var/lib/hushwire/etc-hushwire-hushwire.record) == "$log" ]] || fail 'the outage log is lost'
+  restart "$DEBIAN"
+  is_member
+  sed -i '/^allow = /a strict = ["prometheus", "nobody"]' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  succeeds systemd-run --unit neighbour --uid prometheus --service-type exec sleep 600
+  succeeds hushwire check
+  said 'for sleep (shared user prometheus)'
+  succeeds systemctl stop neighbour
+}
+
+debian_unit() {
+  local line="ARGS='--cluster.listen-address=\"\" --cluster.peer-timeout 1s --cluster.settle-timeout=1s'"
+  echo "$line" >"$tree$DEFAULTS"
+  restart "$DEBIAN"
+  listens ''
+  refuses "$DEFAULTS, line 1, sets --cluster.listen-address" hushwire doctor
+  said "hushwire attach $DEBIAN.service"
+  refuses "$DEBIAN.service" hushwire attach alertmanagr
+  succeeds hushwire attach "$DEBIAN"
+  is_member
+  has_argument "$DEBIAN" 1s
+  [[ $(<"$tree$DEFAULTS") == "$line" ]] || fail "$DEFAULTS was edited"
+  succeeds hushwire attach "$DEBIAN"
+  said already
+  refuses 'Permission denied' setpriv --reuid prometheus cat /etc/hushwire/private.key
+}
+
+missing_binary() {
+  on mv /usr/bin/hushwire /root/
+  succeeds systemctl daemon-reload
+  restart "$DEBIAN"
+  listens ''
+  on mv /root/hushwire /usr/bin/
+}
+
+# The file has `strict`, which version 0.3 refuses.
+rollback() {
+  succeeds dpkg --install /root/0.3.deb
+  succeeds hushwire status --json
+  said '"version": "0.3.0"'
+  power_off
+  boot
+  is_member
+  succeeds dpkg --install /root/new.deb
+  restart "$DEBIAN"
+  is_member
+}
+
+# notifies ADDRESS: checks the gossip port, a notification, and the capture.
+notifies() {
+  listens "$1"
+  alert "alert$((++alerts))_"
+  nothing_in_clear
+}
+
+# faults COMMAND...: the command restarts Alertmanager.
+faults() {
+  break_configuration
+  restart hushwire
+  succeeds "$@"
+  notifies 10.99.0.2:9094
+  is_member
+  succeeds systemctl stop hushwire
+  succeeds "$@"
+  notifies 10.99.0.2:9094
+  power_off
+  boot
+  notifies 10.99.0.2:9094
+  is_member
+  succeeds dpkg --remove hushwire
+  notifies ''
+  power_off
+  boot
+  notifies ''
+  repair_configuration
+  reinstall
+}
+
+automatic_drop_in() {
+  echo 'ARGS=""' >"$tree$DEFAULTS"
+  succeeds hushwire detach "$DEBIAN" --restore
+  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'files are left'
+  is_member
+  succeeds dpkg --remove hushwire
+  listens ''
+  restart "$DEBIAN"
+  listens ''
+  echo 'ARGS="--cluster.listen-address 127.0.0.1:9094"' >"$tree$DEFAULTS"
+  restart "$DEBIAN"
+  listens 127.0.0.1:9094
+  echo 'ARGS=""' >"$tree$DEFAULTS"
+  reinstall
+  restart "$DEBIAN"
+  is_member
+  succeeds systemctl disable --now "$DEBIAN"
+  succeeds hushwire detach "$DEBIAN" --restore
+}
+
+# unit NAME <LINES: writes a service.
+unit() {
+  { printf '[Install]\nWantedBy=multi-user.target\n[Service]\nUser=prometheus\n' && cat; } >"$tree$UNITS/$1.service"
+  succeeds systemctl daemon-reload
+}
+
+forget() {
+  succeeds systemctl stop "$1"
+  rm -rf "$tree$UNITS/${1%@*}"*.service* "$tree/etc/systemd/hushwire/$1.service"
+  succeeds systemctl daemon-reload
+}
+
+# round_trip UNIT ARGUMENT: attaches, detaches and restores a unit that listens on loopback. The argument must survive.
+round_trip() {
+  restart "$1"
+  succeeds hushwire attach "$1"
+  listens 10.99.0.2:9094
+  has_argument "$1" "$2"
+  succeeds hushwire detach "$1"
+  listens ''
+  has_argument "$1" "$2"
+  succeeds hushwire detach "$1" --restore
+  listens 127.0.0.1:9094
+  forget "$1"
+}
+
+unit_shapes() {
+  on ln /usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
+  on ln /usr/bin/prometheus-alertmanager /usr/local/bin/am
+  # In the style of the prometheus.prometheus role: continuation lines and a sandbox.
+  unit role <<END
+ExecStart=/usr/local/bin/alertmanager \\
+  --cluster.listen-address=127.0.0.1:9094 \\
+# a comment
+  $BASICS \\
+  --web.external-url='http://example.org?a b%%20'
+SyslogIdentifier=alertmanager
+CapabilityBoundingSet=
+NoNewPrivileges=true
+MemoryDenyWriteExecute=true
+PrivateUsers=true
+PrivateTmp=true
+ProtectSystem=strict
+ReadWritePaths=/var/lib/prometheus
+StateDirectory=role
+END
+  round_trip role '--web.external-url=http://example.org?a b%20'
+  suse_unit '--cluster.listen-address 127.0.0.1:9094 --log.level=warn'
+  round_trip suse --log.level=warn
+  # An instance of a template, with CRLF, prefixes, another name for the binary, and an @file.
+  printf -- '--cluster.listen-address\n127.0.0.1:9094\n' >"$tree/etc/prometheus/flags"
+  unit am@ <<<"ExecStart = -@/usr/local/bin/am am $BASICS @/etc/prometheus/flags --log.level=%i"$'\r'
+  round_trip am@debug --log.level=debug
+
+  # This unit cannot start through a shell.
+  unit closed <<<"ExecStart=/usr/local/bin/am $BASICS --cluster.listen-address="$'\nInaccessiblePaths=/bin/sh'
+  restart closed
+  refuses 'rolled back' hushwire attach closed
+  listens ''
+  forget closed
+}
+
+# suse_unit FLAGS: writes a unit in the style of SUSE's.
+suse_unit() {
+  mkdir -p "$tree/etc/sysconfig"
+  echo "ARGS=\"$1\"" >"$tree/etc/sysconfig/prometheus-alertmanager"
+  unit suse <<END
+EnvironmentFile=-/etc/sysconfig/prometheus-alertmanager
+ExecStart=/usr/bin/prometheus-alertmanager ${BASICS//=/ } \$ARGS
+END
+}
+
+wrapper() {
+  local script=/usr/local/bin/start.sh
+  printf '#!/bin/sh\nexec /usr/local/bin/alertmanager \\\n  %s --cluster.listen-address="10.99.0.2:9094"\n' "$BASICS" \
+    >"$tree$script"
+  chmod 755 "$tree$script"
+  unit wrapped <<<"ExecStart=$script"
+  refuses "$script:3:" dpkg --remove hushwire
+  succeeds hushwire status
+  sed -i s/10.99.0.2/127.0.0.1/ "$tree$script"
+  refuses "In $script, line 2, replace" hushwire attach wrapped
+  sed -n '/^with$/{n;p}' "$BOOT/said" | sed -i -e '2r /dev/stdin' -e 2d "$tree$script"
+  round_trip wrapped "${BASICS% *}"
+}
+
+hard_coded_addresses() {
+  local flags
+  flags=$(on hushwire alertmanager-flags)
+  suse_unit "$flags"
+  unit stopped <<<"ExecStart=/usr/local/bin/alertmanager $BASICS $flags"
+  unit direct <<<"ExecStart=/usr/bin/hushwire exec -- /usr/local/bin/alertmanager $BASICS"
+  unit edited <<<"ExecStart=/usr/local/bin/alertmanager $BASICS $flags"
+  succeeds hushwire alertmanager-flags --remove-from "$UNITS/edited.service"
+  # Neither a machine's name nor its endpoint is an overlay address.
+  sed -i 's/"there"/"192.0.2.2"/' "$tree/etc/hushwire/hushwire.toml"
+  unit other <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address=192.0.2.2:9094"
+  restart suse
+  is_member
+  succeeds dpkg --remove hushwire
+  listens ''
+  forget suse
+  local name
+  for name in stopped direct edited; do
+    restart "$name"
+    listens ''
+    forget "$name"
+  done
+  restart other
+  listens 192.0.2.2:9094
+  forget other
+  reinstall
+}
+
+own_unit() {
+  local flags="$BASICS --cluster.peer-timeout=1s --cluster.settle-timeout=1s"
+  unit own <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address="
+  succeeds systemctl enable --now own
+  succeeds hushwire attach own
+  is_member
+  # A later change of the operator takes effect.
+  mkdir "$tree$UNITS/own.service.d"
+  printf '[Service]\nExecStart=\nExecStart=alertmanager %s %s\n' "$flags" \
+    '--cluster.listen-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9095' >"$tree$UNITS/own.service.d/override.conf"
+  succeeds systemctl daemon-reload
+  restart own
+  is_member
+  has_argument own --cluster.peer-timeout=1s
+}
+
+compose() {
+  succeeds systemctl disable --now own
+  succeeds systemctl enable --now docker
+  # Debian's binary, in the layout and with the user of the official image.
+  succeeds sh -ec 'mkdir /root/stock && cd /root/stock
+    cp --parents --dereference --recursive $(ldd /usr/local/bin/am | grep -o "/lib[^ ]*") /usr/share/prometheus .
+    install -D /usr/local/bin/am bin/alertmanager
+    install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
+    install -d -o nobody alertmanager
+    tar --create . | docker import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" - prom/alertmanager'
+  succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
+  refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
+  succeeds sh -ec "$(awk '/^```$/ {exit} found; /^```sh/ {found = 1}' config/docker/README.md)"
+  is_member
+  succeeds docker rm --force alertmanager fragile
+  sed 's/.*- --storage.path.*/&\n      - --cluster.peer-timeout=1s\n      - --cluster.settle-timeout=1s/' \
+    config/docker/launcher.yml >"$tree/root/launcher.yml"
+  succeeds docker-compose -f /root/launcher.yml up --detach
+  is_member
+}
+
+has_two_members() {
+  curl --silent 127.0.0.1:9193/metrics | grep '^alertmanager_cluster_members 2'
+}
+
+# This step gossips in plaintext, and so comes last.
+former_cluster() {
+  succeeds docker-compose -f /root/launcher.yml down
+  nothing_in_clear
+  refuses 'strict blocks' hushwire attach own --migrate listen
+  sed -i '/^strict/d' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  prometheus-alertmanager --config.file="$BOOT/alertmanager.yml" --storage.path="$BOOT/peer/former" \
+    --web.listen-address=127.0.0.1:9193 --cluster.listen-address=192.0.2.1:9095 >/dev/null 2>&1 &
+  started+=("$!")
+  # As the message of the removal says.
+  rm "$tree/etc/systemd/hushwire/own.service"
+  restart own
+  listens 192.0.2.2:9094
+  until_true 60 has_two_members || fail 'the former cluster does not form'
+  until_true 10 test -s "$BOOT/clear" || fail 'the capture cannot see plaintext'
+  refuses migration/README.md hushwire attach own
+  listens 192.0.2.2:9094
+  succeeds hushwire attach own --migrate listen
+  listens '*:9094'
+  refuses 'it runs with --migrate listen' hushwire doctor
+  succeeds hushwire attach own --force
+  listens 10.99.0.2:9094
+}
