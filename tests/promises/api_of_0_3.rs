@@ -418,7 +418,6 @@ fn overlay() {
     };
     let _ = |it| match it {
         State::Up | State::WithDocker | State::NoContainer | State::Waiting(_) | State::Down(_) => {
-            ()
         }
     };
 }
