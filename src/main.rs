@@ -8,11 +8,11 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
+use hushwire::cli::commands::{self, DeviceEnvironment, Environment, Failure};
 use hushwire::cli::{Command, CommandLine, LogLevel};
-use hushwire::commands::{self, DeviceEnvironment, Environment, Failure};
 use hushwire::doctor::Pod;
-use hushwire::log;
 use hushwire::process::ServiceEnvironment;
+use hushwire::sys::log;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;

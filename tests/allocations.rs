@@ -8,8 +8,8 @@ mod wire;
 use std::time::Duration;
 
 use counting::allocations;
-use hushwire::ip::{Ecn, Headers};
-use hushwire::offload::{GSO_UDP_L4, NEEDS_CSUM, Offload, VnetHeader};
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::{GSO_UDP_L4, NEEDS_CSUM, Offload, VnetHeader};
 use hushwire::tunnel::Endpoint;
 use wire::{Wire, udp};
 

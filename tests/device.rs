@@ -5,8 +5,8 @@ mod wire;
 
 use std::time::{Duration, SystemTime};
 
-use hushwire::ip::{Ecn, Headers};
-use hushwire::offload::{GSO_UDP_L4, NEEDS_CSUM, Offload, VnetHeader};
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::{GSO_UDP_L4, NEEDS_CSUM, Offload, VnetHeader};
 use hushwire::tunnel::{
     DropReason, Endpoint, Event, Gossip, PrivateKey, PublicKey, SessionState, Source, Trouble,
 };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hushwire::ip::Ecn;
+use hushwire::net::ip::Ecn;
 use hushwire::tunnel::{Endpoint, Source};
 use wire::{PORT, Station, Wire, gossip, udp};
 

@@ -68,11 +68,11 @@ fn program_manual_is_complete() {
     assert_eq!(tagged(section("DROPPED PACKETS")), reasons);
     // tests/machines/doctor.rs checks that each cause has a paragraph.
     let doctor = [
-        include_str!("../src/doctor/machine.rs"),
+        include_str!("../src/doctor/host.rs"),
         include_str!("../src/doctor/peers.rs"),
-        include_str!("../src/doctor/cures.rs"),
+        include_str!("../src/health/cause.rs"),
         include_str!("../src/doctor/alertmanager.rs"),
-        include_str!("../src/doctor/distance.rs"),
+        include_str!("../src/doctor/latency.rs"),
         include_str!("../src/doctor/stray.rs"),
     ];
     for cause in tagged(section("DIAGNOSIS")) {

@@ -14,10 +14,10 @@ use std::thread;
 use std::time::Duration;
 
 use hushwire::config::{Rule, values};
+use hushwire::control::uapi::listen_for;
 use hushwire::overlay::{
     Overlay, Place, Reconciler, State, install_firewall, remove_firewalls, remove_legacy,
 };
-use hushwire::uapi::listen_for;
 use ipnet::IpNet;
 use nix::time::{ClockId, clock_gettime};
 use support::lab::with_port;

@@ -13,13 +13,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use hushwire::cluster::GossipPort;
-use hushwire::status::{
+use hushwire::control::uapi::{Call, Listener, Reply, Request, listen_for};
+use hushwire::health::cluster::GossipPort;
+use hushwire::health::status::{
     ConfigurationStatus, InterfaceStatus, ParentStatus, PeerStatus, Refused, Status,
 };
 use hushwire::sys::sandbox::{Landlock, Rights};
 use hushwire::tunnel::{Counters, DropReason, SessionState, Tcp, Trouble};
-use hushwire::uapi::{Call, Listener, Reply, Request, listen_for};
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot};
 

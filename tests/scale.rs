@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use hushwire::ip::{Ecn, Headers};
-use hushwire::offload::VnetHeader;
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::VnetHeader;
 use hushwire::tunnel::{Device, Endpoint, PrivateKey, SessionState};
 use ipnet::IpNet;
 

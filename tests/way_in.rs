@@ -6,8 +6,8 @@ mod wire;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use hushwire::ip::Headers;
-use hushwire::tcp::{ACK, RST, SYN, Segment};
+use hushwire::net::ip::Headers;
+use hushwire::net::tcp::{ACK, RST, SYN, Segment};
 use hushwire::tunnel::{GossipPort, Trouble};
 use wire::{GOSSIP, Wire, udp};
 

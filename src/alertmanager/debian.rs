@@ -9,7 +9,7 @@ use std::{fs, io};
 use super::flags::Flags;
 use super::systemd::Service;
 use super::words;
-use crate::file;
+use crate::sys::file;
 
 pub(crate) const UNIT: &str = "prometheus-alertmanager.service";
 pub(crate) const DEFAULTS: &str = "/etc/default/prometheus-alertmanager";

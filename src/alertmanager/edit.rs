@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::flags::{ADDRESS_FLAGS, LISTEN};
 use super::words::{self, Unclosed, Word};
-use crate::file;
+use crate::sys::file;
 
 /// A position in the text, and why it cannot be parsed there.
 type Refusal = (usize, &'static str);

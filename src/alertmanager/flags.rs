@@ -11,7 +11,7 @@ use std::path::Path;
 use clap::ValueEnum;
 
 use super::membership::Membership;
-use crate::file;
+use crate::sys::file;
 
 pub(crate) const LISTEN: &str = "--cluster.listen-address";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";

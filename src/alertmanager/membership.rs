@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::flags::{LISTEN, PEER};
 use crate::config::{self, Config};
-use crate::{file, sys};
+use crate::sys::{self, file};
 
 /// Where the Alertmanager of this machine listens, and where its peers do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,8 @@ pub(crate) mod discover;
 pub(crate) mod edit;
 pub(crate) mod flags;
 pub(crate) mod launcher;
+pub(crate) mod listeners;
+pub mod memberlist;
 pub(crate) mod membership;
 pub(crate) mod strict;
 pub(crate) mod systemd;

@@ -3,7 +3,9 @@
 //! Values are parsed here, by the rules of the configuration, so that a command never gets an invalid one.
 
 pub(crate) mod additions;
+pub mod commands;
 mod mistyped;
+mod render;
 #[cfg(test)]
 mod tests;
 

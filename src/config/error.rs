@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::fmt::{self, Display};
 use std::path::Path;
 
-use crate::wrap;
+use crate::text::wrap;
 
 /// The largest number of characters that an error repeats of a value.
 const QUOTED_MAX: usize = 64;

@@ -12,8 +12,8 @@ use super::blocks::Block;
 use super::error::ValueError;
 use super::section::Section;
 use super::{Environment, Keys};
+use crate::sys::{self, file};
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey};
-use crate::{file, sys};
 
 /// The most bytes of a key file. A key and its newline have 45.
 const SIZE_MAX: usize = 4096;

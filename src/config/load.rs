@@ -16,7 +16,7 @@ use super::service::hint_to_open;
 use super::strict::Strict;
 use super::syntax::document;
 use super::{Additions, Config, Environment, Interface, Keys, Mtu, Rule, endpoint, text, values};
-use crate::file;
+use crate::sys::file;
 use crate::tunnel::{Gossip, PublicKey};
 
 /// The default name of the interface.

@@ -5,12 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
-use super::listeners::{self, Listener};
-use super::{Finding, Place, Seen, distance, stray};
+use super::{Finding, Place, Seen, latency, stray};
 use crate::alertmanager::api::{Api, Cluster, Member, ask};
 use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
-use crate::status::{PeerStatus, Status};
+use crate::alertmanager::listeners::{self, Listener};
+use crate::health::status::{PeerStatus, Status};
 use crate::{config, overlay};
 
 /// The port of Alertmanager's API, unless its program is known.
@@ -84,7 +84,7 @@ pub(super) fn look(seen: &Seen, status: &Status, place: &Place) -> Option<io::Re
         }
         let (all, api) = found;
         let gossip = all.iter().find(|it| it.address == own);
-        let distance = gossip.and_then(|it| distance::check(seen, status, it.program.as_ref()));
+        let distance = gossip.and_then(|it| latency::check(seen, status, it.program.as_ref()));
         let pid = gossip.and_then(|it| it.program.as_ref()?.pid.parse().ok());
         let strict = stray::check_strict(seen, config, place, pid.map(|pid| Process { pid }));
         (all, api, distance, strict, check_launch())

@@ -7,14 +7,14 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::listeners::{self, Listener};
+use crate::alertmanager::listeners::{self, Listener};
 use crate::config::{Config, Netns};
-use crate::containers::{self, Absent};
-use crate::metrics;
-use crate::overlay::namespace::{Namespace, Process};
+use crate::container::engine::{self, Absent};
+use crate::control::metrics;
+use crate::health::status::Status;
 use crate::overlay::{self, Error};
 use crate::process::{open_networks, without_metrics, without_tcp};
-use crate::status::Status;
+use crate::sys::namespace::{Namespace, Process};
 use crate::sys::tcp;
 use crate::sys::udp::Udp;
 
@@ -58,9 +58,9 @@ fn namespace(config: &Config) -> Option<String> {
             is_known.then(|| Error::Namespace { path: path.clone(), error }.to_string())
         }
         Netns::Process(number) => {
-            Process::find(*number).is_err().then(|| containers::has_ended(*number))
+            Process::find(*number).is_err().then(|| engine::has_ended(*number))
         }
-        Netns::Container(container) => match containers::find(container, containers::LIMIT) {
+        Netns::Container(container) => match engine::find(container, engine::LIMIT) {
             Ok(_) | Err(Absent::Denied(_)) => None,
             Err(absent) => Some(absent.to_string()),
         },

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::{Finding, Place, Seen};
-use crate::cluster::GossipPort;
-use crate::status::Status;
+use crate::health::cluster::GossipPort;
+use crate::health::status::Status;
 
 /// Time for an answer. The kernel repeats a lost request after a second.
 const TIMEOUT: Duration = Duration::from_millis(2200);

@@ -1,23 +1,27 @@
 //! Finds the reason why gossip does not pass, for `hushwire doctor`. It changes nothing, and takes under 5 s.
 //!
-//! The running hushwire knows most reasons, see [`crate::status`]. This module adds those that only another process can
-//! see, and judges what other machines report, see [`crate::cluster`]. Where one failure causes others, it reports the first
+//! The running hushwire knows most reasons, see [`crate::health::status`]. This module adds those that only another process can
+//! see, and judges what other machines report, see [`crate::health::cluster`]. Where one failure causes others, it reports the first
 //! one alone.
 
 mod alertmanager;
+mod cluster_view;
 mod conflicts;
-mod cures;
-mod distance;
-mod echo;
+mod host;
 mod host_firewall;
-mod known;
-pub(crate) mod listeners;
-mod machine;
-mod pairs;
-mod past;
+mod latency;
 mod peers;
+mod ping;
 mod pod;
 mod stray;
+
+// Paths of version 0.3.
+#[doc(hidden)]
+pub use crate::health::{
+    cause::found,
+    correlate::causes,
+    history::report::{Past, PastOutage},
+};
 
 use std::fs;
 use std::io;
@@ -27,21 +31,18 @@ use std::thread;
 use serde::Serialize;
 
 pub use conflicts::conflicts;
-pub use cures::found;
-pub use machine::missing_forwarding;
-pub use pairs::causes;
-pub use past::{Past, PastOutage};
+pub use host::missing_forwarding;
 pub use pod::Pod;
 
-use crate::cluster::Cluster;
 use crate::config::{Config, Errors, Peer};
-use crate::containers;
-use crate::docker::SANDBOXES;
+use crate::container::driver::SANDBOXES;
+use crate::container::engine;
+use crate::control::uapi::ClientError;
+use crate::health::cluster::Cluster;
+use crate::health::status::{InterfaceStatus, PeerStatus, Status};
 use crate::overlay;
-use crate::overlay::namespace::Namespace;
-use crate::status::{InterfaceStatus, PeerStatus, Status};
-use crate::uapi::ClientError;
-use known::{HERE, Known};
+use crate::sys::namespace::Namespace;
+use cluster_view::{HERE, Known};
 use peers::Examined;
 
 /// One claim that was checked.
@@ -133,7 +134,7 @@ pub fn examine(seen: &Seen) -> Vec<Finding> {
     let status = match &seen.status {
         Ok(status) => status,
         Err(error) => {
-            let here = about(HERE, vec![machine::why_it_does_not_run(seen, error)]);
+            let here = about(HERE, vec![host::why_it_does_not_run(seen, error)]);
             return [
                 here,
                 about("Alertmanager", alertmanager::check_launch().into_iter().collect()),
@@ -148,7 +149,7 @@ pub fn examine(seen: &Seen) -> Vec<Finding> {
             let listed = view.iter().flatten().flat_map(alertmanager::View::members).collect();
             (view, stray::find(seen, status, &place, listed))
         });
-        let mut findings = about(HERE, machine::check(seen, status));
+        let mut findings = about(HERE, host::check(seen, status));
         let mut known = Known::new(seen, status);
         let peers = peers::examine(seen, status, &place, &known);
         known.add(&status.peers, &peers);
@@ -160,7 +161,7 @@ pub fn examine(seen: &Seen) -> Vec<Finding> {
         let good: Vec<_> = good.filter(is_good).map(|(peer, _)| peer).collect();
         let (view, mut strays) = join(alertmanager);
         if !strays.is_empty() {
-            findings.retain(|finding| finding.found != machine::FIREWALL_HOLDS);
+            findings.retain(|finding| finding.found != host::FIREWALL_HOLDS);
         }
         let alertmanager = view.map(|view| match view {
             Ok(view) => {
@@ -235,7 +236,7 @@ impl Place {
         let opened = match &interface.netns {
             Some(_) => config
                 .and_then(|config| config.interface.netns.as_ref())
-                .and_then(containers::namespace),
+                .and_then(engine::namespace),
             None if is_here() => return Self::Own,
             // A container on a network of Docker has the interface.
             None => fs::read_dir(SANDBOXES).ok().and_then(|all| {

@@ -8,16 +8,16 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use super::echo::{self, Echo};
-use super::known::Known;
+use super::cluster_view::Known;
+use super::ping::{self, Echo};
 use super::{Finding, Outcome, Place, Seen, host_firewall, join};
-use crate::cluster::GossipPort;
-use crate::overlay::others;
-use crate::resolve::{self, Question};
-use crate::status::{PeerStatus, Status};
+use crate::control::uapi::fetch_status;
+use crate::health::cluster::GossipPort;
+use crate::health::status::{PeerStatus, Status};
+use crate::overlay::routing::foreign;
+use crate::process::resolver::{self, Question};
+use crate::text::wrap::duration;
 use crate::tunnel::Trouble;
-use crate::uapi::fetch_status;
-use crate::wrap::duration;
 
 /// Time to resolve a name.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ impl From<Vec<Finding>> for Examined {
 
 /// Examines each peer, in the order of the status. `known` are the causes that the reports of the machines tell.
 pub(super) fn examine(seen: &Seen, status: &Status, place: &Place, known: &Known) -> Vec<Examined> {
-    let unanswered = &place.inside(|| echo::unanswered(requests(seen, status))).and_then(|it| it);
+    let unanswered = &place.inside(|| ping::unanswered(requests(seen, status))).and_then(|it| it);
     thread::scope(|scope| {
         // At the same time, because a silent peer takes seconds.
         let examine = |peer| {
@@ -79,7 +79,7 @@ fn one(
     let address = overlay_address(seen, status, peer).filter(|_| status.interface.attached);
     // Look at the route first: without it, the firewall of either machine seems to drop packets.
     if let Some(address) = address.filter(|_| peer.up)
-        && !place.inside(|| others::is_carried(address, &status.interface.name)).unwrap_or(true)
+        && !place.inside(|| foreign::is_carried(address, &status.interface.name)).unwrap_or(true)
     {
         let text = format!("{address} leads elsewhere on this machine; see its failures above");
         return vec![Finding::failed(&text, "Overlay address")].into();
@@ -346,11 +346,11 @@ fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     let (answer, answers) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
-        let _ = output.take(resolve::MOST).read_to_end(&mut bytes);
+        let _ = output.take(resolver::MOST).read_to_end(&mut bytes);
         answer.send(bytes)
     });
     match answers.recv_timeout(RESOLVE_TIMEOUT) {
-        Ok(bytes) => Ok(resolve::addresses(&bytes, port.parse().unwrap_or_default())),
+        Ok(bytes) => Ok(resolver::addresses(&bytes, port.parse().unwrap_or_default())),
         Err(_) => Err(io::Error::other("no answer after 2 s")),
     }
 }

@@ -22,7 +22,8 @@ impl Pod {
         let kubectl = format!("kubectl -n {}", namespace.as_deref().unwrap_or("NAMESPACE").trim());
         let pod = sys::host_name();
         for finding in findings.iter_mut().filter(|it| it.result == Outcome::Failed) {
-            let is_here = [super::known::HERE, "Alertmanager"].contains(&finding.about.as_str());
+            let is_here =
+                [super::cluster_view::HERE, "Alertmanager"].contains(&finding.about.as_str());
             let Some((advice, command)) = fix(finding.manual.unwrap_or_default(), is_here) else {
                 continue;
             };

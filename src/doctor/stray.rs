@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::{Finding, Place, Seen};
 use crate::alertmanager::discover::{self, Process};
+use crate::alertmanager::memberlist::{self, Member};
 use crate::alertmanager::strict;
 use crate::config::strict::Strict;
 use crate::config::{self, Config};
-use crate::members::{self, Member};
+use crate::control::uapi::fetch_label;
+use crate::health::status::{PeerStatus, Status};
 use crate::process::{Kept, Removed};
-use crate::status::{PeerStatus, Status};
-use crate::uapi::fetch_label;
 
 /// The paragraph of the manual.
 pub(super) const STRAY: &str = "Member outside the overlay";
@@ -40,7 +40,7 @@ pub(super) fn find(
     });
     let unlisted: Vec<_> = unlisted.collect();
     let label = fetch_label(&seen.interface).unwrap_or_default();
-    let states = place.inside(|| members::ask(&unlisted, &label, TIMEOUT)).unwrap_or_default();
+    let states = place.inside(|| memberlist::ask(&unlisted, &label, TIMEOUT)).unwrap_or_default();
     all.extend(states.iter().flatten().flat_map(|state| &state.alive).map(|(address, _)| *address));
 
     // The firewall blocks the addresses of removed machines.

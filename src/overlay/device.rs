@@ -7,8 +7,8 @@ use ipnet::IpNet;
 
 use super::Error;
 use super::interface::Interface;
-use super::namespace::{self, Namespace};
-use super::netlink::Netlink;
+use crate::sys::namespace::{self, Namespace};
+use crate::sys::netlink::Netlink;
 use crate::sys::tun::{self, Tun};
 
 /// The present state of an interface.

@@ -8,9 +8,10 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use ipnet::IpNet;
 
-use super::namespace::Namespace;
-use super::netlink::{Netlink, attribute, bytes_at, message, number, octets, text, value};
-use super::{Error, Overlay, group, ipsec, precedence};
+use super::routing::{ipsec, policy_rules};
+use super::{Error, Overlay, group};
+use crate::sys::namespace::Namespace;
+use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets, text, value};
 
 // Missing in the `libc` crate.
 const IFLA_INET6_ADDR_GEN_MODE: u16 = 8;
@@ -192,7 +193,7 @@ impl<'k> Interface<'k> {
         let _ = ipsec::correct(overlay);
         let wanted = self.wanted_routes(overlay)?;
         let mut present = BTreeSet::new();
-        for table in [libc::RT_TABLE_MAIN.into(), precedence::table(&overlay.interface)] {
+        for table in [libc::RT_TABLE_MAIN.into(), policy_rules::table(&overlay.interface)] {
             let routes = self.routes(table);
             present.extend(routes.map_err(|error| self.refused("list its routes", error))?);
         }
@@ -232,7 +233,7 @@ impl<'k> Interface<'k> {
             overlay.routes.iter().map(|network| (route(network, main), *network)).collect();
         let families: BTreeSet<_> = overlay.routes.iter().map(|it| family(it.addr())).collect();
         for its in families {
-            let corrected = precedence::correct(self.kernel, &overlay.interface, its)
+            let corrected = policy_rules::correct(self.kernel, &overlay.interface, its)
                 .map_err(|error| self.refused("add its routing rule", error))?;
             let Some(has_changed) = corrected else { continue };
             self.has_changed.set(self.has_changed() | has_changed);
@@ -240,7 +241,7 @@ impl<'k> Interface<'k> {
             let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
             let singles = overlay.routes.iter().filter(is_single);
             let singles = singles.filter(|it| family(it.addr()) == its);
-            let table = precedence::table(&overlay.interface);
+            let table = policy_rules::table(&overlay.interface);
             wanted.extend(singles.map(|address| (route(address, table), *address)));
         }
         Ok(wanted)

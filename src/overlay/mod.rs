@@ -4,22 +4,19 @@
 //! call serves a first start, a reload, a deleted interface, a flushed firewall and a restarted container. It never
 //! touches another interface or firewall table.
 
-mod allowed;
 mod device;
-mod egress;
 mod error;
 mod firewall;
 mod interface;
-mod ipsec;
-mod legacy;
-pub mod namespace;
-pub mod netlink;
-mod nftables;
-pub mod others;
-mod precedence;
 mod reconciler;
-mod stale;
-mod tables;
+pub mod routing;
+
+// Paths of version 0.3.
+#[doc(hidden)]
+pub use {
+    crate::sys::{namespace, netlink},
+    routing::foreign as others,
+};
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,19 +24,19 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 
 pub use device::{InterfaceState, interface_state, make_bare, name_conflict};
-pub(crate) use egress::Confined;
 pub use error::Error;
-pub use firewall::{ALL_TABLES, table_name};
-pub use others::{addresses_of_others, is_hushwires};
-pub use reconciler::Reconciler;
-pub(crate) use tables::install_confining;
-pub use tables::{
+pub(crate) use firewall::egress::Confined;
+pub(crate) use firewall::tables::install_confining;
+pub use firewall::tables::{
     close_addresses, has_firewall, install_firewall, remove_firewall, remove_firewalls,
     remove_legacy,
 };
+pub use firewall::{ALL_TABLES, table_name};
+pub use reconciler::Reconciler;
+pub use routing::foreign::{addresses_of_others, is_hushwires};
 
 use crate::config::Rule;
-use namespace::Process;
+use crate::sys::namespace::Process;
 
 /// The declared state of one overlay interface and its firewall.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,11 +10,12 @@ use ipnet::IpNet;
 
 use super::device::with_interface;
 use super::firewall::Firewall;
-use super::namespace::{self, Namespace};
-use super::netlink::Netlink;
-use super::tables::remove_firewall;
-use super::{Confined, Error, Overlay, Place, State, ipsec, others, precedence};
-use crate::status::Refused;
+use super::firewall::tables::remove_firewall;
+use super::routing::{foreign, ipsec, policy_rules};
+use super::{Confined, Error, Overlay, Place, State};
+use crate::health::status::Refused;
+use crate::sys::namespace::{self, Namespace};
+use crate::sys::netlink::Netlink;
 use crate::sys::tun::Tun;
 
 /// How often one call looks at the interface after a change. Another program may change it as often.
@@ -123,7 +124,7 @@ impl Reconciler {
     /// interface, they do nothing.
     pub fn remove_rules(&self) {
         let interface = Some(self.overlay.interface.as_str());
-        let _ = self.in_its_namespace(|| precedence::remove(&Netlink::route()?, interface));
+        let _ = self.in_its_namespace(|| policy_rules::remove(&Netlink::route()?, interface));
         let _ = self.in_its_namespace(|| ipsec::remove(&self.overlay.interface));
     }
 
@@ -301,7 +302,7 @@ impl Reconciler {
     pub fn astray(&self) -> Vec<(IpAddr, String)> {
         let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
         let singles = self.overlay.routes.iter().filter(is_single).map(IpNet::addr);
-        self.in_its_namespace(|| others::astray(singles, &self.overlay.interface))
+        self.in_its_namespace(|| foreign::astray(singles, &self.overlay.interface))
             .unwrap_or_default()
     }
 

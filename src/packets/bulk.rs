@@ -13,8 +13,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::ip::Headers;
-use crate::offload::VnetHeader;
+use crate::net::ip::Headers;
+use crate::net::offload::VnetHeader;
 
 /// The longest wait before a stream is told to slow down. With half of it, four programs on two processors (both ends of the
 /// stream and of the tunnel) sometimes have nothing to do.
@@ -95,11 +95,11 @@ impl Bulk {
 #[expect(clippy::disallowed_methods, reason = "the start of the test")]
 mod tests {
     use super::*;
-    use crate::offload::{GSO_TCPV4, NEEDS_CSUM};
+    use crate::net::offload::{GSO_TCPV4, NEEDS_CSUM};
 
     fn packet(port: u16, length: usize, is_large: bool) -> Packet {
         let mut bytes = vec![0; length];
-        (bytes[0], bytes[9]) = (0x45, crate::ip::TCP);
+        (bytes[0], bytes[9]) = (0x45, crate::net::ip::TCP);
         bytes[2..4].copy_from_slice(&(length as u16).to_be_bytes());
         bytes[20..22].copy_from_slice(&port.to_be_bytes());
         let headers = Headers::of(&bytes).unwrap();

@@ -33,18 +33,22 @@ use tracing::{debug, trace};
 use self::bulk::{Bulk, Packet};
 use self::stream::Streams;
 use self::timer::Timer;
-use crate::ip::Headers;
-use crate::offload::VnetHeader;
+use crate::net::ip::Headers;
+use crate::net::offload::VnetHeader;
 use crate::sys::scheduler;
 use crate::sys::tun::{self, Tun};
 use crate::sys::udp::{Sent, Udp};
 use crate::tunnel::{Device, DropReason, Event, Snapshot};
 
 mod bulk;
-mod refusal;
-pub mod stream;
+pub mod egress_probe;
+mod reset;
+pub mod tcp_transport;
 mod timer;
-pub mod way_out;
+
+// Paths of version 0.3.
+#[doc(hidden)]
+pub use {egress_probe as way_out, tcp_transport as stream};
 
 /// The most packets to read or datagrams to receive before other work.
 const BATCH: usize = 64;
@@ -429,8 +433,7 @@ impl PacketLoop {
                 trace!(?written, "packet not written to the TUN");
                 self.tun_lost.get_or_insert(now);
                 failed += packet.packets();
-                refusals
-                    .extend(packet.parts().next().filter(|_| must_refuse).and_then(refusal::of));
+                refusals.extend(packet.parts().next().filter(|_| must_refuse).and_then(reset::of));
             }
         }
         for refusal in refusals {

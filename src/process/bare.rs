@@ -22,15 +22,15 @@ use super::error::Error;
 use super::parent::bind_control;
 use super::worker::report;
 use super::{PREDECESSOR_TIMEOUT, Signals, block_on, new_device};
-use crate::overlay::netlink::LinkMonitor;
+use crate::control::uapi::{Call, Change, Errno, Listener, Reply, Request, SocketFile, render_get};
 use crate::overlay::{self, InterfaceState};
 use crate::packets::{self, Handle, Notice};
+use crate::sys::netlink::LinkMonitor;
 use crate::sys::sandbox::{self, Files, Rights};
 use crate::sys::tun::Tun;
 use crate::sys::udp::Udp;
 use crate::sys::{inherit, readable};
 use crate::tunnel::{Device, Event};
-use crate::uapi::{Call, Change, Errno, Listener, Reply, Request, SocketFile, render_get};
 
 /// The first MTU of every WireGuard interface: a path of 1500 bytes over IPv6 carries such packets.
 const MTU: u16 = 1420;
@@ -252,7 +252,7 @@ impl Bare {
             },
             // It has no configuration that names other machines, and no record.
             Request::Cluster | Request::Outages(..) => Reply::Refused(Errno::Invalid),
-            Request::Reload => Reply::Reload(crate::uapi::ReloadOutcome::Refused(
+            Request::Reload => Reply::Reload(crate::control::uapi::ReloadOutcome::Refused(
                 "a bare device has no configuration; change it with `wg`, or run `hushwire up`"
                     .to_owned(),
             )),

@@ -6,9 +6,9 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use crate::config;
+use crate::control::uapi::BindError;
 use crate::overlay;
 use crate::sys::sandbox::SandboxError;
-use crate::uapi::BindError;
 
 /// The reason why hushwire cannot start or continue.
 #[derive(Debug)]

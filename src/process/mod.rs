@@ -1,15 +1,15 @@
 //! The processes of hushwire.
 //!
 //! `hushwire up` has two: the [`parent`] may change the machine, and never reads a byte from outside; the
-//! [`worker`] has no capability, and reads keys and packets. They communicate over a [`link`]. A bare device
+//! [`worker`] has no capability, and reads keys and packets. They communicate over a [`channel`]. A bare device
 //! (`hushwire wg0`, [`bare`]) has one process.
 
 mod bare;
+mod channel;
 mod clock;
 mod error;
-mod link;
 mod parent;
-mod record;
+pub mod resolver;
 mod worker;
 
 use std::fmt::Display;
@@ -28,8 +28,8 @@ pub(crate) use parent::{Mode, run_as};
 pub use worker::run as run_worker;
 
 use crate::config::Config;
-use crate::log;
 use crate::overlay::Overlay;
+use crate::sys::log;
 use crate::tunnel::{Device, Gossip};
 
 /// Time for a killed predecessor to release its socket and port.
@@ -90,8 +90,9 @@ mod tests {
     #[test]
     fn parent_uses_no_packet_no_session_and_no_private_key() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/process/parent");
-        let files: Vec<_> =
-            fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
+        let entries = [folder.join("state_dir"), folder].map(|it| fs::read_dir(it).unwrap());
+        let paths = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
+        let files: Vec<_> = paths.filter(|path| path.is_file()).collect();
         assert!(files.len() > 5, "the parent has only {} files", files.len());
         for file in files {
             let text = fs::read_to_string(&file).unwrap();

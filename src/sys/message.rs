@@ -6,8 +6,8 @@ use std::mem::size_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ptr;
 
-use crate::datagram::Source;
-use crate::ip::Ecn;
+use crate::net::datagram::Source;
+use crate::net::ip::Ecn;
 
 /// Bytes of the three control messages of a datagram: packet information (IPv6 has the larger form), TOS or
 /// traffic class, and segment size.

@@ -13,19 +13,27 @@
 
 pub mod background;
 pub(crate) mod command;
+pub mod fd_passing;
+pub mod file;
+pub(crate) mod http;
 pub mod inherit;
 pub mod locked;
+pub mod log;
 mod message;
+pub mod namespace;
+pub mod netlink;
 pub mod notify;
-pub mod rights;
 pub mod sandbox;
 pub mod scheduler;
 pub(crate) mod signals;
 pub mod tcp;
 pub mod tun;
 pub mod udp;
-pub mod vnet;
 pub mod zone;
+
+// Paths of version 0.3.
+#[doc(hidden)]
+pub use {crate::net::vnet, fd_passing as rights};
 
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -105,7 +113,7 @@ mod tests {
             let uses = text.lines().filter_map(|line| line.strip_prefix("use crate::"));
             let modules = uses.map(|path| path.split([':', ';']).next().unwrap());
             for module in modules {
-                let is_plain = ["sys", "ip", "datagram"].contains(&module);
+                let is_plain = ["sys", "net"].contains(&module);
                 assert!(is_plain, "{} uses {module}", file.display());
             }
         }

@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-use super::rights;
+use super::fd_passing;
 
 /// Time after which a message to a manager that does not read is given up.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ impl Notifier {
     ///
     /// Fails if the manager is gone or does not read.
     pub fn send(&self, lines: &str) -> io::Result<()> {
-        rights::send(self.0.as_fd(), lines.as_bytes(), &[])
+        fd_passing::send(self.0.as_fd(), lines.as_bytes(), &[])
     }
 
     /// Stores a copy of a descriptor with the manager, in place of the one with the same name. The next start of
@@ -62,7 +62,7 @@ impl Notifier {
         self.remove(name)?;
         // FDPOLL=0: otherwise the manager closes a socket on its first error, also on one that passes.
         let lines = format!("FDSTORE=1\nFDNAME={name}\nFDPOLL=0");
-        rights::send(self.0.as_fd(), lines.as_bytes(), &[fd])
+        fd_passing::send(self.0.as_fd(), lines.as_bytes(), &[fd])
     }
 
     /// Removes a stored descriptor.
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     fn receive(socket: &UnixDatagram) -> (String, bool) {
-        let (bytes, fds) = rights::receive(socket, 256).unwrap();
+        let (bytes, fds) = fd_passing::receive(socket, 256).unwrap();
         (String::from_utf8_lossy(&bytes).into_owned(), !fds.is_empty())
     }
 

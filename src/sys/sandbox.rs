@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{MORE_FILES, is_out_of_files};
 
-mod calls;
 mod files;
+mod seccomp;
 
 pub use files::Files;
 
@@ -146,7 +146,7 @@ pub fn confine(files: &Files) -> Result<Landlock, SandboxError> {
 /// # Errors
 /// [`SandboxError`] if the kernel refuses; a kernel without such filters is no error.
 pub fn refuse_calls() -> Result<bool, SandboxError> {
-    step("system calls", calls::restrict(true))
+    step("system calls", seccomp::restrict(true))
 }
 
 /// Keeps this process, and programs that it starts, from changing files and other processes. They can read files and use
@@ -156,7 +156,7 @@ pub fn refuse_calls() -> Result<bool, SandboxError> {
 /// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is no error.
 pub fn only_read() -> Result<(), SandboxError> {
     step("files", files::restrict_writing())?;
-    step("system calls", calls::restrict(false)).map(|_| ())
+    step("system calls", seccomp::restrict(false)).map(|_| ())
 }
 
 /// Returns the names of the capabilities that the calling thread can use.

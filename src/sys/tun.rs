@@ -13,7 +13,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use rustix::io::{FdFlags, retry_on_intr};
 
 use super::checked;
-use super::vnet::{Offload, VnetHeader};
+use crate::net::vnet::{Offload, VnetHeader};
 
 /// The reason why there is no TUN device.
 #[derive(Debug)]

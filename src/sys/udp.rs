@@ -15,8 +15,8 @@ use rustix::net::{self, AddressFamily, SocketAddrAny, SocketFlags, SocketType, s
 
 use super::message::Control;
 use super::{checked, set_option};
-use crate::datagram::{Endpoint, Transmit};
-use crate::ip::Ecn;
+use crate::net::datagram::{Endpoint, Transmit};
+use crate::net::ip::Ecn;
 
 mod adopt;
 mod receive;

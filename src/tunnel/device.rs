@@ -12,28 +12,28 @@ use tracing::debug;
 
 use super::allowed_ips::AllowedIps;
 use super::clock::Clock;
-use super::connections::Step;
 use super::drops::{DropReason, Drops};
+use super::handshake_limiter::{Load, Verdict};
 use super::health::Trouble;
 use super::keys::{PrivateKey, PublicKey};
-use super::load::{Load, Verdict};
 use super::message::{self, COOKIE_REPLY_LEN, Message};
 use super::outbox::{Envelope, Outbox};
 use super::peer::{Context, Peer};
-use super::question;
+use super::probe::ingress;
+use super::probe::syn_tracker::Step;
+use super::query;
 use super::session::Opened;
 use super::sessions::Identity;
 use super::timers::Timer;
-use super::way_in;
 use super::{Event, PeerId};
-use crate::datagram::{Endpoint, Transmit};
-use crate::ip::{Ecn, Headers};
-use crate::offload::{Joined, Joiner, Segments, VnetHeader};
+use crate::net::datagram::{Endpoint, Transmit};
+use crate::net::ip::{Ecn, Headers};
+use crate::net::offload::{Joined, Joiner, Segments, VnetHeader};
 use crate::sys::locked::Locked;
-use questions::Questions;
+use queries::Questions;
 
-mod host_firewall;
-mod questions;
+mod probes;
+mod queries;
 mod report;
 mod settings;
 mod stream;
@@ -67,7 +67,7 @@ pub struct Device {
     /// The source ports of the datagrams that test the way into the tunnel, by IPv4 and IPv6; 0 is none.
     test_ports: [u16; 2],
     /// The test of the way out of the tunnel.
-    way_in: way_in::Test,
+    way_in: ingress::Test,
     /// The overlay addresses of this machine, if they are known.
     own_addresses: Vec<IpAddr>,
     /// True if peers may still know another key of this machine.
@@ -106,7 +106,7 @@ impl Device {
             mtu: DEFAULT_MTU.into(),
             listen_port: 0,
             test_ports: [0; 2],
-            way_in: way_in::Test::default(),
+            way_in: ingress::Test::default(),
             own_addresses: Vec::new(),
             is_key_changing: false,
             is_online: true,
@@ -474,9 +474,8 @@ impl Device {
                 peer.connection_step_received(now, step);
             }
             // A bare device answers no questions.
-            echo = gossip_port
-                .and_then(|_| question::copy_of(&headers, packet))
-                .map(|it| (headers, it));
+            echo =
+                gossip_port.and_then(|_| query::copy_of(&headers, packet)).map(|it| (headers, it));
             if echo.is_none() {
                 cx.packets.push(&headers);
             }
@@ -522,7 +521,7 @@ impl Device {
             )
         };
         match headers.ports {
-            _ if headers.protocol != crate::ip::UDP => false,
+            _ if headers.protocol != crate::net::ip::UDP => false,
             Some((source, destination)) => {
                 source == self.listen_port && is_endpoint(Some(destination))
             }

@@ -11,8 +11,8 @@ use super::drops::DropReason;
 use super::message::INITIATION_LEN;
 use super::peer::{Context, Peer};
 use super::timers::Timer;
-use crate::datagram::Endpoint;
-use crate::ip::Ecn;
+use crate::net::datagram::Endpoint;
+use crate::net::ip::Ecn;
 
 impl Peer {
     /// Starts a handshake, unless there is a session.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::PublicKey;
 use super::timers::SILENCE;
-use crate::wrap::duration;
+use crate::text::wrap::duration;
 
 /// A single handshake message may be lost, and a single sign may be forged.
 const ENOUGH: u32 = 3;

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::tcp::Segment;
+use crate::net::tcp::Segment;
 
 /// The time for machines that boot together to come up. The start is noticed up to half a second late.
 const GRACE: Duration = Duration::from_millis(2600);
@@ -73,7 +73,7 @@ impl Join {
 #[expect(clippy::disallowed_methods, reason = "any instant will do")]
 mod tests {
     use super::*;
-    use crate::tcp::SYN;
+    use crate::net::tcp::SYN;
 
     const SECOND: Duration = Duration::from_secs(1);
 

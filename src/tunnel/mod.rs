@@ -10,39 +10,37 @@
 
 use std::net::SocketAddr;
 
-mod addresses;
 mod allowed_ips;
 mod clock;
-mod connections;
 mod device;
 mod drops;
-mod gossip;
 mod handshake;
+mod handshake_limiter;
 mod health;
 mod join;
-mod key_change;
+mod key_rotation;
 mod keys;
-mod load;
 mod message;
 mod outbox;
+mod path;
 mod peer;
-mod question;
+mod probe;
+mod query;
+mod resend;
 mod session;
 mod sessions;
 mod snapshot;
 mod timers;
 mod timestamp;
-mod way;
-mod way_in;
 
 pub use device::{Device, Gossip};
 pub use drops::{DropReason, Drops};
 pub use health::{Health, Trouble};
 pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, PublicKey};
+pub use probe::ingress::GossipPort;
 pub use snapshot::{Counters, PeerSnapshot, SessionState, Snapshot, Tcp};
-pub use way_in::GossipPort;
 
-pub use crate::datagram::{Endpoint, Source, Stream, Transmit};
+pub use crate::net::datagram::{Endpoint, Source, Stream, Transmit};
 
 /// Identifies a peer of one device. The number is not reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,8 +5,8 @@
 use std::ops::Range;
 
 use super::PeerId;
-use crate::datagram::{Endpoint, Transmit};
-use crate::ip::Ecn;
+use crate::net::datagram::{Endpoint, Transmit};
+use crate::net::ip::Ecn;
 
 /// The most datagrams in one system call (`UDP_MAX_SEGMENTS` in include/linux/udp.h).
 const MOST_SEGMENTS: usize = 64;

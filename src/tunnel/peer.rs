@@ -8,27 +8,27 @@ use std::time::{Duration, Instant};
 use ipnet::IpNet;
 use tracing::debug;
 
-use super::addresses::Addresses;
 use super::allowed_ips::AllowedIps;
-use super::connections::{Connections, Step};
 use super::drops::{DropReason, Drops};
-use super::gossip::Gossip;
 use super::health::{Health, Signs, Trouble};
 use super::join::Join;
-use super::key_change::OtherKey;
+use super::key_rotation::OtherKey;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
+use super::path::addresses::Addresses;
+use super::path::transport::Way;
+use super::probe::syn_tracker::{Connections, Step};
+use super::resend::Gossip;
 use super::session::{Opened, Received, RoundTrip};
 use super::sessions::Sessions;
 use super::snapshot::{Counters, PeerSnapshot, SessionState};
 use super::timers::{Pause, REKEY_AFTER_TIME, REKEY_AFTER_TIME_RECEIVING, Timer, Timers};
-use super::way::Way;
 use super::{Event, PeerId};
-use crate::datagram::Endpoint;
-use crate::ip::{self, Ecn, Headers};
-use crate::offload::Joiner;
-use crate::tcp::Segment;
+use crate::net::datagram::Endpoint;
+use crate::net::ip::{self, Ecn, Headers};
+use crate::net::offload::Joiner;
+use crate::net::tcp::Segment;
 
 /// Packets that may wait for a session (`MAX_STAGED_PACKETS` in the kernel's messages.h).
 const MAX_STAGED: usize = 128;

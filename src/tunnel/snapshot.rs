@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::drops::Drops;
 use super::health::Health;
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
-use super::way_in::GossipPort;
+use super::probe::ingress::GossipPort;
 
 /// The state of a device.
 #[derive(Clone, Debug)]

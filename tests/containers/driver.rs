@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
-use hushwire::status::Status;
+use hushwire::health::status::Status;
 
 use crate::Member;
 use crate::support::docker::{ALERTMANAGER, Docker};

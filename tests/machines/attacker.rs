@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use hushwire::ip::{Ecn, Headers};
-use hushwire::offload::VnetHeader;
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::VnetHeader;
 use hushwire::tunnel::{Device, Endpoint};
 
 use crate::attempts::{Ends, GOSSIP, Group, WEB};

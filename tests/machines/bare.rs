@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Instant;
 
-use hushwire::status::Status;
+use hushwire::health::status::Status;
 use hushwire::sys::tun::Tun;
 use hushwire::tunnel::PrivateKey;
 use ipnet::IpNet;

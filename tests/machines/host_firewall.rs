@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use hushwire::status::Refused;
+use hushwire::health::status::Refused;
 use hushwire::tunnel::{GossipPort, Trouble};
 
 use crate::doctor::diagnosed;

@@ -6,7 +6,7 @@
 //!          machine3            hushwire, wireguard-go or nothing
 //! ```
 
-use hushwire::cluster::Cluster;
+use hushwire::health::cluster::Cluster;
 use serde_json::Value;
 
 use crate::support::lab::{Family, Lab, underlay};
@@ -49,7 +49,7 @@ fn three_machines_with_a_dead_link_show_the_same_cluster() {
     let (shown, _) = wait_for("the same cluster on each machine", seconds(30), || {
         let shown: Vec<_> = tunnels.iter().map(cluster).collect();
         let machines = || shown.iter().flat_map(|cluster| &cluster.machines);
-        let down = |machine: &hushwire::cluster::Machine| {
+        let down = |machine: &hushwire::health::cluster::Machine| {
             let peers = machine.report.iter().flat_map(|report| &report.peers);
             peers.filter(|peer| peer.down_for.is_some()).count()
         };

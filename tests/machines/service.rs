@@ -9,7 +9,7 @@ use std::fs;
 use std::net::UdpSocket;
 use std::path::PathBuf;
 
-use hushwire::status::Status;
+use hushwire::health::status::Status;
 use nix::sys::ptrace;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};

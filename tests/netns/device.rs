@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use hushwire::status::{PeerStatus, Status};
+use hushwire::health::status::{PeerStatus, Status};
 use hushwire::tunnel::PrivateKey;
 
 use crate::support::machine::Machine;

@@ -4,8 +4,8 @@ mod inner;
 mod joined;
 
 use fastrand::Rng;
-use hushwire::ip::Headers;
-use hushwire::offload::{GSO_ECN, GSO_NONE, Joiner, Offload, Segments, Unusable, VnetHeader};
+use hushwire::net::ip::Headers;
+use hushwire::net::offload::{GSO_ECN, GSO_NONE, Joiner, Offload, Segments, Unusable, VnetHeader};
 use inner::Inner;
 
 /// Returns the segments of a packet.

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use hushwire::sys::rights;
+use hushwire::sys::fd_passing;
 
 use super::machine::Machine;
 use super::process::Process;
@@ -111,7 +111,7 @@ impl Manager {
 
     fn receive_one(&mut self, timeout: Duration) -> bool {
         self.socket.set_read_timeout(Some(timeout)).expect("a time");
-        let Ok((bytes, mut fds)) = rights::receive(&self.socket, 4096) else { return false };
+        let Ok((bytes, mut fds)) = fd_passing::receive(&self.socket, 4096) else { return false };
         let message = String::from_utf8(bytes).expect("text");
         let field = |name: &str| {
             let lines = message.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
 
-use hushwire::status::{PeerStatus, Status};
+use hushwire::health::status::{PeerStatus, Status};
 use hushwire::tunnel::PrivateKey;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;

@@ -6,8 +6,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use hushwire::ip::{Ecn, Headers};
-use hushwire::offload::VnetHeader;
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::VnetHeader;
 use hushwire::tunnel::{
     Device, DropReason, Endpoint, Event, Gossip, PeerSnapshot, PresharedKey, PrivateKey, PublicKey,
     Stream,

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 
 use hushwire::overlay::{Overlay, Place, Reconciler, State};
-use hushwire::sys::rights;
+use hushwire::sys::fd_passing;
 use hushwire::sys::udp::{Paths, Udp};
 
 use crate::netns::in_namespace;
@@ -44,7 +44,7 @@ fn removed_overlays_leave_no_descriptor() {
 #[test]
 fn worker_gets_nine_descriptors_and_eight_tcp_ports_at_once() {
     let (parent, worker) = UnixStream::pair().unwrap();
-    rights::send(&parent, b"serve", &[parent.as_fd(); 17]).unwrap();
-    let (bytes, descriptors) = rights::receive(&worker, 100).unwrap();
+    fd_passing::send(&parent, b"serve", &[parent.as_fd(); 17]).unwrap();
+    let (bytes, descriptors) = fd_passing::receive(&worker, 100).unwrap();
     assert_eq!((&bytes[..], descriptors.len()), (&b"serve"[..], 17));
 }

@@ -4,8 +4,8 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use hushwire::datagram::{Endpoint, Source, Transmit};
-use hushwire::ip::Ecn;
+use hushwire::net::datagram::{Endpoint, Source, Transmit};
+use hushwire::net::ip::Ecn;
 use hushwire::sys::tun::{HEADROOM, Tun};
 use hushwire::sys::udp::{Family, Paths, Received, Sent, Udp};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

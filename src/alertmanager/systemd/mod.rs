@@ -11,8 +11,8 @@ use std::{fs, io};
 
 use super::discover::{self, Process};
 use super::flags::ADDRESS_FLAGS;
-use crate::file;
 use crate::sys::command::run;
+use crate::sys::file;
 use record::{LAUNCH, Mode};
 
 const UNIT_DIRECTORIES: [&str; 3] =

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launcher::shell_line;
-use crate::file;
+use crate::sys::file;
 
 pub(crate) const DIRECTORY: &str = "/etc/systemd/hushwire";
 pub(crate) const LAUNCH: &str = "/etc/systemd/hushwire/launch";

@@ -10,17 +10,17 @@ use rustix::thread::CapabilitySet;
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
+use super::active::{Serving, Text};
 use super::child::Child;
 use super::container;
-use super::serving::{Serving, Text};
+use super::overlay_status::Standing;
 use super::sockets::Sockets;
-use super::standing::Standing;
-use super::{KEPT, Parent, following};
+use super::{KEPT, Parent, container_watcher};
 use crate::config::{self, Config};
-use crate::docker::Endpoint;
+use crate::container::driver::Endpoint;
 use crate::overlay::{self, Overlay, Place, Reconciler};
+use crate::process::channel::{FromWorker, Socket, ToWorker};
 use crate::process::error::Error;
-use crate::process::link::{FromWorker, Socket, ToWorker};
 use crate::sys::sandbox;
 use crate::sys::tun::Tun;
 use crate::sys::udp::Paths;
@@ -133,7 +133,7 @@ impl Parent {
                 Some(container) => (Place::At(container::namespace(&container)), Some(container)),
                 None => (Place::Nowhere, None),
             },
-            None => (following::place(config.interface.netns.as_ref()), None),
+            None => (container_watcher::place(config.interface.netns.as_ref()), None),
         }
     }
 

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::CHECK_INTERVAL;
-use super::serving::Text;
-use crate::process::link::{FromWorker, Link, State, ToWorker};
+use super::active::Text;
+use crate::process::channel::{FromWorker, Link, State, ToWorker};
 use crate::sys::end_with_starter;
 
 /// A worker process. It is killed when this is dropped.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{Parent, REPAIR_INTERVAL};
-use crate::status::STRAY_WARNING;
+use crate::health::status::STRAY_WARNING;
 
 /// The largest number of conflicts that are shown. They must fit into a message to the worker.
 const MOST: usize = 20;

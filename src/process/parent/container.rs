@@ -6,9 +6,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::docker::{Endpoint, SANDBOXES};
-use crate::file;
-use crate::overlay::namespace::Namespace;
+use crate::container::driver::{Endpoint, SANDBOXES};
+use crate::sys::file;
+use crate::sys::namespace::Namespace;
 use crate::sys::tun::Tun;
 
 /// The file that remembers the container.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::overlay::netlink::{Netlink, bytes_at, message};
+use crate::sys::netlink::{Netlink, bytes_at, message};
 
 /// From `linux/sock_diag.h` and `net/tcp_states.h`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;

@@ -10,35 +10,33 @@
 //! A first start, a reload and a restart after a crash all take this path. The parent never reads a key, a byte
 //! from a peer or a byte from the control socket.
 
+mod active;
+mod blocked_prefixes;
 mod change;
 mod child;
-mod closed;
 mod conflicts;
 mod container;
-mod following;
-mod kept;
+mod container_watcher;
+mod dns;
 mod member;
-mod names;
-mod record;
-mod removed;
+mod overlay_status;
 mod routes;
 mod service;
-mod serving;
 mod sockets;
-mod standing;
 mod start;
+mod state_dir;
 mod tables;
 mod tcp_ports;
 mod watch;
 
+pub(super) use active::declared;
+pub use blocked_prefixes::{closed_without_hushwire, open_networks};
 pub use change::rights_elsewhere;
-pub use closed::{closed_without_hushwire, open_networks};
-pub use kept::Kept;
-pub use removed::Removed;
 pub use service::{Service, ServiceEnvironment};
-pub(super) use serving::declared;
 pub(super) use sockets::bind_control;
 pub use sockets::without_metrics;
+pub use state_dir::last_known_good::Kept;
+pub use state_dir::removed::Removed;
 pub use tcp_ports::without_tcp;
 
 use std::io::ErrorKind;
@@ -54,22 +52,22 @@ use tracing::{info, warn};
 
 use crate::alertmanager::membership::Membership;
 use crate::config::{self, Mtu};
-use crate::docker;
+use crate::container::driver;
+use crate::health::status::ParentStatus;
 use crate::overlay::{self, Overlay, State};
+use crate::process::channel::{FromWorker, ToWorker};
 use crate::process::error::Error;
-use crate::process::link::{FromWorker, ToWorker};
 use crate::process::{Signals, block_on, join};
-use crate::status::ParentStatus;
 use crate::sys::tun::Tun;
 use crate::sys::{inherit, sandbox};
+use active::{Serving, Text};
+use blocked_prefixes::Closed;
 use child::Child;
-use closed::Closed;
-use following::Following;
-use names::Names;
-use record::Record;
-use serving::{Serving, Text};
-use standing::Standing;
+use container_watcher::Following;
+use dns::Names;
+use overlay_status::Standing;
 use start::{START_TIMEOUT, Starting};
+use state_dir::history_file::Record;
 use tables::Tables;
 use watch::Watch;
 
@@ -142,7 +140,7 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
         (sandbox::drop_rights(CapabilitySet::empty()), inherit::listener(socket))
     {
         let why = error.to_string();
-        docker::refuse(socket, why.lines().next().unwrap_or_default()).await;
+        driver::refuse(socket, why.lines().next().unwrap_or_default()).await;
     }
 }
 
@@ -168,7 +166,7 @@ struct Parent {
     waits_since: Option<Instant>,
     /// The process that asks Docker for the container of `netns`.
     following: Option<Following>,
-    follow_failures: following::Failures,
+    follow_failures: container_watcher::Failures,
     names: Names,
     /// The last text of a file that had errors at the start.
     faulty: Option<String>,
@@ -209,7 +207,7 @@ impl Parent {
             delayed: None,
             waits_since: None,
             following: None,
-            follow_failures: following::Failures::default(),
+            follow_failures: container_watcher::Failures::default(),
             names: Names::default(),
             faulty: None,
             replaced: None,

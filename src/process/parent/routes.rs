@@ -6,7 +6,7 @@
 use ipnet::IpNet;
 
 use super::Parent;
-use super::serving::declared;
+use super::active::declared;
 use crate::config::{Config, UsedAddress};
 use crate::overlay::{self, Overlay};
 use crate::sys::tun::Tun;

@@ -15,14 +15,14 @@ use super::child::Child;
 use super::service::Service;
 use super::tcp_ports::TcpPorts;
 use crate::config::Config;
-use crate::docker;
-use crate::metrics;
+use crate::container::driver;
+use crate::control::metrics;
+use crate::control::uapi::{self, BindError, SocketFile};
 use crate::process::PREDECESSOR_TIMEOUT;
+use crate::process::channel::{Socket, ToWorker};
 use crate::process::error::Error;
-use crate::process::link::{Socket, ToWorker};
 use crate::sys::tcp;
 use crate::sys::udp::{Family, Udp};
-use crate::uapi::{self, BindError, SocketFile};
 
 /// The name of the socket for Docker (`FileDescriptorName` in hushwire-docker.socket).
 pub(super) const DOCKER: &str = "docker";
@@ -94,7 +94,7 @@ impl Sockets {
             // Docker waits at this socket also if the hushwire that runs is no driver.
             Some(docker) if config.docker_plugin || docker.0.is_of_manager() => Some(docker),
             _ if !config.docker_plugin => None,
-            _ => Some(Rc::new(docker::listen().map_err(Error::Driver)?)),
+            _ => Some(Rc::new(driver::listen().map_err(Error::Driver)?)),
         };
         let tcp = TcpPorts::open(wanted, present.map(|present| &present.tcp));
         let problem = None;
@@ -126,7 +126,7 @@ impl Sockets {
         let listen_for_interface = || uapi::listen_for(interface);
         let all: [(_, _, Listen<'_>); 2] = [
             (Socket::Control, Some(&mut self.control), &listen_for_interface),
-            (Socket::Docker, self.docker.as_mut(), &docker::listen),
+            (Socket::Docker, self.docker.as_mut(), &driver::listen),
         ];
         let (mut restored, mut problem) = (Vec::new(), None);
         for (purpose, present, listen) in all {
@@ -243,7 +243,7 @@ fn send_port(worker: &Child, udp: &Udp) {
 /// Returns the socket for Docker that the service manager holds, if there is one.
 fn docker_of_manager(service: &mut Service) -> Option<Rc<Listener>> {
     let socket = service.take_stored(DOCKER)?;
-    let taken = docker::listen_for_manager(socket);
+    let taken = driver::listen_for_manager(socket);
     taken.inspect_err(|error| warn!(%error, "cannot use the socket for Docker")).ok().map(Rc::new)
 }
 

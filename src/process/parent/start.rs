@@ -13,14 +13,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
+use super::active::Text;
 use super::child::Child;
-use super::serving::Text;
 use super::watch::Watch;
 use super::{Parent, REPAIR_INTERVAL};
 use crate::config;
 use crate::overlay;
+use crate::process::channel::{self, FromWorker, ToWorker};
 use crate::process::error::Error;
-use crate::process::link::{self, FromWorker, ToWorker};
 
 /// Time for a new worker to read its keys. The service manager waits for 10 s.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(8);
@@ -150,7 +150,7 @@ impl Parent {
         error!("reload refused, nothing was changed:\n{error}");
         let Some(serving) = &mut self.serving else { return };
         if let Some(worker) = &serving.worker {
-            worker.send(&ToWorker::ReloadRefused(link::errors(error)), &[]);
+            worker.send(&ToWorker::ReloadRefused(channel::errors(error)), &[]);
         }
         serving.refusal = Some(error.to_string().lines().next().unwrap_or_default().to_owned());
         let line = serving.line();

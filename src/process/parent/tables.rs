@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use crate::overlay::ALL_TABLES;
-use crate::overlay::netlink::TableMonitor;
+use crate::sys::netlink::TableMonitor;
 use crate::sys::readable;
 
 /// Minimum time between two readings: another program can change thousands of rules in a second.

@@ -11,7 +11,7 @@ use tracing::info;
 
 use super::child::Child;
 use crate::config::Interface;
-use crate::process::link::{Socket, ToWorker};
+use crate::process::channel::{Socket, ToWorker};
 use crate::sys::tcp;
 
 /// The ports of one configuration.

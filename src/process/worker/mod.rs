@@ -1,20 +1,14 @@
 //! The worker: reads the keys, carries packets, and answers clients and Docker. It has no capabilities, and
 //! asks its parent to change the machine.
 
-mod book;
-mod cluster;
-mod endpoints;
-mod interfaces;
-mod names;
-mod past;
+mod orphaned_netns;
 mod peers;
+mod query;
 mod recorder;
 pub(super) mod report;
 mod servers;
 mod settings;
-mod source_port;
-mod streams;
-mod uplinks;
+mod underlay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -33,31 +27,31 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{debug, warn};
 
 use crate::config::{self, Config, Environment, Keys, PeerEndpoint, Protocol};
-use crate::docker::{self, Driver, Step};
-use crate::overlay::netlink::ChangeMonitor;
-use crate::packets::{self, Handle, Notice, way_out};
+use crate::container::driver::{self, Driver, Step};
+use crate::control::uapi::{Call, Errno, ReloadOutcome, Reply, Request, render_get, with_label};
+use crate::health::status::{Refused, STRAY_DROPS};
+use crate::packets::{self, Handle, Notice, egress_probe};
+use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::clock::Clock;
 use crate::process::error::Error;
-use crate::process::link::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::{Signals, block_on, new_device};
-use crate::status::{Refused, STRAY_DROPS};
 use crate::sys::locked;
+use crate::sys::netlink::ChangeMonitor;
 use crate::sys::sandbox::{self, Files, Rights};
 use crate::sys::tun::Tun;
 use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Device, Health, PublicKey};
-use crate::uapi::{Call, Errno, ReloadOutcome, Reply, Request, render_get, with_label};
-use cluster::Look;
-use endpoints::{Endpoints, content};
-use interfaces::Interfaces;
-use names::{Names, Resolved};
-use past::Waiting;
+use orphaned_netns::Interfaces;
+use query::cluster::Look;
+use query::history::Waiting;
 use recorder::Recorder;
 use servers::Servers;
 use settings::Settings;
-use source_port::SourcePort;
-use streams::Streams;
-use uplinks::Uplinks;
+use underlay::dns::{Names, Resolved};
+use underlay::endpoint_cache::{Endpoints, content};
+use underlay::source_port::SourcePort;
+use underlay::tcp_transport::Streams;
+use underlay::uplinks::Uplinks;
 
 /// Interval of messages to the parent that the packet loop is running.
 const HEARTBEAT: Duration = Duration::from_millis(500);
@@ -88,7 +82,7 @@ pub fn run(environment: &Environment) -> Result<(), Error> {
 struct Inputs {
     notices: mpsc::UnboundedReceiver<Notice>,
     calls: mpsc::Receiver<Call>,
-    docker: mpsc::Receiver<docker::Call>,
+    docker: mpsc::Receiver<driver::Call>,
     resolved: mpsc::UnboundedReceiver<Resolved>,
     interfaces: Interfaces,
 }
@@ -162,7 +156,7 @@ impl Worker {
         let (mut config, mut keys) = match read(text, &path, environment) {
             Ok(read) => read,
             Err(errors) => {
-                link.send(&FromWorker::Refused(link::errors(&errors)), &[]).map_err(lost)?;
+                link.send(&FromWorker::Refused(channel::errors(&errors)), &[]).map_err(lost)?;
                 return Ok(None);
             }
         };
@@ -260,7 +254,7 @@ impl Worker {
         let mut line = String::new();
         let mut heartbeat = interval(HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut way_out = interval(way_out::INTERVAL);
+        let mut way_out = interval(egress_probe::INTERVAL);
         way_out.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let now = self.line();
@@ -423,7 +417,7 @@ impl Worker {
     }
 
     /// Answers Docker. If the answer changes the container that has the interface, the parent comes first.
-    fn answer_docker(&mut self, docker::Call { request, reply }: docker::Call) {
+    fn answer_docker(&mut self, driver::Call { request, reply }: driver::Call) {
         let present = self.state.container.as_ref();
         let (container, answer) = match self.driver.handle(request, &self.config, present) {
             Ok(Step::Attach(container, answer)) => (Some(container), answer),

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use tracing::{debug, info, warn};
 
 use super::Worker;
-use super::names::Resolved;
-use super::source_port::Next;
+use super::underlay::dns::Resolved;
+use super::underlay::source_port::Next;
 use crate::config::{Mtu, Protocol};
-use crate::overlay::netlink::ChangeMonitor;
-use crate::overlay::others;
+use crate::overlay::routing::foreign;
 use crate::packets;
+use crate::process::channel::{FromWorker, State};
 use crate::process::clock::Clock;
 use crate::process::join;
-use crate::process::link::{FromWorker, State};
+use crate::sys::netlink::ChangeMonitor;
 use crate::sys::udp::Udp;
 use crate::tunnel::{Device, Event, Health, PublicKey, Trouble};
 
@@ -101,7 +101,7 @@ impl Worker {
         }
         let are_up = self.health.values().all(|health| health.down_since.is_none());
         let interface = std::slice::from_ref(&self.config.interface.name);
-        let look = || others::have_network(interface);
+        let look = || foreign::have_network(interface);
         let is_online = are_up || *self.has_other_interface.get_or_insert_with(look);
         if is_online != std::mem::replace(&mut self.is_online, is_online) {
             self.packets.with(move |device, _| device.set_online(is_online)).await?;

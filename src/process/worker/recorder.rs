@@ -8,8 +8,8 @@ use std::thread;
 use std::time::UNIX_EPOCH;
 
 use super::Worker;
-use super::book::{Book, Lost};
-use crate::outages::{PAUSED, Record};
+use crate::health::history::outage_log::{Book, Lost};
+use crate::health::history::outages::{PAUSED, Record};
 use crate::process::clock::unix_time;
 use crate::tunnel::{Health, PublicKey, Trouble};
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Instant, UNIX_EPOCH};
 
 use crate::config::{self, Config, Rule};
+use crate::health::status::{ConfigurationStatus, InterfaceStatus, PeerStatus, Refused, Status};
 use crate::overlay::InterfaceState;
+use crate::process::channel::State;
 use crate::process::clock::Clock;
-use crate::process::link::State;
-use crate::status::{ConfigurationStatus, InterfaceStatus, PeerStatus, Refused, Status};
 use crate::sys::sandbox::Rights;
 use crate::tunnel::{Drops, PeerSnapshot, Snapshot};
 

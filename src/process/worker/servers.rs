@@ -8,14 +8,14 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 
-use crate::docker;
-use crate::metrics;
-use crate::process::link::Socket;
-use crate::uapi::{Call, Listener};
+use crate::container::driver;
+use crate::control::metrics;
+use crate::control::uapi::{Call, Listener};
+use crate::process::channel::Socket;
 
 pub(super) struct Servers {
     calls: mpsc::Sender<Call>,
-    docker: Option<mpsc::Sender<docker::Call>>,
+    docker: Option<mpsc::Sender<driver::Call>>,
     /// The server of the control socket.
     control: Option<AbortHandle>,
     /// While this is there, the server of Docker accepts connections.
@@ -24,7 +24,7 @@ pub(super) struct Servers {
 
 impl Servers {
     /// Returns no server yet. Their clients' requests will go to these channels.
-    pub(super) fn new(calls: mpsc::Sender<Call>, docker: mpsc::Sender<docker::Call>) -> Self {
+    pub(super) fn new(calls: mpsc::Sender<Call>, docker: mpsc::Sender<driver::Call>) -> Self {
         Self { calls, docker: Some(docker), control: None, accepting: None }
     }
 
@@ -47,7 +47,7 @@ impl Servers {
             }
             Socket::Docker => {
                 let Some(calls) = self.docker.clone() else { return Ok(()) };
-                let server = docker::Server::new(UnixListener::from(socket))?;
+                let server = driver::Server::new(UnixListener::from(socket))?;
                 let (accepting, is_ending) = oneshot::channel();
                 tokio::spawn(server.serve(calls, is_ending));
                 self.accepting = Some(accepting);

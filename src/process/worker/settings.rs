@@ -17,12 +17,14 @@ use tracing::{debug, info, warn};
 use zeroize::Zeroizing;
 
 use super::Worker;
-use super::source_port::SourcePort;
+use super::underlay::source_port::SourcePort;
 use crate::config::Peer;
+use crate::control::uapi::{
+    AllowedIpChange, Change, Errno, PeerChange, Request, parse_request, render_set,
+};
 use crate::process::clock::Clock;
 use crate::sys::udp::Udp;
 use crate::tunnel::{Device, PeerSnapshot, PublicKey, Snapshot};
-use crate::uapi::{AllowedIpChange, Change, Errno, PeerChange, Request, parse_request, render_set};
 
 /// The first port that takes no capability.
 const FIRST_FREE_PORT: u16 = 1024;

@@ -11,8 +11,8 @@ use rustix::net::addr::SocketAddrStorage;
 use super::super::checked;
 use super::super::message::{Ancillary, Control};
 use super::empty_message;
-use crate::datagram::Endpoint;
-use crate::ip::Ecn;
+use crate::net::datagram::Endpoint;
+use crate::net::ip::Ecn;
 
 /// A received datagram, or several of one sender that the kernel has joined.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::Device;
-use crate::datagram::Endpoint;
+use crate::net::datagram::Endpoint;
 use crate::tunnel::health::{Health, Trouble};
 use crate::tunnel::keys::PublicKey;
 use crate::tunnel::peer::Peer;

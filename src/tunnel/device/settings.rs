@@ -6,9 +6,9 @@ use std::time::Instant;
 use ipnet::IpNet;
 
 use super::Device;
-use crate::offload::Offload;
+use crate::net::offload::Offload;
 use crate::tunnel::PeerId;
-use crate::tunnel::key_change::OtherKey;
+use crate::tunnel::key_rotation::OtherKey;
 use crate::tunnel::keys::{PresharedKey, PrivateKey, PublicKey};
 use crate::tunnel::peer::Peer;
 use crate::tunnel::sessions::{Identity, Sessions};

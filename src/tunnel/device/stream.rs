@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::Device;
-use crate::datagram::{Endpoint, Stream};
+use crate::net::datagram::{Endpoint, Stream};
 use crate::tunnel::keys::PublicKey;
 use crate::tunnel::message::Message;
 use crate::tunnel::peer::Peer;

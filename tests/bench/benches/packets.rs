@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use counting::allocations;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use hushwire::ip::{Ecn, Headers};
-use hushwire::offload::VnetHeader;
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::VnetHeader;
 use hushwire::tunnel::Endpoint;
 use wire::{Wire, udp};
 

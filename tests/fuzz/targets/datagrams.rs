@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hushwire::ip::Ecn;
+use hushwire::net::ip::Ecn;
 use hushwire::tunnel::{DropReason, Endpoint, Snapshot};
 use hushwire_fuzz::wire::{self, GOSSIP, Station, Wire, preshared, udp};
 use hushwire_fuzz::{Script, drops, sign};

@@ -5,8 +5,8 @@
 //! except for unverified checksums and identifications.
 #![no_main]
 
-use hushwire::ip::Headers;
-use hushwire::offload::{GSO_NONE, Joiner, Offload, Segments, VnetHeader};
+use hushwire::net::ip::Headers;
+use hushwire::net::offload::{GSO_NONE, Joiner, Offload, Segments, VnetHeader};
 use hushwire_fuzz::Script;
 use libfuzzer_sys::fuzz_target;
 

@@ -4,7 +4,7 @@
 //! question. A report that it reads is plain text about known machines, and is read again as it was.
 #![no_main]
 
-use hushwire::cluster::text::{Question, read_report, write_report};
+use hushwire::health::wire::{Question, read_report, write_report};
 use hushwire::tunnel::{Event, PublicKey};
 use hushwire_fuzz::Script;
 use hushwire_fuzz::wire::Wire;

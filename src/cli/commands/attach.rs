@@ -1,0 +1,106 @@
+//! `hushwire attach` and `hushwire detach`: put the Alertmanager of a systemd service on the overlay, and take it off.
+
+use std::io::Write;
+
+use super::{Environment, Failure, enable_command, read_or_kept, remark, running_with};
+use crate::alertmanager::attach::{self, Applied};
+use crate::alertmanager::debian;
+use crate::alertmanager::systemd::record::Mode;
+use crate::alertmanager::systemd::{self, Service};
+use crate::cli::additions::{Attach, Detach, UnitChoice};
+use crate::config::{self, strict::Strict};
+use crate::text::wrap;
+
+const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
+
+pub(super) fn attach(
+    arguments: &Attach,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let (service, path) = (load(&arguments.unit)?, arguments.file.path());
+    let (config, additions) =
+        read_or_kept(path, environment, |text| config::parse_with_additions(text, path))?;
+    let outside = attach::members_outside(&service, &config);
+    if !arguments.force && arguments.migrate.is_none() && !outside.is_empty() {
+        return Err(Failure::failed(format_args!(
+            "{} is in a live cluster with {}, outside the overlay. Nothing was changed.\n\
+             To stay one cluster, follow the migration steps, beginning with --migrate:\n  {MIGRATION_PAGE}\n\
+             With --force, expect duplicate notifications until all members are attached.",
+            service.name(),
+            outside.join(" and "),
+        )));
+    }
+    if !arguments.force && arguments.migrate.is_some() && additions.strict != Strict::Off {
+        return Err(Failure::failed(format_args!(
+            "strict blocks the gossip of the old cluster: remove it from {} on all machines, and reload",
+            path.display()
+        )));
+    }
+    if running_with(path).is_none() {
+        let start = enable_command(path);
+        remark(format_args!(
+            "hushwire: the tunnel is not running, so there is no cluster until `{start}`"
+        ));
+    }
+    let state = match arguments.migrate {
+        None => "attached to the overlay",
+        Some(_) => "migrating, with its gossip port open",
+    };
+    change(
+        &service,
+        Some(Mode::Overlay { config: path, migration: arguments.migrate }),
+        &arguments.unit,
+        state,
+        out,
+    )
+}
+
+pub(super) fn detach(arguments: &Detach, out: &mut dyn Write) -> Result<(), Failure> {
+    let service = load(&arguments.unit)?;
+    let is_wrapped = service.obeys_record() && !service.is_direct();
+    let (mode, state) = match arguments.restore {
+        false => (Some(Mode::Alone), "detached, with its gossip port closed"),
+        true if debian::is_automatic(&service) => {
+            (None, "back on the automatic drop-in, since it has no cluster flags")
+        }
+        true => (is_wrapped.then_some(Mode::Unchanged), "back on its own cluster flags"),
+    };
+    change(&service, mode, &arguments.unit, state, out)
+}
+
+fn load(choice: &UnitChoice) -> Result<Service, Failure> {
+    if !systemd::is_booted() {
+        return Err(Failure::failed(
+            "systemd does not run here; start Alertmanager through `hushwire exec`",
+        ));
+    }
+    if !rustix::process::geteuid().is_root() {
+        return Err(Failure::failed("only root can change a systemd service"));
+    }
+    // The operator may just have edited the unit.
+    systemd::systemctl(&["daemon-reload"]).map_err(Failure::failed)?;
+    Service::load(&choice.unit).map_err(|error| {
+        let known: Vec<_> = Service::all().iter().map(|it| format!("\n  {}", it.name())).collect();
+        let hint = if known.is_empty() { "" } else { "; these run an Alertmanager:" };
+        Failure::failed(format_args!("{error}{hint}{}", known.concat()))
+    })
+}
+
+fn change(
+    service: &Service,
+    mode: Option<Mode<'_>>,
+    choice: &UnitChoice,
+    state: &str,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let name = service.name();
+    let text = match attach::apply(service, mode, !choice.no_restart).map_err(Failure::failed)? {
+        Applied::Unchanged => format!("{name} is already {state}"),
+        Applied::Restarted => format!("restarted {name}: it is {state}"),
+        Applied::Pending => {
+            format!("{name} is {state}, from its next start: `systemctl restart {name}`")
+        }
+    };
+    Ok(out.write_all(wrap::lines(&text).as_bytes())?)
+}

@@ -1,0 +1,89 @@
+//! `hushwire firewall`: installs or removes the nftables table that keeps gossip in the overlay.
+//!
+//! hushwire-firewall.service runs this at boot, before the network. It needs no key: the configuration has the
+//! addresses of all machines.
+
+use std::io::Write;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::{Environment, Failure, read_or_kept, remark};
+use crate::alertmanager::strict;
+use crate::cli;
+use crate::config::{self, values};
+use crate::container::engine;
+use crate::control::uapi;
+use crate::overlay::{self, Confined};
+use crate::process::{Kept, Removed, closed_without_hushwire, declared_for_all};
+
+/// How often to look for the table of a running hushwire, which installs it again if another program has deleted it.
+const REPAIR_LOOKS: u32 = 50;
+const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) fn run(
+    arguments: &cli::Firewall,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let path = arguments.file.path();
+    let read = |text: &str| config::parse_with_additions(text, path);
+    if arguments.remove {
+        let config = config::read(path).and_then(|text| read(&text));
+        let netns = config.ok().and_then(|(config, _)| config.interface.netns);
+        let there = netns.as_ref().and_then(engine::namespace);
+        let removed = overlay::remove_firewalls(there, is_running);
+        let removed = removed.map_err(Failure::failed)?;
+        let what =
+            if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
+        return Ok(writeln!(out, "removed: {what}")?);
+    }
+    let kept = Kept::of(path, environment.state_directory.as_deref());
+    let (config, additions) = read_or_kept(path, environment, read)
+        .inspect_err(|_| close_addresses_in_faulty_file(path, &kept))?;
+    let mut overlay = declared_for_all(&config);
+    overlay.closed = closed_without_hushwire(&config, &kept);
+    let table = overlay::table_name(&overlay.interface);
+    if is_kept(&overlay.interface) {
+        return Ok(writeln!(out, "kept by the running hushwire: table inet {table}")?);
+    }
+    // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
+    let confined =
+        Confined { everyone: false, ..strict::confined(&additions.strict, &config, false) };
+    overlay::install_confining(&overlay, confined).map_err(Failure::failed)?;
+    overlay::remove_legacy(&overlay::Place::Own).map_err(Failure::failed)?;
+    Ok(writeln!(out, "installed: table inet {table}")?)
+}
+
+/// Returns true if a running hushwire keeps the table, which is more precise than one for all machines.
+fn is_kept(interface: &str) -> bool {
+    if !is_running(interface) {
+        return false;
+    }
+    for _ in 0..REPAIR_LOOKS {
+        if matches!(overlay::has_firewall(interface), Ok(true)) {
+            // A hushwire that has ended in the meantime leaves a deleted table to this command.
+            return is_running(interface);
+        }
+        sleep(REPAIR_INTERVAL);
+    }
+    false
+}
+
+/// Returns true if a hushwire runs for this interface, and not another WireGuard, which has no firewall.
+fn is_running(interface: &str) -> bool {
+    uapi::fetch_status(interface).is_ok_and(|status| status.configuration.is_some())
+}
+
+/// Drops packets to every address that a file with errors names, and to those of removed machines, because Alertmanager
+/// may run without hushwire.
+fn close_addresses_in_faulty_file(path: &Path, kept: &Kept) {
+    let text = config::read(path).unwrap_or_default();
+    let text = config::plain(&text);
+    let networks = text.split('"').filter_map(|word| values::allowed_ip(word.trim()).ok());
+    // Leave networks out: with a wrong prefix length, the table would cut the machine off.
+    let addresses = networks.filter(|network| network.prefix_len() == network.max_prefix_len());
+    if let Err(error) = overlay::close_addresses(addresses.chain(Removed::listed(kept)).collect()) {
+        remark(format_args!("hushwire: {error}"));
+    }
+}

@@ -1,0 +1,170 @@
+//! `hushwire init`: writes the private key of this machine and prints its `[[peer]]` block.
+//!
+//! The key file stays only if its block was printed. An existing key is the identity of this machine and is never
+//! changed.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use super::keyfile::{KeyFile, NotWritten, parent_directory};
+use super::keys::new_private_key;
+use super::{Failure, enable_command};
+use crate::cli::additions::InitOptions;
+use crate::cli::{DEFAULT_CONFIG, Init};
+use crate::config::{self, PeerEndpoint, network};
+use crate::overlay;
+use crate::sys::file::create_readable_directory;
+use crate::text::wrap;
+use crate::tunnel::PublicKey;
+
+pub(super) fn run(
+    arguments: &Init,
+    options: &InitOptions,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let config = arguments.file.path();
+    let directory = parent_directory(config);
+    create_readable_directory(directory).map_err(|error| {
+        Failure::failed(format_args!(
+            "cannot make the directory {}: {error}; run this as root, or choose another directory \
+             with --config",
+            directory.display()
+        ))
+    })?;
+    let key = new_private_key()?;
+    let path = directory.join("private.key");
+    let file =
+        KeyFile::write(&path, &key.to_base64()).map_err(|error| not_written(&path, error))?;
+    let filter = match arguments.block_only || has_filter(config) {
+        true => String::new(),
+        false => filter(arguments, options),
+    };
+    let text = format!("{filter}{}", block(arguments, &key.public_key()));
+    // Here a closed standard output is an error: without its block the key is of no use.
+    out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
+        Failure::failed(format_args!(
+            "cannot write to standard output: {error}; no key was written"
+        ))
+    })?;
+    // Its commands stay on one line, so that they can be copied. A closed standard error is no failure.
+    let _ = write!(io::stderr(), "{}", next_steps(&path, config, &enable_command(config)));
+    file.keep();
+    Ok(())
+}
+
+/// Returns the text that tells the operator how to go on.
+fn next_steps(key: &Path, config: &Path, start: &str) -> String {
+    let standard = config == Path::new(DEFAULT_CONFIG);
+    let (key, config) = (key.display(), config.display());
+    let option = if standard { String::new() } else { format!(" --config {config}") };
+    let wrote =
+        format!("Wrote {key}: the identity of this machine. Keep it here, and keep it secret.");
+    let file = format!(
+        "put the blocks of all machines, and [filter] once, into one file, the same on each machine: \
+         {config}"
+    );
+    format!(
+        "\n{}Next:\n\
+         \x20 1. run `hushwire init` on the other machines\n\
+         {}\
+         \x20 3. hushwire check{option}\n\
+         \x20 4. {start}\n",
+        wrap::words(String::new(), 0, &wrote),
+        wrap::words("  2. ".to_owned(), 5, &file),
+    )
+}
+
+/// Returns the section for all machines, with the network around the addresses of this one.
+fn filter(arguments: &Init, options: &InitOptions) -> String {
+    let others = overlay::addresses_of_others(overlay::is_hushwires);
+    let others = others.into_iter().map(|(address, _)| address);
+    let endpoints = arguments.endpoint.iter().filter_map(|it| it.parse::<PeerEndpoint>().ok());
+    let addresses = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));
+    let others: Vec<_> = others.chain(addresses).collect();
+    let networks = network::around(arguments.address.iter().copied(), &others);
+    let line = if networks.is_empty() { String::new() } else { network::line(&networks) + "\n" };
+    let strict = options.strict.as_ref().map(|user| format!("strict = \"{user}\"\n"));
+    let strict = strict.unwrap_or_default();
+    format!(
+        "# Once for all machines: what they may reach on each other, and the network of\n\
+         # their overlay addresses. Nothing for it leaves in clear.\n\
+         [filter]\n\
+         allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]\n\
+         {line}{strict}\n"
+    )
+}
+
+/// Returns true if the configuration file has `[filter]`, which may be in it only once.
+fn has_filter(config: &Path) -> bool {
+    let text = config::read(config).unwrap_or_default();
+    config::plain(&text).lines().any(|line| line.trim_start().starts_with("[filter]"))
+}
+
+/// Returns the `[[peer]]` block. No value needs escaping: the parsers of the arguments allow no such character.
+fn block(arguments: &Init, public_key: &PublicKey) -> String {
+    let allowed_ips: Vec<_> =
+        arguments.address.iter().map(|prefix| format!("\"{prefix}\"")).collect();
+    let endpoint = match &arguments.endpoint[..] {
+        [] => String::new(),
+        [one] => format!("endpoint = \"{one}\"\n"),
+        all => format!("endpoint = [\"{}\"]\n", all.join("\", \"")),
+    };
+    format!(
+        "[[peer]]\n\
+         name = \"{}\"\n\
+         public_key = \"{public_key}\"\n\
+         {endpoint}\
+         allowed_ips = [{}]\n",
+        arguments.name,
+        allowed_ips.join(", "),
+    )
+}
+
+fn not_written(path: &Path, error: NotWritten) -> Failure {
+    let path = path.display();
+    match error {
+        NotWritten::Exists => Failure::failed(format_args!(
+            "{path} exists: it is the identity of this machine, which its peers know.\n\
+             To see its public key:  hushwire pubkey < {path}\n\
+             For a new identity, move that file away and run this again."
+        )),
+        NotWritten::Failed(error) => Failure::failed(format_args!(
+            "cannot write {path}: {error}; run this as root, or choose another directory with --config"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_steps_fit_80_columns() {
+        let key = Path::new("/etc/hushwire/private.key");
+        let steps = next_steps(key, Path::new(DEFAULT_CONFIG), "systemctl enable --now hushwire");
+        assert_eq!(
+            steps,
+            "
+Wrote /etc/hushwire/private.key: the identity of this machine. Keep it here, and
+keep it secret.
+Next:
+  1. run `hushwire init` on the other machines
+  2. put the blocks of all machines, and [filter] once, into one file, the same
+     on each machine: /etc/hushwire/hushwire.toml
+  3. hushwire check
+  4. systemctl enable --now hushwire
+"
+        );
+    }
+
+    #[test]
+    fn next_steps_have_the_file_of_the_arguments() {
+        let config = Path::new("ci/hushwire.toml");
+        let steps = next_steps(Path::new("ci/private.key"), config, &enable_command(config));
+        let (_, commands) = steps.split_once("\n  3. ").unwrap();
+        assert_eq!(
+            commands,
+            "hushwire check --config ci/hushwire.toml\n  4. hushwire up --config ci/hushwire.toml\n"
+        );
+    }
+}

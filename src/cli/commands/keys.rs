@@ -1,0 +1,97 @@
+//! `hushwire genkey`, `pubkey` and `genpsk`, with the input, output and exit codes of `wg`.
+//!
+//! One difference: `wg` ignores an error of writing the key, and hushwire reports it. Secret keys are wiped from
+//! memory. They are read and written without the buffers of std, which are not wiped.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+use super::keyfile::{KeyFile, NotWritten};
+use super::{Failure, remark};
+use crate::sys::file;
+use crate::tunnel::{KEY_BASE64_LEN, KEY_LEN, PresharedKey, PrivateKey, PublicKey};
+
+pub(super) fn genkey(file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
+    write_key(&new_private_key()?.to_base64(), file, out)
+}
+
+pub(super) fn genpsk(file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
+    write_key(&PresharedKey::from_bytes(*random_bytes()?).to_base64(), file, out)
+}
+
+/// Writes a key to a new file, or prints it.
+fn write_key(key: &str, file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
+    match file {
+        Some(path) => KeyFile::write(path, key).map(KeyFile::keep).map_err(|error| match error {
+            NotWritten::Exists => Failure::failed(format_args!(
+                "{} exists and is not overwritten; name another file, or move this one away",
+                path.display()
+            )),
+            NotWritten::Failed(error) => {
+                Failure::failed(format_args!("cannot write {}: {error}", path.display()))
+            }
+        }),
+        None => {
+            warn_if_others_may_read();
+            print_key(key, out)
+        }
+    }
+}
+
+pub(super) fn pubkey(out: &mut dyn Write) -> Result<(), Failure> {
+    let input = io::stdin().as_fd().try_clone_to_owned().map_err(Failure::failed)?;
+    Ok(writeln!(out, "{}", read_public_key(File::from(input))?)?)
+}
+
+pub(super) fn new_private_key() -> Result<PrivateKey, Failure> {
+    Ok(PrivateKey::from_random(*random_bytes()?))
+}
+
+fn random_bytes() -> Result<Zeroizing<[u8; KEY_LEN]>, Failure> {
+    let mut bytes = Zeroizing::new([0; KEY_LEN]);
+    getrandom::fill(bytes.as_mut())
+        .map_err(|error| Failure::failed(format_args!("cannot read random bytes: {error}")))?;
+    Ok(bytes)
+}
+
+fn print_key(key: &str, out: &mut dyn Write) -> Result<(), Failure> {
+    // Write key and newline at once: with an empty buffer, standard output passes a whole line on without a copy.
+    let mut line = Zeroizing::new(String::with_capacity(KEY_BASE64_LEN + 1));
+    line.push_str(key);
+    line.push('\n');
+    out.write_all(line.as_bytes())?;
+    Ok(out.flush()?)
+}
+
+/// Prints the warning of `wg` if standard output is a file that every user can access.
+fn warn_if_others_may_read() {
+    let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
+    if let Ok(found) = output.and_then(|file| file.metadata())
+        && found.is_file()
+        && found.permissions().mode() & 0o007 != 0
+    {
+        remark(
+            "Warning: writing to world accessible file.\n\
+             Consider setting the umask to 077 and trying again.",
+        );
+    }
+}
+
+/// Reads a private key in base64, and returns its public key. Only white space and NUL may follow, as for `wg`.
+fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
+    let text = file::read_stream(input, file::MOST)
+        .map_err(|error| Failure::failed(format_args!("cannot read standard input: {error}")))?;
+    let no_key = || Failure::failed("Key is not the correct length or format");
+    let (key, rest) = text.split_at_checked(KEY_BASE64_LEN).ok_or_else(no_key)?;
+    // `is_ascii_whitespace` leaves out the vertical tab, which `isspace` in `wg` has.
+    if !rest.iter().all(|byte| b"\0\t\n\x0b\x0c\r ".contains(byte)) {
+        return Err(Failure::failed("Trailing characters found after key"));
+    }
+    let key = std::str::from_utf8(key).map_err(|_| no_key())?;
+    Ok(key.parse::<PrivateKey>().map_err(|_| no_key())?.public_key())
+}

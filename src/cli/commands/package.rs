@@ -1,0 +1,136 @@
+//! `hushwire maintainer-script`: the decisions of the package's scripts and helper units.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use super::{Environment, Failure, alertmanager_flags, read_or_kept, remark};
+use crate::alertmanager::systemd::record::{self, Mode};
+use crate::alertmanager::systemd::{self, Service, systemctl};
+use crate::alertmanager::uninstall::{self, Plan};
+use crate::alertmanager::{debian, flags};
+use crate::cli::DEFAULT_CONFIG;
+use crate::cli::additions::Script;
+use crate::config;
+use crate::container::driver::client as docker;
+use crate::sys::command;
+
+const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
+
+pub(super) fn run(
+    script: &Script,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    match script {
+        Script::PostInstall => record::update_scripts(),
+        Script::PreRemove => pre_remove(),
+        Script::PreDowngrade => pre_downgrade(out),
+        Script::StartContainers => start_containers(),
+        Script::AlertmanagerArgs { args } => {
+            debian::write_args(args, || overlay_flags(environment))
+        }
+    }
+    .map_err(Failure::failed)
+}
+
+/// Takes every Alertmanager off the overlay and stops hushwire, or fails before it has changed anything.
+fn pre_remove() -> io::Result<()> {
+    let mut plan = Plan::new();
+    let networks =
+        docker_networks(&mut plan.obstacles).inspect_err(|error| warn(error)).unwrap_or_default();
+    if !plan.obstacles.is_empty() {
+        return Err(io::Error::other(format!(
+            "nothing was removed, because Alertmanager still depends on hushwire.\n\n{}",
+            plan.obstacles.join("\n\n")
+        )));
+    }
+    // Docker would wait for their driver at each start.
+    networks.iter().for_each(|network| docker::remove_network(network).unwrap_or_else(warn));
+    plan.detach_services(warn)?;
+    for (service, mode) in &plan.services {
+        let name = service.name();
+        remark(match mode {
+            Mode::Alone => format!(
+                "hushwire: {name} runs alone, with its gossip port closed.\nFor its former cluster, restart it after \
+                 deleting\n  {}",
+                record::path(name).display()
+            ),
+            _ => format!(
+                "hushwire: the gossip port of {name} is closed\nunless you give it cluster flags."
+            ),
+        });
+    }
+    if systemd::is_booted() {
+        systemctl(&["stop", "hushwire*.socket", "hushwire*.service"])
+            .map(drop)
+            .unwrap_or_else(warn);
+    }
+    uninstall::unpublish()?;
+    // Without the firewall, they would send gossip for their former peers to the default route.
+    for (engine, container) in &plan.containers {
+        command::run(engine, &["restart", container]).map(drop).unwrap_or_else(warn);
+    }
+    Ok(())
+}
+
+/// Returns Docker's networks of hushwire, and adds an obstacle for each container that could not start without it.
+fn docker_networks(obstacles: &mut Vec<String>) -> io::Result<Vec<String>> {
+    if !docker::is_running() {
+        if Path::new(DRIVER_DROP_IN).exists() {
+            warn(
+                "Docker is stopped. If it has a network of hushwire, each start waits for it until `docker network rm NAME`",
+            );
+        }
+        return Ok(Vec::new());
+    }
+    let binary = std::env::current_exe()?;
+    obstacles.extend(docker::containers_mounting(&binary)?.iter().map(|container| {
+        format!("container {container} mounts {}.\nMount a copy from `hushwire install-launcher` instead.", binary.display())
+    }));
+    let networks = docker::networks()?;
+    for network in &networks {
+        obstacles.extend(docker::containers_on(network)?.iter().map(|container| {
+            format!("container {container} needs the network driver. Replace it, or run\ndocker network disconnect {network} {container}")
+        }));
+    }
+    Ok(networks)
+}
+
+/// Attaches Debian's Alertmanager, since versions before 0.3 have no drop-in for it, and prints the overlay addresses.
+fn pre_downgrade(out: &mut dyn Write) -> io::Result<()> {
+    if Path::new(debian::GENERATED).exists() {
+        let mode = Mode::Overlay { config: Path::new(DEFAULT_CONFIG), migration: None };
+        Service::load(debian::UNIT)
+            .and_then(|service| service.set_mode(Some(mode)))
+            .unwrap_or_else(warn);
+    }
+    uninstall::overlay_addresses().iter().try_for_each(|address| writeln!(out, "{address}"))
+}
+
+/// Starts the containers that failed while the network driver did not respond. Docker does not retry.
+fn start_containers() -> io::Result<()> {
+    if docker::is_running() {
+        for network in docker::networks()? {
+            docker::containers_on(&network)?
+                .iter()
+                .for_each(|it| docker::start_if_failed(it).unwrap_or_else(warn));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
+fn overlay_flags(environment: &Environment) -> Vec<String> {
+    let path = Path::new(DEFAULT_CONFIG);
+    match read_or_kept(path, environment, |text| config::parse(text, path, &environment.config)) {
+        Ok((config, _)) => alertmanager_flags::cluster_flags(&config).0,
+        Err(errors) => {
+            remark(errors);
+            flags::alone()
+        }
+    }
+}
+
+fn warn(problem: impl std::fmt::Display) {
+    remark(format_args!("hushwire: {problem}"));
+}

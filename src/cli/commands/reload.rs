@@ -1,0 +1,105 @@
+//! `hushwire reload`: tells the running hushwire to read its configuration again, and prints the outcome.
+//!
+//! systemd copies the keys for a service when it starts, and not when it reloads. So a service with a new key is restarted,
+//! if the configuration is right with that key.
+
+use std::io::Write;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use super::unit::Unit;
+use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
+use crate::cli::Running;
+use crate::config;
+use crate::control::uapi::{ClientError, ReloadOutcome, fetch_status, request_reload};
+use crate::health::status::Status;
+
+pub(super) fn run(
+    arguments: &Running,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let path = arguments.file.path();
+    let has_new_key = |unit: &Unit| running_with(path).is_some_and(|it| unit.has_new_key(it.pid));
+    let renewed = Unit::find(path).filter(has_new_key);
+    let loaded = match &renewed {
+        // Without the environment, which can name a directory with old copies of the keys.
+        Some(_) => check::load(path, &Environment::default()),
+        None => config::load(path, &environment.config),
+    };
+    if loaded.is_err() && has_errors_for_all(path) {
+        // The running hushwire refuses the file as well, and shows that in its status and its metrics.
+        let _ = running_with(path).map(|running| request_reload(&running.interface.name));
+    }
+    let (config, keys) = loaded?;
+    if let Some(unit) = renewed {
+        writeln!(out, "{}.service restarts with the new key", unit.name)?;
+        out.flush()?;
+        let error = unit.restart();
+        return Err(Failure::failed(format_args!("cannot run systemctl: {error}")));
+    }
+    // The file may have a new name for the interface.
+    let before = running_interface(arguments, &config.interface.name);
+    let status = fetch_patiently(&before).map_err(|error| unanswered(error, arguments))?;
+    let present = status.configuration.map(|configuration| configuration.path);
+    if let Some(present) = present.filter(|present| !is_same_file(present, path)) {
+        return Err(Failure::failed(format_args!(
+            "the hushwire of {before} runs with {1}, and {} is another file; use --config {1}",
+            path.display(),
+            present.display()
+        )));
+    }
+    let outcome = request_reload(&before).map_err(Failure::failed)?;
+    let name = match &outcome {
+        ReloadOutcome::Done => &config.interface.name,
+        ReloadOutcome::Refused(_) => &before,
+    };
+    let key = keys.private.public_key().to_string();
+    if let Ok(status) = fetch_status(name) {
+        if status.interface.public_key != key {
+            remark(
+                "hushwire: this machine has a new key, which takes `systemctl restart hushwire`",
+            );
+        }
+        let problems = status.configuration.map(|it| it.unsaved.into_iter().chain(it.conflicts));
+        for problem in problems.into_iter().flatten() {
+            remark(format_args!("hushwire: {problem}"));
+        }
+    }
+    match outcome {
+        ReloadOutcome::Done => Ok(writeln!(out, "{name} reloaded")?),
+        ReloadOutcome::Refused(reason) => {
+            Err(Failure::failed(format_args!("reload refused, nothing was changed: {reason}")))
+        }
+    }
+}
+
+/// Returns the status. hushwire makes a control socket that was deleted again, within half a second.
+fn fetch_patiently(interface: &str) -> Result<Status, ClientError> {
+    for _ in 0..10 {
+        match fetch_status(interface) {
+            Err(ClientError::NotRunning { .. }) => thread::sleep(Duration::from_millis(100)),
+            status => return status,
+        }
+    }
+    fetch_status(interface)
+}
+
+/// Returns the interface of the running hushwire: from the arguments, else from the configuration.
+///
+/// If no hushwire has that interface, looks for one that runs with this configuration file.
+fn running_interface(arguments: &Running, configured: &str) -> String {
+    let given = arguments.interface.as_deref();
+    if given.is_some() || fetch_status(configured).is_ok() {
+        return given.unwrap_or(configured).to_owned();
+    }
+    let running = running_with(arguments.file.path());
+    running.map_or_else(|| configured.to_owned(), |running| running.interface.name)
+}
+
+/// Returns true if a configuration file has errors for every machine, whatever its keys are.
+fn has_errors_for_all(path: &Path) -> bool {
+    let parse = |text: String| config::parse_for_all(&text, path);
+    config::read(path).and_then(parse).is_err()
+}

@@ -1,0 +1,499 @@
+//! `hushwire status`: prints the status of a running hushwire, as text or as JSON for scripts.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io::{self, IsTerminal, Write};
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::{Failure, interface_name, remark, start_command, unanswered};
+use crate::cli;
+use crate::cli::render::{legacy_fields, matrix};
+use crate::control::uapi::{fetch_cluster, fetch_status};
+use crate::health::status::{PeerStatus, Refused, Status};
+use crate::text::wrap::{duration, flow};
+use crate::tunnel::{Counters, DropReason};
+
+/// The column at which the values begin.
+const INDENT: usize = 14;
+/// Allowed IPs printed for one peer.
+const ALLOWED_IPS_MAX: usize = 8;
+
+pub(super) fn run(arguments: &cli::Status, out: &mut dyn Write) -> Result<(), Failure> {
+    let interface = interface_name(&arguments.running)?;
+    let status = fetch_status(&interface).map_err(|error| unanswered(error, &arguments.running))?;
+    let mut text = format_status(&status, arguments)?;
+    if !arguments.watch {
+        out.write_all(text.as_bytes())?;
+        if !arguments.json {
+            // Last, because it takes a moment, and then stands above the prompt. An earlier version may still run.
+            out.flush()?;
+            let cluster = fetch_cluster(&interface).map(|it| matrix::render(&it));
+            let cluster = cluster.unwrap_or_default();
+            out.write_all(if cluster.is_empty() { b"" } else { b"\n" })?;
+            out.write_all(cluster.as_bytes())?;
+        }
+        return Ok(());
+    }
+    // Clear the screen and go to its first line (ECMA-48: ED 2, CUP).
+    let (before, after) = match (arguments.json, io::stdout().is_terminal()) {
+        (true, _) => ("", ""),
+        (false, true) => ("\x1b[2J\x1b[H", ""),
+        (false, false) => ("", "\n"),
+    };
+    let mut last_error = String::new();
+    let start = LazyCell::new(|| start_command(arguments.running.file.path()));
+    loop {
+        write!(out, "{before}{text}{after}")?;
+        out.flush()?;
+        sleep(Duration::from_secs(1));
+        // Go on after an error: hushwire may be restarting.
+        let error = match fetch_status(&interface) {
+            Ok(status) => {
+                text = format_status(&status, arguments)?;
+                last_error.clear();
+                continue;
+            }
+            Err(error) => error.with_start(|| start.clone()).to_string(),
+        };
+        if !arguments.json {
+            text = error + "\n";
+            continue;
+        }
+        // Scripts read each line of standard output as a status. Standard error gets each error once.
+        text.clear();
+        if last_error != error {
+            remark(format_args!("hushwire: {error}"));
+            last_error = error;
+        }
+    }
+}
+
+fn format_status(status: &Status, arguments: &cli::Status) -> Result<String, Failure> {
+    if !arguments.json {
+        return Ok(render(status));
+    }
+    let mut answer = legacy_fields::to_json(status).map_err(Failure::failed)?;
+    if arguments.cluster {
+        // An earlier version that still runs does not know this.
+        let cluster = fetch_cluster(&status.interface.name).ok();
+        answer["cluster"] = serde_json::to_value(cluster).map_err(Failure::failed)?;
+    }
+    let json = match arguments.watch {
+        false => serde_json::to_string_pretty(&answer),
+        true => serde_json::to_string(&answer),
+    };
+    json.map(|text| text + "\n").map_err(Failure::failed)
+}
+
+/// Returns the status as text.
+fn render(status: &Status) -> String {
+    let interface = &status.interface;
+    let mut title = vec![interface.name.clone()];
+    title.extend(interface.machine.clone());
+    title.extend(interface.address.iter().map(ToString::to_string));
+    title.push(format!("mtu {}", interface.mtu));
+    title.push(match interface.other_port {
+        Some(port) => format!("port {port} instead of {}", interface.listen_port),
+        None => format!("port {}", interface.listen_port),
+    });
+    title.push(format!("up {}", duration(status.time - status.started)));
+    let mut text = flow(String::new(), 2, "  ", &title);
+    if !interface.attached {
+        let words: Vec<_> = interface.detail.split_whitespace().map(str::to_owned).collect();
+        text += &row("not up", " ", &words);
+    }
+    if !interface.missing.is_empty() {
+        let missing: Vec<_> = interface.missing.iter().map(ToString::to_string).collect();
+        text += &row("without", " ", &[missing.join(" "), "because IPv6 is disabled".to_owned()]);
+    }
+    if let Some(running) = &status.configuration {
+        let refusal = running.refusal.as_ref();
+        let refusal =
+            refusal.map(|reason| format!("the last reload was refused, nothing changed: {reason}"));
+        let problems = [&running.problem, &refusal, &running.unsaved].into_iter().flatten();
+        for problem in problems.chain(&running.conflicts) {
+            let words: Vec<_> = problem.split_whitespace().collect();
+            text += &row("WARNING", " ", &words);
+        }
+    }
+    for peer in &status.peers {
+        text.push('\n');
+        text += &render_peer(peer, status.time);
+    }
+    text.push('\n');
+    if let Some(netns) = &interface.netns {
+        text += &row("namespace", "", &[netns]);
+    }
+    let public_key = Some(&interface.public_key).filter(|key| !key.is_empty());
+    let public_key = public_key.map_or("none yet; `wg set` gives a key", String::as_str);
+    text += &row("public key", "", &[public_key.to_owned()]);
+    if let Some(filter) = &interface.filter {
+        let rules = if filter.is_empty() { &["nothing may pass".to_owned()] } else { &filter[..] };
+        text += &row("filter", " ", rules);
+    }
+    let Refused { incoming, outgoing } = interface.refused;
+    if incoming + outgoing > 0 {
+        text += &row(
+            "refused",
+            ", ",
+            &[format!("{incoming} from peers"), format!("{outgoing} to peers")],
+        );
+    }
+    text + &render_drops(&status.drops) + &render_rights(status)
+}
+
+/// Returns the rows with the capabilities of the processes and the state of Landlock.
+fn render_rights(status: &Status) -> String {
+    let names = |capabilities: &[String]| match capabilities {
+        [] => "no capability".to_owned(),
+        some => some.join(" "),
+    };
+    let parent = status.parent.iter();
+    let parent = parent.map(|parent| format!("parent {},", names(&parent.capabilities)));
+    let process = if status.parent.is_some() { "worker " } else { "" };
+    let process = format!("{process}{}", names(&status.rights.capabilities));
+    let parent = parent.collect::<String>();
+    // The words about the worker stay on one line, where scripts look for them.
+    let items: Vec<_> = parent.split_whitespace().chain([process.as_str()]).collect();
+    row("rights", " ", &items) + &row("landlock", "", &[status.rights.landlock])
+}
+
+fn render_peer(peer: &PeerStatus, time: f64) -> String {
+    let mut title = vec![peer.label().to_owned()];
+    title.extend(peer.allowed_ips.iter().take(ALLOWED_IPS_MAX).map(ToString::to_string));
+    if let Some(more @ 1..) = peer.allowed_ips.len().checked_sub(ALLOWED_IPS_MAX) {
+        title.push(format!("and {more} more"));
+    }
+    title.push(peer.describe(time));
+    let mut text = flow(String::new(), 2, "  ", &title);
+    let endpoint = peer.endpoint.map(|endpoint| endpoint.to_string());
+    let configured = peer.configured_endpoint.as_ref();
+    let endpoint = match (endpoint, configured) {
+        (Some(now), _) if peer.configured_endpoints.len() > 1 => vec![now],
+        (Some(now), Some(configured)) if now != *configured => vec![now, format!("({configured})")],
+        (Some(now), _) => vec![now],
+        (None, Some(configured)) => vec![format!("no address yet ({configured})")],
+        (None, None) => vec!["unknown until the peer connects".to_owned()],
+    };
+    text += &row("endpoint", "  ", &endpoint);
+    if let Some(reason) = peer.tcp.reason() {
+        text += &row("way", "", &[format!("TCP, because {reason}")]);
+    }
+    if peer.configured_endpoints.len() > 1 {
+        text += &row("configured", ", ", &peer.configured_endpoints);
+    }
+    if !peer.silent_endpoints.is_empty() {
+        let mut silent: Vec<_> = peer.silent_endpoints.iter().map(ToString::to_string).collect();
+        silent.push("when last tried".to_owned());
+        text += &row("silent", ", ", &silent);
+    }
+    let ago = |at: f64| format!("{} ago", duration(time - at));
+    let mut handshake = vec![peer.last_handshake.map_or_else(|| "none yet".to_owned(), ago)];
+    handshake.extend(peer.last_heard.map(|at| format!("heard {}", ago(at))));
+    text += &row("handshake", ", ", &handshake);
+    let Counters { rx_bytes, tx_bytes, rx_lost, gossip_resent, .. } = peer.counters;
+    let mut traffic = vec![format!("{} received", format_bytes(rx_bytes))];
+    traffic.push(format!("{} sent", format_bytes(tx_bytes)));
+    if rx_lost > 0 {
+        traffic.push(format!("{rx_lost} datagrams lost on the way here"));
+    }
+    text += &row("traffic", ", ", &traffic);
+    if gossip_resent > 0 {
+        let resent = format!("{gossip_resent} gossip datagrams that it may have missed");
+        text += &row("sent again", ", ", &[resent]);
+    }
+    text + &render_drops(&peer.drops)
+}
+
+/// Returns the row with the counts of dropped packets, largest first. Returns no row if none was dropped.
+fn render_drops(drops: &BTreeMap<String, u64>) -> String {
+    // That reason counts packets that were delivered.
+    let is_loss = |reason: &str| reason != DropReason::CongestionMarked.label();
+    let mut counted: Vec<_> =
+        drops.iter().filter(|(reason, count)| **count > 0 && is_loss(reason)).collect();
+    if counted.is_empty() {
+        return String::new();
+    }
+    counted.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+    let items: Vec<_> = counted.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    row("dropped", ", ", &items)
+}
+
+fn row(label: &str, separator: &str, items: &[impl Display]) -> String {
+    flow(format!("  {label:<width$}", width = INDENT - 2), INDENT, separator, items)
+}
+
+/// Returns a number of bytes with a binary unit and one decimal.
+fn format_bytes(count: u64) -> String {
+    let mut value = count as f64;
+    let mut unit = "B";
+    for larger in ["KiB", "MiB", "GiB", "TiB"] {
+        // 1023.95 would be printed as 1024.0.
+        if value < 1023.95 {
+            break;
+        }
+        value /= 1024.0;
+        unit = larger;
+    }
+    if unit == "B" { format!("{count} B") } else { format!("{value:.1} {unit}") }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::health::cluster::GossipPort;
+    use crate::health::status::{ConfigurationStatus, InterfaceStatus, ParentStatus};
+    use crate::sys::sandbox::{Landlock, Rights};
+    use crate::tunnel::{SessionState, Tcp, Trouble};
+
+    const TIME: f64 = 1_800_000_000.0;
+    const KEY: &str = "gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=";
+
+    fn all_drops(counted: &[(DropReason, u64)]) -> BTreeMap<String, u64> {
+        let mut drops: BTreeMap<_, _> =
+            DropReason::ALL.iter().map(|reason| (reason.label().to_owned(), 0)).collect();
+        drops.extend(counted.iter().map(|(reason, count)| (reason.label().to_owned(), *count)));
+        drops
+    }
+
+    pub(in super::super) fn status(peers: Vec<PeerStatus>) -> Status {
+        Status {
+            version: "0.1.0".into(),
+            pid: 4241,
+            worker_pid: 4242,
+            time: TIME,
+            started: TIME - 11_525.0,
+            interface: InterfaceStatus {
+                name: "hush0".into(),
+                machine: Some("machine1".into()),
+                public_key: KEY.into(),
+                address: vec!["10.99.0.1/32".parse().unwrap()],
+                missing: Vec::new(),
+                listen_port: 51820,
+                other_port: None,
+                mtu: 1440,
+                filter: None,
+                refused: Refused::default(),
+                gossip_port: GossipPort::default(),
+                netns: None,
+                attached: true,
+                detail: String::new(),
+            },
+            configuration: Some(ConfigurationStatus {
+                path: "/etc/hushwire/hushwire.toml".into(),
+                problem: None,
+                hash: 1,
+                reload_successful: true,
+                refusal: None,
+                unsaved: None,
+                conflicts: Vec::new(),
+                loaded: TIME - 11_525.0,
+            }),
+            rights: Rights { landlock: Landlock::InForce, seccomp: true, ..Rights::default() },
+            parent: Some(ParentStatus {
+                pid: 4241,
+                capabilities: vec!["CAP_NET_ADMIN".into()],
+                worker_restarts: 0,
+                corrections: 0,
+            }),
+            peers,
+            drops: all_drops(&[]),
+        }
+    }
+
+    /// Returns a peer that is up.
+    pub(in super::super) fn peer(name: &str) -> PeerStatus {
+        PeerStatus {
+            name: Some(name.into()),
+            public_key: KEY.into(),
+            configured_endpoint: None,
+            configured_endpoints: Vec::new(),
+            endpoint: None,
+            silent_endpoints: Vec::new(),
+            allowed_ips: vec!["10.99.0.2/32".parse().unwrap()],
+            allow: None,
+            up: true,
+            down_since: None,
+            trouble: None,
+            session: SessionState::Established,
+            unanswered_initiations: 0,
+            last_handshake: None,
+            round_trip_seconds: None,
+            last_heard: None,
+            tcp: Tcp::default(),
+            counters: Counters::default(),
+            drops: all_drops(&[]),
+        }
+    }
+
+    /// Returns a peer that is down for 12 s.
+    pub(in super::super) fn down(name: &str, trouble: Trouble) -> PeerStatus {
+        let (down_since, trouble) = (Some(TIME - 12.0), Some(trouble));
+        PeerStatus { up: false, down_since, trouble, ..peer(name) }
+    }
+
+    #[test]
+    fn text_has_peers_first_with_traffic_and_drops() {
+        let up = PeerStatus {
+            configured_endpoint: Some("machine2.example.org:51820".into()),
+            endpoint: "192.0.2.2:51820".parse().ok(),
+            silent_endpoints: vec!["198.51.100.2:51820".parse().unwrap()],
+            last_handshake: Some(TIME - 12.3),
+            last_heard: Some(TIME - 0.21),
+            counters: Counters {
+                rx_bytes: 1_258_291,
+                tx_bytes: 3_565_158,
+                rx_lost: 7,
+                gossip_resent: 41,
+                ..Counters::default()
+            },
+            drops: all_drops(&[
+                (DropReason::DisallowedSource, 1),
+                (DropReason::Replayed, 3),
+                (DropReason::CongestionMarked, 7),
+            ]),
+            ..peer("machine2")
+        };
+        let silent = PeerStatus {
+            configured_endpoint: Some("[2001:db8::3]:51820".into()),
+            configured_endpoints: vec![
+                "[2001:db8::3]:51820".into(),
+                "tcp:machine3.example.org:443".into(),
+            ],
+            endpoint: "[2001:db8::3]:51820".parse().ok(),
+            allowed_ips: vec!["10.99.0.3/32".parse().unwrap(), "fd00:99::3/128".parse().unwrap()],
+            ..down("machine3", Trouble::Silent)
+        };
+        let unresolved = PeerStatus {
+            name: None,
+            configured_endpoint: Some("machine5.example.org:51820".into()),
+            ..down("", Trouble::Silent)
+        };
+        let mut status = status(vec![up, silent, unresolved]);
+        status.interface.filter = Some(vec!["tcp/9094".into(), "icmp".into()]);
+        status.interface.refused.incoming = 12;
+        status.drops = all_drops(&[(DropReason::InvalidMac, 12), (DropReason::UnknownPeer, 400)]);
+        assert_eq!(
+            render(&status),
+            "\
+hush0  machine1  10.99.0.1/32  mtu 1440  port 51820  up 3 h 12 min
+
+machine2  10.99.0.2/32  up
+  endpoint    192.0.2.2:51820  (machine2.example.org:51820)
+  silent      198.51.100.2:51820, when last tried
+  handshake   12 s ago, heard 0.2 s ago
+  traffic     1.2 MiB received, 3.4 MiB sent, 7 datagrams lost on the way here
+  sent again  41 gossip datagrams that it may have missed
+  dropped     3 replayed, 1 disallowed_source
+
+machine3  10.99.0.3/32  fd00:99::3/128  down for 12 s: it does not answer
+  endpoint    [2001:db8::3]:51820
+  configured  [2001:db8::3]:51820, tcp:machine3.example.org:443
+  handshake   none yet
+  traffic     0 B received, 0 B sent
+
+gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=  10.99.0.2/32
+  down for 12 s: it does not answer
+  endpoint    no address yet (machine5.example.org:51820)
+  handshake   none yet
+  traffic     0 B received, 0 B sent
+
+  public key  gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=
+  filter      tcp/9094 icmp
+  refused     12 from peers, 0 to peers
+  dropped     400 unknown_peer, 12 invalid_mac
+  rights      parent CAP_NET_ADMIN, worker no capability
+  landlock    in force
+"
+        );
+    }
+
+    #[test]
+    fn long_rows_are_wrapped_before_column_80() {
+        let prefixes = |count: u8| {
+            (1..=count).map(|n| format!("fd00:99:1234:5678::{n:x}/128").parse().unwrap()).collect()
+        };
+        let name = "a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name";
+        let long = PeerStatus {
+            configured_endpoint: Some(format!("{name}.example.org:51820")),
+            endpoint: "[2001:db8:1234:5678:9abc:def0:1234:5678]:51820".parse().ok(),
+            allowed_ips: prefixes(11),
+            drops: all_drops(
+                &DropReason::ALL[..5].iter().map(|&r| (r, 1_000_000)).collect::<Vec<_>>(),
+            ),
+            ..peer(name)
+        };
+        let mut status = status(vec![long]);
+        status.interface.machine = Some(name.into());
+        status.interface.address = prefixes(2);
+        status.interface.other_port = Some(40123);
+        status.interface.netns = Some("/run/netns/alertmanager".into());
+        let rights = ["CAP_NET_BIND_SERVICE", "CAP_NET_ADMIN", "CAP_SYS_PTRACE", "CAP_SYS_ADMIN"];
+        status.parent.as_mut().unwrap().capabilities = rights.map(str::to_owned).to_vec();
+        status.interface.attached = false;
+        status.interface.detail =
+            "the network namespace of the container is gone; it is looked for each second until it \
+             is back"
+                .into();
+        assert_eq!(
+            render(&status),
+            "\
+hush0  a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name
+  fd00:99:1234:5678::1/128  fd00:99:1234:5678::2/128  mtu 1440
+  port 40123 instead of 51820  up 3 h 12 min
+  not up      the network namespace of the container is gone; it is looked for
+              each second until it is back
+
+a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name
+  fd00:99:1234:5678::1/128  fd00:99:1234:5678::2/128  fd00:99:1234:5678::3/128
+  fd00:99:1234:5678::4/128  fd00:99:1234:5678::5/128  fd00:99:1234:5678::6/128
+  fd00:99:1234:5678::7/128  fd00:99:1234:5678::8/128  and 3 more  up
+  endpoint    [2001:db8:1234:5678:9abc:def0:1234:5678]:51820
+              (a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name.example.org:51820)
+  handshake   none yet
+  traffic     0 B received, 0 B sent
+  dropped     1000000 malformed_packet, 1000000 no_endpoint, 1000000 no_peer,
+              1000000 routing_loop, 1000000 staged_overflow
+
+  namespace   /run/netns/alertmanager
+  public key  gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=
+  rights      parent CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_SYS_PTRACE
+              CAP_SYS_ADMIN, worker no capability
+  landlock    in force
+"
+        );
+    }
+
+    #[test]
+    fn refused_reload_has_its_reason() {
+        let mut status = status(Vec::new());
+        let running = status.configuration.as_mut().unwrap();
+        running.refusal = Some("UDP port 51999 on IPv4: Address already in use".into());
+        running.unsaved = Some("cannot copy the configuration: No space left on device".into());
+        let text = render(&status);
+        let warnings: Vec<_> = text.lines().skip(1).take_while(|line| !line.is_empty()).collect();
+        let expected = [
+            "  WARNING     the last reload was refused, nothing changed: UDP port 51999 on",
+            "              IPv4: Address already in use",
+            "  WARNING     cannot copy the configuration: No space left on device",
+        ];
+        assert_eq!(warnings, expected);
+    }
+
+    #[test]
+    fn bytes_have_binary_units() {
+        let cases = [
+            (0, "0 B"),
+            (1023, "1023 B"),
+            (1024, "1.0 KiB"),
+            (1_048_575, "1.0 MiB"),
+            (3_565_158, "3.4 MiB"),
+            (u64::MAX, "16777216.0 TiB"),
+        ];
+        for (count, text) in cases {
+            assert_eq!(format_bytes(count), text);
+        }
+    }
+}

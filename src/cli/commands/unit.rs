@@ -1,0 +1,112 @@
+//! The systemd unit that runs hushwire with a configuration file, as `systemctl cat` prints it.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::config::ServiceUser;
+use crate::sys::file;
+
+/// A unit file and its drop-ins.
+pub(super) struct Unit {
+    /// Its name, without `.service`.
+    pub(super) name: String,
+    text: String,
+}
+
+impl Unit {
+    /// Returns the unit that runs with a configuration file.
+    pub(super) fn find(configuration: &Path) -> Option<Self> {
+        let path = std::path::absolute(configuration).ok()?;
+        let name = match path.file_stem()?.to_str()? {
+            "hushwire" => "hushwire".to_owned(),
+            instance => format!("hushwire@{instance}"),
+        };
+        let text = Command::new("systemctl").args(["cat", &name]).output().ok()?.stdout;
+        let instance = name.split('@').next_back()?;
+        let text = String::from_utf8_lossy(&text).replace("%i", instance);
+        let unit = Self { name, text };
+        let is_started_with =
+            |command: &str| command.split(' ').any(|word| Path::new(word) == path);
+        let is_for_this_file = unit.values("ExecStart").any(is_started_with);
+        is_for_this_file.then_some(unit)
+    }
+
+    /// Returns the user who must be able to read the files.
+    pub(super) fn user(&self) -> ServiceUser {
+        ServiceUser {
+            name: self.name.clone(),
+            is_dynamic: self.values("DynamicUser").last() == Some("yes")
+                || self.values("User").last() == Some("hushwire"),
+            credentials: self.credentials(),
+        }
+    }
+
+    /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.
+    pub(super) fn has_new_key(&self, pid: u32) -> bool {
+        // systemd makes new copies for `systemctl reload`, which only that command sees.
+        let copies = format!("/proc/{pid}/root/run/credentials/{}.service", self.name);
+        let copies = Path::new(&copies);
+        let is_new = |(name, source): &(PathBuf, PathBuf)| {
+            // A file that was deleted changes nothing until the next start.
+            let key = file::read(source, file::MOST);
+            key.is_ok_and(|key| file::read(&copies.join(name), file::MOST).ok() != Some(key))
+        };
+        copies.exists() && self.credentials().iter().any(is_new)
+    }
+
+    /// Ends this program by the command that restarts the service. Returns only if that cannot be started.
+    ///
+    /// `systemctl reload` runs this program as a part of the service, so systemd ends it as well. The command must not wait
+    /// for that, and ignores the signal: otherwise, the service would count as failed.
+    pub(super) fn restart(&self) -> io::Error {
+        let script = "trap '' TERM; exec systemctl --no-block restart \"$0\"";
+        Command::new("sh").args(["-c", script, &self.name]).exec()
+    }
+
+    /// Returns the names and the paths of the key files that systemd copies for the service.
+    fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
+        let pair = |value: &str| {
+            let (name, source) = value.split_once(':').unwrap_or((value, value));
+            (name.into(), source.into())
+        };
+        self.values("LoadCredential").map(pair).collect()
+    }
+
+    /// Returns the capabilities that the service may have, to which drop-ins add. `None` if the unit does not limit them.
+    pub(super) fn capabilities(&self) -> Option<Vec<String>> {
+        let lines: Vec<_> = self.values("CapabilityBoundingSet").collect();
+        // A list of excluded ones allows all others.
+        let is_limited = !lines.is_empty() && !lines.iter().any(|line| line.starts_with('~'));
+        let names = || lines.iter().flat_map(|line| line.split_whitespace()).map(str::to_owned);
+        is_limited.then(|| names().collect())
+    }
+
+    /// Returns the values of a setting. An empty one removes all before it.
+    fn values(&self, setting: &str) -> impl Iterator<Item = &str> {
+        let lines = self.text.lines();
+        let values = lines.filter_map(|line| line.strip_prefix(setting)?.strip_prefix('='));
+        let values: Vec<_> = values.collect();
+        let removed = values.iter().rposition(|value| value.is_empty()).map_or(0, |last| last + 1);
+        values.into_iter().skip(removed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn docker_drop_in_replaces_the_copy_of_the_private_key() {
+        let (name, source) = ("cluster.psk", "/etc/hushwire/cluster.psk");
+        let text = [
+            include_str!("../../../config/systemd/hushwire.service"),
+            include_str!("../../../config/systemd/hushwire.service.d/docker-plugin.conf"),
+            &format!("LoadCredential={name}:{source}\n"),
+        ];
+        let unit = Unit { name: "hushwire".into(), text: text.concat() };
+        assert_eq!(unit.credentials(), [(name.into(), source.into())]);
+        assert!(!unit.user().is_dynamic);
+    }
+}

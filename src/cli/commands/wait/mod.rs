@@ -1,0 +1,127 @@
+//! `hushwire wait`: returns when the overlay is ready, or prints the missing conditions.
+//!
+//! It polls the control socket, so that a running hushwire needs no list of waiting clients.
+
+mod cluster;
+
+use std::io::Write;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::{Environment, Failure, interface_name, unanswered};
+use crate::cli::Wait;
+use crate::cli::additions::WaitOptions;
+use crate::control::uapi::fetch_status_within;
+use crate::health::status::{PeerStatus, Status};
+use cluster::Cluster;
+
+/// Time between two requests. It is short against the 0.5 s after which a probe of memberlist fails.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The same between two questions to the Alertmanagers, which answer with all that they have.
+const CLUSTER_INTERVAL: Duration = Duration::from_millis(500);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[allow(clippy::disallowed_methods, reason = "this command measures its own timeout")]
+pub(super) fn run(
+    arguments: &Wait,
+    options: &WaitOptions,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let interface = interface_name(&arguments.running)?;
+    let (started, timeout) = (Instant::now(), arguments.timeout.unwrap_or(DEFAULT_TIMEOUT));
+    let left = || timeout.saturating_sub(started.elapsed());
+    let mut cluster = None;
+    loop {
+        // The last request is sent when no time is left, and needs some as well.
+        let reply = fetch_status_within(&interface, left().max(INTERVAL));
+        let status = match reply {
+            Ok(status) => status,
+            // Without --timeout this is a health check, which must fail at once. With it, hushwire may still start.
+            Err(error) if arguments.timeout.is_none() || left().is_zero() => {
+                return Err(unanswered(error, &arguments.running));
+            }
+            Err(_) => {
+                sleep(INTERVAL.min(left()));
+                continue;
+            }
+        };
+        let (mut missing, mut interval) = (missing(&status, arguments.peers), INTERVAL);
+        if missing.is_empty() && arguments.cluster {
+            let cluster = match &mut cluster {
+                Some(cluster) => cluster,
+                none => none.insert(Cluster::new(&status, options.label.clone(), environment)?),
+            };
+            missing = cluster.look(&status, left())?;
+            interval = CLUSTER_INTERVAL;
+        }
+        if missing.is_empty() {
+            let up = status.peers.iter().filter(|peer| peer.up).count();
+            write!(out, "{interface} is up; {up} of {} peers are up", status.peers.len())?;
+            if arguments.cluster {
+                write!(out, "; all Alertmanagers have the same silences")?;
+            }
+            return Ok(writeln!(out)?);
+        }
+        let left = left();
+        if left.is_zero() {
+            return Err(Failure::failed(format_args!(
+                "{interface} is not ready after {} s: {}",
+                timeout.as_secs_f64(),
+                missing.join("; ")
+            )));
+        }
+        sleep(interval.min(left));
+    }
+}
+
+/// Returns the conditions that are not met yet: the interface is up, and this many peers are up.
+fn missing(status: &Status, peers: usize) -> Vec<String> {
+    let mut missing = Vec::new();
+    if !status.interface.attached {
+        missing.push(format!("the interface is not up: {}", status.interface.detail));
+    }
+    let (up, down): (Vec<_>, Vec<_>) = status.peers.iter().partition(|peer| peer.up);
+    if up.len() < peers {
+        missing.push(format!("{} of {peers} peers are up", up.len()));
+        if status.peers.len() < peers {
+            missing.push(format!("the configuration has only {}", status.peers.len()));
+        }
+        let describe =
+            |peer: &PeerStatus| format!("{} is {}", peer.label(), peer.describe(status.time));
+        missing.extend(down.into_iter().map(describe));
+    }
+    missing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::status::tests::{down, peer, status};
+    use super::*;
+    use crate::tunnel::Trouble;
+
+    #[test]
+    fn nothing_is_missing_with_interface_up_and_enough_peers() {
+        let ready = status(vec![peer("machine2")]);
+        assert_eq!(missing(&ready, 0), Vec::<String>::new());
+        assert_eq!(missing(&ready, 1), Vec::<String>::new());
+        let down = status(vec![down("machine2", Trouble::Silent)]);
+        assert_eq!(missing(&down, 0), Vec::<String>::new());
+    }
+
+    #[test]
+    fn missing_conditions_are_named() {
+        let mut status = status(vec![peer("machine2"), down("machine3", Trouble::Silent)]);
+        status.interface.attached = false;
+        status.interface.detail = "waits for the namespace".into();
+        assert_eq!(
+            missing(&status, 3),
+            [
+                "the interface is not up: waits for the namespace",
+                "1 of 3 peers are up",
+                "the configuration has only 2",
+                "machine3 is down for 12 s: it does not answer",
+            ]
+        );
+    }
+}

@@ -1,0 +1,58 @@
+//! Maintenance of hushwire's networks through the `docker` command, for the package and its units.
+//!
+//! The command would start a stopped Docker through its socket, so callers check [`is_running`] first.
+
+use std::io;
+use std::path::Path;
+
+use super::handler::ADDRESS_IN_USE;
+use crate::sys::command::run;
+
+pub(crate) fn is_running() -> bool {
+    run("systemctl", &["--quiet", "is-active", "docker"]).is_ok()
+}
+
+/// Returns the networks whose driver is hushwire.
+pub(crate) fn networks() -> io::Result<Vec<String>> {
+    docker(&["network", "ls", "--filter", "driver=hushwire", "--format", "{{.Name}}"])
+}
+
+/// Returns the containers on a network, including stopped ones.
+pub(crate) fn containers_on(network: &str) -> io::Result<Vec<String>> {
+    containers(&format!("network={network}"))
+}
+
+/// Returns the containers that mount a file of this machine.
+pub(crate) fn containers_mounting(path: &Path) -> io::Result<Vec<String>> {
+    containers(&format!("volume={}", path.display()))
+}
+
+pub(crate) fn remove_network(network: &str) -> io::Result<()> {
+    docker(&["network", "rm", network]).map(drop)
+}
+
+/// Starts a container if its last start failed and it has a restart policy. One that somebody has stopped has no error.
+pub(crate) fn start_if_failed(container: &str) -> io::Result<()> {
+    let format = "{{.State.Running}}\n{{.HostConfig.RestartPolicy.Name}}\n{{.State.Error}}";
+    if let [running, policy, error, ..] = &docker(&["inspect", "--format", format, container])?[..]
+        && running == "false"
+        && !["", "no"].contains(&policy.as_str())
+        // Then another container has the address, as it should.
+        && !error.contains(ADDRESS_IN_USE)
+        && !error.is_empty()
+    {
+        docker(&["start", container])?;
+    }
+    Ok(())
+}
+
+fn containers(filter: &str) -> io::Result<Vec<String>> {
+    docker(&["ps", "--all", "--filter", filter, "--format", "{{.Names}}"])
+}
+
+fn docker(arguments: &[&str]) -> io::Result<Vec<String>> {
+    Ok(run("timeout", &[&["60", "docker"], arguments].concat())?
+        .lines()
+        .map(str::to_owned)
+        .collect())
+}

@@ -1,0 +1,44 @@
+//! Docker's network driver, which serves the networks of `docker network create -d hushwire`.
+//!
+//! ```text
+//!  dockerd ── POST /NetworkDriver.Join ──> server ── Call ──> worker ── Request ──> Driver (pure)
+//!     ^                                                         │ Step: the parent makes the interface
+//!     └────────────────── answer, or {"Err": why} ──────────────┘
+//! ```
+//!
+//! Docker moves the interface into the container, and gives it its addresses and routes.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+pub(crate) mod client;
+mod handler;
+mod protocol;
+mod refuse;
+mod server;
+
+use serde::{Deserialize, Serialize};
+
+pub use handler::{Driver, Step};
+pub use protocol::Request;
+pub use refuse::refuse;
+pub use server::{Call, Server, listen, listen_for_manager};
+
+/// The directory in which Docker mounts the network namespaces of its containers.
+pub const SANDBOXES: &str = "/run/docker/netns";
+
+/// The container that has the interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    /// Docker's name for the place of this container on its network. Empty if only its namespace is known, after an
+    /// upgrade.
+    pub id: String,
+    /// Empty as well then.
+    pub network: String,
+    /// The file in [`SANDBOXES`] that is the container's network namespace.
+    pub sandbox: String,
+    /// True if Docker adds the IPv6 routes as well.
+    #[serde(default)]
+    pub has_ipv6: bool,
+}

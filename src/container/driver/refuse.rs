@@ -1,0 +1,47 @@
+//! Refuses the questions of Docker while hushwire cannot start.
+//!
+//! systemd holds the socket, and Docker waits there without end. Meanwhile, it starts no container of any network.
+
+use std::os::unix::net::UnixListener;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::handler::answer_for_all;
+use super::protocol::Request;
+use super::server::{Call, Server};
+
+/// Time in which questions are refused. Then the service manager starts hushwire again.
+const TIME: Duration = Duration::from_secs(2);
+/// Time for the last question after that.
+const LAST: Duration = Duration::from_secs(1);
+
+/// Refuses all questions that need a configuration, with the reason, for two seconds.
+pub async fn refuse(socket: UnixListener, why: &str) {
+    let server = match Server::new(socket) {
+        Ok(server) => server,
+        Err(error) => return warn!(%error, "cannot answer Docker"),
+    };
+    let (call, mut calls) = mpsc::channel::<Call>(16);
+    let (accepting, is_ending) = oneshot::channel();
+    let answer = async {
+        while let Some(Call { request, reply }) = calls.recv().await {
+            let _ = reply.send(match request {
+                Request::Pool { .. }
+                | Request::Address { .. }
+                | Request::CreateEndpoint(_)
+                | Request::Join { .. }
+                | Request::Lost => Err(format!("it cannot start: {why}")),
+                request => Ok(answer_for_all(&request)),
+            });
+        }
+    };
+    let end = async {
+        sleep(TIME).await;
+        drop(accepting);
+    };
+    let served = async { tokio::join!(server.serve(call, is_ending), answer, end) };
+    let _ = timeout(TIME + LAST, served).await;
+}

@@ -1,0 +1,283 @@
+//! Finds the first process of a container, for `netns = "docker:NAME"`: Docker knows it, and podman by the same API.
+//!
+//! ```text
+//!   Docker <── GET /containers/NAME/json ── follow-container ── number, descriptor ──> parent ── /proc/NUMBER/ns/net
+//! ```
+//!
+//! Access to Docker's socket is root on the machine. So a process of its own asks, without a key or a capability, and the
+//! worker cannot reach that socket. Docker may answer late or never, and only this process waits for it.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::config::Netns;
+use crate::config::netns::{Container, Selector};
+use crate::sys::namespace::{Namespace, Process};
+use crate::sys::{fd_passing, http};
+
+/// The longest time in which a command waits for Docker.
+pub const LIMIT: Duration = Duration::from_secs(2);
+/// The same for [`follow`], because Docker does not answer about a container while it starts it. The start of hushwire waits
+/// for the first answer, and systemd for that start.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Times between two looks for a container that does not run. The first ones are for one that is being restarted.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(400));
+/// The most characters of an error of Docker that are shown.
+const MESSAGE: usize = 200;
+
+/// The reason why a container has no process, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Absent {
+    /// It does not run.
+    NotRunning(String),
+    /// Docker gives no answer, so it may run.
+    Unknown(String),
+    /// This user may not ask Docker.
+    Denied(String),
+}
+
+impl fmt::Display for Absent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::NotRunning(reason) | Self::Unknown(reason) | Self::Denied(reason)) = self;
+        f.write_str(reason)
+    }
+}
+
+impl Absent {
+    /// Returns true if the operator should learn of this reason. `last` is the one before, and `told` that which is shown.
+    ///
+    /// Docker's errors can have a number that is never the same. Such a reason is worth telling once.
+    fn is_news(&self, last: Option<&Self>, told: Option<&Self>) -> bool {
+        let words = |it: &Self| {
+            let text = it.to_string();
+            let words =
+                text.split_whitespace().filter(|it| !it.contains(|c: char| c.is_ascii_digit()));
+            words.map(str::to_owned).collect::<Vec<_>>()
+        };
+        let is_alike = |other: Option<&Self>| other.is_some_and(|it| words(it) == words(self));
+        let is_stable = last == Some(self) && told != Some(self);
+        is_stable || is_alike(last) && !is_alike(told)
+    }
+}
+
+/// Returns the reason and the cure for a container that has ended.
+pub fn not_running(which: &Selector) -> String {
+    match which {
+        Selector::Name(name) => format!("container {name} is not running; start it"),
+        Selector::Label(label) => {
+            format!("no running container has the label {label}; start one, or correct netns")
+        }
+    }
+}
+
+/// Returns the reason and the cure for a process that has ended.
+pub fn has_ended(number: i32) -> String {
+    format!("process {number} has ended; name another one in netns, then run `hushwire reload`")
+}
+
+/// Returns the network namespace that `netns` names now, if this process may open it. Waits some seconds for Docker.
+pub fn namespace(netns: &Netns) -> Option<Namespace> {
+    let process = match netns {
+        Netns::At(path) => return Namespace::open(path).ok(),
+        Netns::Process(number) => Process::find(*number).ok()?,
+        Netns::Container(container) => find(container, LIMIT).ok()?,
+    };
+    process.namespace().ok()?
+}
+
+/// Finds the first process of a container, within this time.
+///
+/// # Errors
+/// The container does not run, or Docker does not answer.
+pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
+    let docker = Docker { socket: &container.socket, end: Instant::now() + limit };
+    let number = docker.first_process(&container.which)?;
+    let process = Process::find(number);
+    // The container may have ended in between, and another process may have got the number.
+    if docker.first_process(&container.which)? != number {
+        return Err(Absent::Unknown("the container is being restarted".to_owned()));
+    }
+    match process {
+        Ok(process) if process.has_ended() => {
+            Err(Absent::NotRunning(not_running(&container.which)))
+        }
+        Ok(process) => Ok(process),
+        Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => Err(Absent::Unknown(
+            "this kernel is too old to follow a container: install Linux 5.3 or later".to_owned(),
+        )),
+        Err(error) => Err(Absent::Unknown(format!(
+            "the container runs as process {number}, which hushwire does not see: {error}; in a container of its own, \
+             hushwire needs `--pid host`"
+        ))),
+    }
+}
+
+/// Tells the parent each change of a container, until one of the two ends. A message is the number of the first process with
+/// its descriptor, or the reason why there is none.
+///
+/// # Errors
+/// The parent has ended.
+pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
+    let tell = |news: &Result<i32, &Absent>, process: Option<&Process>| {
+        let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
+        fd_passing::send(&parent, &serde_json::to_vec(news)?, &fds)
+    };
+    let (mut last, mut told, mut pause) = (None, None, PAUSES.0);
+    let mut is_first = true;
+    loop {
+        match find(container, PATIENCE) {
+            Ok(process) => {
+                tell(&Ok(process.number()), Some(&process))?;
+                process.wait_for_end()?;
+                (last, told, pause) = (None, None, PAUSES.0);
+            }
+            Err(absent) => {
+                // During a restart, a reason can hold for a moment only. The log leaves it out.
+                if is_first || absent.is_news(last.as_ref(), told.as_ref()) {
+                    tell(&Err(&absent), None)?;
+                    told = Some(absent.clone());
+                }
+                last = Some(absent);
+            }
+        }
+        is_first = false;
+        sleep(pause);
+        pause = (pause * 2).min(PAUSES.1);
+    }
+}
+
+/// Docker or podman, and when its last answer must have come.
+struct Docker<'a> {
+    socket: &'a Path,
+    end: Instant,
+}
+
+/// The parts of `/containers/NAME/json` that matter here.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Inspected {
+    state: State,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct State {
+    #[serde(default)]
+    running: bool,
+    /// 0 while the container is being restarted.
+    #[serde(default)]
+    pid: i32,
+}
+
+/// One container of `/containers/json`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listed {
+    id: String,
+    #[serde(default)]
+    names: Vec<String>,
+}
+
+impl Docker<'_> {
+    fn first_process(&self, which: &Selector) -> Result<i32, Absent> {
+        let missing = match which {
+            Selector::Name(name) => {
+                format!("there is no container {name}; create it, or correct netns")
+            }
+            Selector::Label(_) => not_running(which),
+        };
+        let name = match which {
+            Selector::Name(name) => name,
+            Selector::Label(label) => &self.running_with(label)?,
+        };
+        match self.get::<Inspected>(&format!("/containers/{name}/json"))? {
+            None => Err(Absent::NotRunning(missing)),
+            Some(Inspected { state: State { running: true, pid: pid @ 1.. } }) => Ok(pid),
+            Some(_) => Err(Absent::NotRunning(not_running(which))),
+        }
+    }
+
+    /// Returns the id of the one running container with a label.
+    fn running_with(&self, label: &str) -> Result<String, Absent> {
+        let filters = serde_json::json!({ "label": [label], "status": ["running"] }).to_string();
+        let path = format!("/containers/json?filters={}", http::escape(&filters));
+        let mut found = self.get::<Vec<Listed>>(&path)?.unwrap_or_default();
+        let which = Selector::Label(label.to_owned());
+        match (found.pop(), &*found) {
+            (None, _) => Err(Absent::NotRunning(not_running(&which))),
+            (Some(one), []) => Ok(one.id),
+            (Some(last), others) => {
+                let all = others.iter().chain([&last]);
+                let name = |it: &Listed| {
+                    it.names.first().unwrap_or(&it.id).trim_start_matches('/').to_owned()
+                };
+                let mut names: Vec<_> = all.map(name).collect();
+                names.sort();
+                Err(Absent::NotRunning(format!(
+                    "{} running containers have the label {label}: {}; stop all but one, or name one in netns",
+                    names.len(),
+                    names.join(", ")
+                )))
+            }
+        }
+    }
+
+    /// Returns the reply to a question; `None` if there is no such container.
+    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
+        let (program, unit) = self.program();
+        let socket = self.socket.display();
+        let reply = http::get(self.socket, path, self.end).map_err(|error| match error.kind() {
+            ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
+                "{program} does not run ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
+            )),
+            ErrorKind::PermissionDenied => Absent::Denied(format!(
+                "hushwire may not ask {program} ({socket}: {error}); see hushwire.service.d/container.conf"
+            )),
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => Absent::Unknown(format!(
+                "{program} does not answer; look at `systemctl status {unit}`"
+            )),
+            _ => Absent::Unknown(format!(
+                "{program} gives no answer ({socket}: {error}); look at `systemctl status {unit}`"
+            )),
+        })?;
+        match reply.status {
+            404 => Ok(None),
+            200 => serde_json::from_slice(&reply.body).map(Some).map_err(|_| {
+                Absent::Unknown(format!(
+                    "{socket} does not answer as {program} does; correct socket in [docker]"
+                ))
+            }),
+            status => {
+                let text = String::from_utf8_lossy(&reply.body);
+                let text: String =
+                    text.trim().chars().filter(|c| !c.is_control()).take(MESSAGE).collect();
+                Err(Absent::Unknown(format!(
+                    "{program} answers with error {status}: {text}; look at `systemctl status {unit}`"
+                )))
+            }
+        }
+    }
+
+    /// Returns the name of the program and its systemd unit.
+    fn program(&self) -> (&'static str, &'static str) {
+        match self.socket.to_string_lossy().contains("podman") {
+            true => ("podman", "podman.socket"),
+            false => ("Docker", "docker"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,170 @@
+//! The HTTP server for Prometheus.
+//!
+//! - `/metrics`: the figures of `hushwire status`, made by [`families`]
+//! - `/-/healthy`: 200 while hushwire runs
+//! - `/-/ready`: 200, or 503 with the reason why the overlay is not attached
+//!
+//! It must show no secret, because it has no password. It must not delay packets either, so the clients, their time and
+//! the size of a request have limits.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+mod families;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener as StdListener};
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use rustix::net::{
+    AddressFamily, SocketFlags, SocketType, bind, listen as listen_on, socket_with, sockopt,
+};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::listener;
+use super::uapi::{self, Call, Reply};
+use crate::health::status::Status;
+use families::{Format, render};
+
+/// Time for a connection, which carries one request. Prometheus waits 10 s by default.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// The largest request, in bytes: the smallest limit that hyper allows. Requests of Prometheus have less than 1 KiB.
+const REQUEST_LIMIT: usize = 8 << 10;
+/// The page for a browser.
+const PAGE: &str = "<!DOCTYPE html>
+<title>hushwire</title>
+<h1>hushwire</h1>
+<p><a href=\"/metrics\">Metrics</a>
+<p><a href=\"/-/ready\">Ready?</a>
+";
+
+/// Listens on an address. `present` is the socket that the new one replaces, if there is one.
+///
+/// # Errors
+/// The error of the kernel, with the remedy.
+pub fn listen(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdListener> {
+    open(address, present)
+        .or_else(|error| match error.raw_os_error() {
+            // The machine has no IPv6.
+            Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL) if address.ip().is_unspecified() => {
+                open((Ipv4Addr::UNSPECIFIED, address.port()).into(), present)
+            }
+            _ => Err(error),
+        })
+        .map_err(|error| {
+            let port = address.port();
+            let hint = match error.raw_os_error() {
+                Some(libc::EADDRINUSE) => format!(
+                    "; stop the process that has the port (`ss -ltnp 'sport = :{port}'` shows it), or set another one"
+                ),
+                Some(libc::EADDRNOTAVAIL) => {
+                    format!("; all machines have this file, so write \":{port}\" for every address")
+                }
+                Some(libc::EACCES) => "; set a port above 1023".to_owned(),
+                _ => String::new(),
+            };
+            io::Error::new(error.kind(), format!("TCP port {port} of [metrics]: {error}{hint}"))
+        })
+}
+
+fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdListener> {
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = socket_with(family, SocketType::STREAM, flags, None)?;
+    // Otherwise, closed connections would keep the port in use for a minute.
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        // IPv4 as well: net.ipv6.bindv6only can be set.
+        sockopt::set_ipv6_v6only(&socket, false)?;
+    }
+    // The present socket may have the same port, such as 127.0.0.1:9586 before :9586. Sockets of other processes lack
+    // this option, so that their port is in use.
+    let same_port =
+        present.filter(|it| it.local_addr().is_ok_and(|at| at.port() == address.port()));
+    if let Some(present) = same_port {
+        sockopt::set_socket_reuseport(present, true)?;
+        sockopt::set_socket_reuseport(&socket, true)?;
+    }
+    bind(&socket, &address)?;
+    listen_on(&socket, 128)?;
+    sockopt::set_socket_reuseport(&socket, false)?;
+    Ok(socket.into())
+}
+
+/// Serves clients until the receiver of the calls is dropped.
+pub async fn serve(listener: TcpListener, calls: mpsc::Sender<Call>) {
+    let serve_client = |stream| serve_client(stream, calls.clone());
+    listener::serve(
+        |context| listener.poll_accept(context).map_ok(|(stream, _)| stream),
+        calls.closed(),
+        serve_client,
+    )
+    .await;
+}
+
+async fn serve_client(stream: TcpStream, calls: mpsc::Sender<Call>) {
+    let service = service_fn(|request| {
+        let calls = calls.clone();
+        async move { Ok::<_, Infallible>(answer(&request, &calls).await) }
+    });
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(REQUEST_LIMIT)
+        .serve_connection(TokioIo::new(stream), service);
+    // A client that was too slow or sent no HTTP is no concern of the operator.
+    let _ = timeout(DEADLINE, connection).await;
+}
+
+async fn answer(request: &Request<Incoming>, calls: &mpsc::Sender<Call>) -> Response<Full<Bytes>> {
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
+        refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return refusal;
+    }
+    match request.uri().path() {
+        "/" => response(StatusCode::OK, "text/html; charset=utf-8", PAGE.to_owned()),
+        "/-/healthy" => text(StatusCode::OK, "hushwire is healthy"),
+        path @ ("/metrics" | "/-/ready") => match status(calls).await {
+            None => text(StatusCode::SERVICE_UNAVAILABLE, "hushwire is ending"),
+            Some(status) if path == "/metrics" => {
+                let accepted = request.headers().get_all(ACCEPT).iter();
+                let format = Format::accepted(accepted.filter_map(|value| value.to_str().ok()));
+                response(StatusCode::OK, format.content_type(), render(&status, format))
+            }
+            Some(status) if status.interface.attached => text(StatusCode::OK, "hushwire is ready"),
+            Some(status) => text(StatusCode::SERVICE_UNAVAILABLE, &status.interface.detail),
+        },
+        _ => text(StatusCode::NOT_FOUND, "this page does not exist; the metrics are at /metrics"),
+    }
+}
+
+/// Returns the status that `hushwire status` shows.
+async fn status(calls: &mpsc::Sender<Call>) -> Option<Box<Status>> {
+    let (_sent, sent) = tokio::sync::oneshot::channel();
+    match uapi::ask(calls, uapi::Request::Status, sent).await {
+        Reply::Status(status) => Some(status),
+        _ => None,
+    }
+}
+
+fn text(status: StatusCode, line: &str) -> Response<Full<Bytes>> {
+    response(status, "text/plain; charset=utf-8", format!("{line}\n"))
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(Bytes::from(body)));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}

@@ -1,0 +1,220 @@
+//! The client of the control socket, for `hushwire status`, `wait` and `reload`.
+//!
+//! It blocks until the reply is complete or a deadline is over. Its errors tell the operator what to do.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+
+use super::reply::LABEL;
+use super::{ReloadOutcome, SOCKET_DIRECTORY, socket_path};
+use crate::health::cluster::Cluster;
+use crate::health::history::outages::MachineRecord;
+use crate::health::status::Status;
+
+const STATUS_DEADLINE: Duration = Duration::from_secs(2);
+/// A reload starts a process, which can take long on a busy machine. systemd waits for 90 s.
+const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
+/// Where the service of version 0.3 has its directory. `wg` finds it by a link, which can be removed.
+const SERVICE_DIRECTORY: &str = "/run/private/wireguard";
+/// The largest reply, in bytes: 130,560 allowed IPs take 6 MB.
+const REPLY_LIMIT: u64 = 64 << 20;
+
+/// The reason why there is no reply.
+#[derive(Debug)]
+pub enum ClientError {
+    /// The socket does not exist, or no process listens on it.
+    NotRunning {
+        interface: String,
+        path: PathBuf,
+        /// The command that starts it.
+        start: String,
+    },
+    /// This user may not open the socket.
+    Denied(PathBuf),
+    /// The reply is not one of hushwire.
+    NotHushwire(PathBuf),
+    /// The reply did not come within this time.
+    Silent(PathBuf, Duration),
+    System {
+        path: PathBuf,
+        error: io::Error,
+    },
+}
+
+impl std::fmt::Display for ClientError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            ClientError::NotRunning { interface, path, start } => write!(
+                f,
+                "no hushwire runs for interface {interface}: no process listens on {}; start it with \
+                 `{start}`, or name another interface with --interface",
+                path.display()
+            ),
+            ClientError::Denied(path) => write!(
+                f,
+                "only the owner of {} may open it; run this as root or as the owner",
+                path.display()
+            ),
+            ClientError::NotHushwire(path) => write!(
+                f,
+                "the process that listens on {} is not a hushwire of this version; if it is another \
+                 WireGuard, use `wg show`, else restart it",
+                path.display()
+            ),
+            ClientError::Silent(path, waited) => write!(
+                f,
+                "hushwire listens on {} but did not answer within {} s; look at its log",
+                path.display(),
+                (waited.as_secs_f64() * 10.0).round() / 10.0
+            ),
+            ClientError::System { path, error } => write!(f, "{}: {error}", path.display()),
+        }
+    }
+}
+
+impl std::error::Error for ClientError {}
+
+impl ClientError {
+    /// Sets the command that starts hushwire, which depends on the machine.
+    #[must_use]
+    pub fn with_start(mut self, command: impl FnOnce() -> String) -> Self {
+        if let Self::NotRunning { start, .. } = &mut self {
+            *start = command();
+        }
+        self
+    }
+}
+
+/// Returns the status of the hushwire that has this interface.
+///
+/// # Errors
+/// There is no valid reply within 2 s.
+pub fn fetch_status(interface: &str) -> Result<Status, ClientError> {
+    fetch_status_within(interface, STATUS_DEADLINE)
+}
+
+/// Returns the status, as [`fetch_status`] does, with a shorter deadline. It must not be zero.
+///
+/// # Errors
+/// There is no valid reply in time.
+pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status, ClientError> {
+    call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_DEADLINE))
+}
+
+/// Returns what all machines see of each other. The hushwire that has this interface asks them through the tunnel, which
+/// takes up to half a second.
+///
+/// # Errors
+/// There is no valid reply within 2 s. An earlier version and a bare device refuse the request.
+pub fn fetch_cluster(interface: &str) -> Result<Cluster, ClientError> {
+    call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_DEADLINE)
+}
+
+/// Returns the outages between two Unix times that the machines have recorded.
+///
+/// # Errors
+/// There is no valid reply within 2 s. An earlier version and a bare device refuse the request.
+pub fn fetch_outages(
+    interface: &str,
+    from: u64,
+    to: u64,
+) -> Result<Vec<MachineRecord>, ClientError> {
+    let (directory, times) = (Path::new(SOCKET_DIRECTORY), format!("{from}-{to}"));
+    call_with(directory, interface, "outages", &times, STATUS_DEADLINE)
+}
+
+/// Returns the cluster label that the hushwire of this interface has seen in the gossip of its Alertmanager.
+pub(crate) fn fetch_label(interface: &str) -> Option<String> {
+    let mut stream =
+        UnixStream::connect(socket_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
+    stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
+    stream.write_all(b"get=1\n\n").ok()?;
+    // Read no further than necessary: the private key follows.
+    let (mut reply, mut name, mut line) =
+        (BufReader::with_capacity(1, stream), Vec::new(), String::new());
+    reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL.as_bytes())?;
+    reply.read_line(&mut line).ok()?;
+    String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
+}
+
+/// Makes the hushwire that has this interface read its configuration again, and returns the outcome.
+///
+/// # Errors
+/// There is no valid reply within 60 s.
+pub fn request_reload(interface: &str) -> Result<ReloadOutcome, ClientError> {
+    call(Path::new(SOCKET_DIRECTORY), interface, "reload", RELOAD_DEADLINE)
+}
+
+/// Sends the request `operation=1`, and returns the JSON of the line `operation=` in the reply.
+pub(super) fn call<T: DeserializeOwned>(
+    directory: &Path,
+    interface: &str,
+    operation: &str,
+    deadline: Duration,
+) -> Result<T, ClientError> {
+    call_with(directory, interface, operation, "1", deadline)
+}
+
+/// Does the same with the request `operation=value`.
+fn call_with<T: DeserializeOwned>(
+    directory: &Path,
+    interface: &str,
+    operation: &str,
+    value: &str,
+    deadline: Duration,
+) -> Result<T, ClientError> {
+    let mut path = socket_path(directory, interface);
+    let of_service = socket_path(Path::new(SERVICE_DIRECTORY), interface);
+    if !path.exists() && of_service.exists() {
+        path = of_service;
+    }
+    let request = format!("{operation}={value}\n\n");
+    let mut reply = exchange(&path, &request, deadline);
+    if reply.as_ref().map_or_else(is_closed, |lines| !is_complete(lines)) {
+        // The worker was probably replaced at this moment. The next one answers.
+        reply = exchange(&path, &request, deadline);
+    }
+    let lines = reply.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
+            let (interface, start) = (interface.to_owned(), "hushwire up".to_owned());
+            ClientError::NotRunning { interface, path: path.clone(), start }
+        }
+        io::ErrorKind::PermissionDenied => ClientError::Denied(path.clone()),
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            ClientError::Silent(path.clone(), deadline)
+        }
+        // wireguard-go closes the connection when it does not know a request.
+        _ if is_closed(&error) => ClientError::NotHushwire(path.clone()),
+        _ => ClientError::System { path: path.clone(), error },
+    })?;
+    let json = lines.iter().find_map(|line| line.strip_prefix(operation)?.strip_prefix('='));
+    json.filter(|_| is_complete(&lines))
+        .and_then(|json| serde_json::from_str(json).ok())
+        .ok_or(ClientError::NotHushwire(path))
+}
+
+/// Returns true if a reply has its last line.
+fn is_complete(lines: &[String]) -> bool {
+    lines.iter().any(|line| line.starts_with("errno="))
+}
+
+/// Returns true if the other process has closed the connection.
+fn is_closed(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
+}
+
+/// Sends a request, and returns the lines of the reply up to the empty line.
+fn exchange(path: &Path, request: &str, deadline: Duration) -> io::Result<Vec<String>> {
+    let mut stream = UnixStream::connect(path)?;
+    stream.set_read_timeout(Some(deadline))?;
+    stream.set_write_timeout(Some(deadline))?;
+    stream.write_all(request.as_bytes())?;
+    BufReader::new(stream.take(REPLY_LIMIT))
+        .lines()
+        .take_while(|line| !matches!(line, Ok(text) if text.is_empty()))
+        .collect()
+}

@@ -1,0 +1,52 @@
+//! The control socket `/var/run/wireguard/NAME.sock`, which `wg` and the commands of hushwire use.
+//!
+//! Its protocol is the cross-platform interface of userspace WireGuard (<https://www.wireguard.com/xplatform/>).
+//! Each request is parsed as a whole before any of it is applied, and each reply ends with an errno.
+//!
+//! hushwire adds four requests to `get=1` and `set=1`:
+//!
+//! - `status=1` returns a [`Status`](crate::health::status::Status) as one line of JSON. The keys of `get=1` are fixed: names
+//!   of peers, counts of dropped packets and the state of the interface have no place there.
+//! - `cluster=1` returns a [`Cluster`](crate::health::cluster::Cluster) as well: what the other machines see. They are asked
+//!   through the tunnel.
+//! - `outages=FROM-TO` returns the [outages](crate::health::history::outages) between two Unix times that were recorded, as JSON.
+//! - `reload=1` makes hushwire read its configuration again.
+//!
+//! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`, which `wg` ignores.
+//!
+//! The socket only passes each [`Call`] on. The worker, or the bare device, replies to it.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+mod change;
+mod client;
+mod file;
+mod reply;
+mod request;
+mod socket;
+
+use std::path::{Path, PathBuf};
+
+pub use change::{AllowedIpChange, Change, PeerChange, render_set};
+pub(crate) use client::fetch_label;
+pub use client::{
+    ClientError, fetch_cluster, fetch_outages, fetch_status, fetch_status_within, request_reload,
+};
+pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
+pub(crate) use reply::with_label;
+pub use reply::{ReloadOutcome, Reply, render_get};
+pub use request::{Errno, Parser, Request, ZoneIndex, parse_request};
+pub use socket::{Call, Listener, ask};
+
+/// The directory in which `wg` looks for control sockets.
+pub const SOCKET_DIRECTORY: &str = "/var/run/wireguard";
+
+/// Returns the path of an interface's control socket.
+pub fn socket_path(directory: &Path, interface: &str) -> PathBuf {
+    directory.join(format!("{interface}.sock"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+//! Serves the clients of the control socket.
+//!
+//! Each request becomes a [`Call`]. A client that sends no complete request, or does not read its reply, delays no
+//! other: each one has a task and a deadline.
+
+use std::io;
+use std::os::unix::net::UnixListener as StdListener;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+use super::{Errno, Parser, Reply, Request};
+use crate::control::listener;
+
+/// Time for a client to send a complete request, from its connection or its last reply on.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
+/// Time for a client to read its reply.
+const REPLY_DEADLINE: Duration = Duration::from_secs(10);
+/// The largest request, in bytes. 65,280 allowed IPs of each family take at most 7 MB.
+const REQUEST_LIMIT: usize = 64 << 20;
+/// The longest line, in bytes. Valid lines have at most 79.
+const LINE_LIMIT: usize = 8 << 10;
+
+/// A request, and the channel for its reply.
+#[derive(Debug)]
+pub struct Call {
+    pub request: Request,
+    /// Takes the reply. If it is dropped, the client gets `EIO`.
+    pub reply: oneshot::Sender<Reply>,
+    /// Closes when the reply was sent to the client.
+    pub sent: oneshot::Receiver<()>,
+}
+
+/// The listening control socket.
+#[derive(Debug)]
+pub struct Listener(UnixListener);
+
+impl Listener {
+    /// Serves a listening socket. Call this inside a tokio runtime.
+    ///
+    /// # Errors
+    /// The runtime cannot wait for the socket.
+    pub fn new(socket: StdListener) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        UnixListener::from_std(socket).map(Self)
+    }
+
+    /// Serves clients until the receiver of the calls is dropped.
+    pub async fn serve(self, calls: mpsc::Sender<Call>) {
+        listener::serve(
+            |context| self.0.poll_accept(context).map_ok(|(stream, _)| stream),
+            calls.closed(),
+            |stream| serve_client(stream, calls.clone()),
+        )
+        .await;
+    }
+}
+
+/// Replies to the requests of one client, in sequence.
+async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<Call>) {
+    let mut incoming = Incoming::new();
+    loop {
+        let request = match timeout(REQUEST_DEADLINE, incoming.request(&mut stream)).await {
+            Ok(Some(request)) => request,
+            Err(_) if incoming.parser.is_in_request() => {
+                incoming.ended = true;
+                Err(Errno::Protocol)
+            }
+            Ok(None) | Err(_) => return,
+        };
+        // `_sent` is dropped after the reply was sent, which closes `is_sent`.
+        let (_sent, is_sent) = oneshot::channel();
+        let reply = match request {
+            Ok(request) => ask(&calls, request, is_sent).await,
+            Err(errno) => Reply::Refused(errno),
+        };
+        if let Reply::Refused(errno) = reply {
+            tracing::debug!(?errno, "control socket: request refused");
+        }
+        let (body, end) = reply.into_text();
+        let send = async {
+            stream.write_all(body.as_bytes()).await?;
+            stream.write_all(end.as_bytes()).await
+        };
+        match timeout(REPLY_DEADLINE, send).await {
+            Ok(Ok(())) if !incoming.ended => {}
+            _ => return,
+        }
+    }
+}
+
+/// Sends a request to the worker, and returns its reply.
+pub async fn ask(
+    calls: &mpsc::Sender<Call>,
+    request: Request,
+    sent: oneshot::Receiver<()>,
+) -> Reply {
+    let (reply, answer) = oneshot::channel();
+    if calls.send(Call { request, reply, sent }).await.is_err() {
+        return Reply::Refused(Errno::Io);
+    }
+    answer.await.unwrap_or(Reply::Refused(Errno::Io))
+}
+
+/// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can have keys.
+struct Incoming {
+    parser: Parser,
+    buffer: Zeroizing<Vec<u8>>,
+    /// The number of received bytes in the buffer.
+    filled: usize,
+    /// The size of the present request, in bytes.
+    size: usize,
+    /// True within a line that is longer than the buffer.
+    overlong: bool,
+    /// True if no further request can follow.
+    ended: bool,
+}
+
+impl Incoming {
+    fn new() -> Self {
+        Self {
+            parser: Parser::new(zone_index),
+            buffer: Zeroizing::new(vec![0; LINE_LIMIT]),
+            filled: 0,
+            size: 0,
+            overlong: false,
+            ended: false,
+        }
+    }
+
+    /// Reads the next request. Returns `None` if the client has closed the connection after a complete one.
+    async fn request(&mut self, stream: &mut UnixStream) -> Option<Result<Request, Errno>> {
+        loop {
+            if let Some(request) = self.parse_lines() {
+                self.size = 0;
+                return Some(request);
+            }
+            if self.size > REQUEST_LIMIT {
+                self.ended = true;
+                return Some(Err(Errno::Invalid));
+            }
+            let free = self.buffer.get_mut(self.filled..).unwrap_or_default();
+            match stream.read(free).await {
+                Ok(0) | Err(_) if self.ended => return None,
+                Ok(0) | Err(_) => {
+                    self.ended = true;
+                    let is_incomplete = self.parser.is_in_request() || self.filled > 0;
+                    return is_incomplete.then_some(Err(Errno::Protocol));
+                }
+                Ok(count) => {
+                    self.filled += count;
+                    self.size += count;
+                }
+            }
+        }
+    }
+
+    /// Parses complete lines up to the end of a request, and moves the other bytes to the front of the buffer.
+    fn parse_lines(&mut self) -> Option<Result<Request, Errno>> {
+        let mut rest = self.buffer.get(..self.filled).unwrap_or_default();
+        let mut request = None;
+        while request.is_none()
+            && let Some(end) = rest.iter().position(|&byte| byte == b'\n')
+            && let Some((line, [_, after @ ..])) = rest.split_at_checked(end)
+        {
+            if !std::mem::take(&mut self.overlong) {
+                request = self.parser.line(line);
+            }
+            rest = after;
+        }
+        if request.is_none() && rest.len() == LINE_LIMIT {
+            self.parser.fail(Errno::Invalid);
+            self.overlong = true;
+            rest = &[];
+        }
+        let left = rest.len();
+        self.buffer.copy_within(self.filled - left..self.filled, 0);
+        self.filled = left;
+        request
+    }
+}
+
+/// Returns the index of a network interface in the namespace of this process.
+fn zone_index(name: &str) -> Option<u32> {
+    let socket = std::net::UdpSocket::bind("[::]:0").ok()?;
+    rustix::net::netdevice::name_to_index(socket, name).ok()
+}

@@ -1,0 +1,126 @@
+//! What the machines of a cluster know of each other, for `hushwire status` and `hushwire doctor`.
+//!
+//! A running hushwire asks its peers through the tunnel, and passes their answers on by the control socket. An answer is
+//! shown, and changes nothing else.
+
+use serde::{Deserialize, Serialize};
+
+pub use crate::tunnel::GossipPort;
+use crate::tunnel::Trouble;
+
+/// All machines of the configuration in its order, also the one that asks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Cluster {
+    pub machines: Vec<Machine>,
+}
+
+/// One machine, and its own view.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Machine {
+    /// The name in the configuration of the machine that asks.
+    pub name: Option<String>,
+    /// The public key, in base64.
+    pub public_key: String,
+    /// The public key of the machine that has passed the answer on. None if it came directly.
+    pub through: Option<String>,
+    /// None if the machine has not answered in time, or cannot: then its state is unknown.
+    pub report: Option<Report>,
+}
+
+/// The view of one machine. Its clock may differ from ours, so it has no time of day.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    pub version: String,
+    /// The hash of the configuration in use, as in the status.
+    pub configuration: u64,
+    /// False if the interface of the overlay is not up.
+    pub attached: bool,
+    pub gossip_port: GossipPort,
+    pub peers: Vec<PeerReport>,
+}
+
+/// The state of a connection between the machine of a report and one of its peers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PeerReport {
+    /// The public key, in base64.
+    pub public_key: String,
+    /// The seconds since which no packets pass. None if the peer is up.
+    pub down_for: Option<f64>,
+    pub trouble: Option<Trouble>,
+}
+
+impl Machine {
+    /// Returns whether datagrams of another machine reach this one. None if neither has answered whether they do.
+    pub fn hears(&self, speaker: &Machine) -> Option<bool> {
+        // Its own word counts, so that no other machine can change it by a false report.
+        if let Some(view) = self.view_of(speaker) {
+            // It hears a machine that is deaf to it.
+            return Some(view.down_for.is_none() || view.trouble == Some(Trouble::Deaf));
+        }
+        if self.lacks(speaker) {
+            return Some(false);
+        }
+        let view = speaker.view_of(self)?;
+        match view.trouble {
+            _ if view.down_for.is_none() => Some(true),
+            // Only the way back may be closed.
+            None | Some(Trouble::Silent) => None,
+            Some(_) => Some(false),
+        }
+    }
+
+    /// Returns the name of the machine, else its public key.
+    pub fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.public_key)
+    }
+
+    /// Returns what this machine says of another one. None if it has not answered, or does not know that machine.
+    pub fn view_of(&self, other: &Machine) -> Option<&PeerReport> {
+        self.report.as_ref()?.peers.iter().find(|peer| peer.public_key == other.public_key)
+    }
+
+    /// Returns true if the configuration of this machine has no such key.
+    pub fn lacks(&self, other: &Machine) -> bool {
+        let (Some(own), Some(report)) = (&self.report, &other.report) else { return false };
+        // With the same file, the other machine has two keys, and uses its second one.
+        own.configuration != report.configuration && self.view_of(other).is_none()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Returns a cluster in which all machines hear each other. The name of each is its key as well.
+    pub(crate) fn healthy(names: &[String]) -> Cluster {
+        let peer =
+            |key: &String| PeerReport { public_key: key.clone(), down_for: None, trouble: None };
+        let machine = |own: &String| Machine {
+            name: Some(own.clone()),
+            public_key: own.clone(),
+            through: None,
+            report: Some(Report {
+                version: "0.3.0".into(),
+                configuration: 1,
+                attached: true,
+                gossip_port: GossipPort::Open,
+                peers: names.iter().filter(|it| *it != own).map(peer).collect(),
+            }),
+        };
+        Cluster { machines: names.iter().map(machine).collect() }
+    }
+
+    /// Returns machine1, machine2 and so on.
+    pub(crate) fn numbered(count: usize) -> Cluster {
+        healthy(&(1..=count).map(|number| format!("machine{number}")).collect::<Vec<_>>())
+    }
+
+    /// Sets what a machine says of another one. Both are numbers from 1.
+    pub(crate) fn say(cluster: &mut Cluster, by: usize, about: usize, trouble: Trouble) {
+        let key = cluster.machines[about - 1].public_key.clone();
+        let peers = &mut cluster.machines[by - 1].report.as_mut().unwrap().peers;
+        let peer = peers.iter_mut().find(|it| it.public_key == key).unwrap();
+        let is_up = trouble.is_host_firewall() || matches!(trouble, Trouble::DisallowedSource(_));
+        (peer.trouble, peer.down_for) = (Some(trouble), (!is_up).then_some(12.0));
+    }
+}

@@ -1,0 +1,8 @@
+//! The health of the overlay as plain data: the status of this machine, the view of the cluster, causes and history.
+
+pub mod cause;
+pub mod cluster;
+pub mod correlate;
+pub mod history;
+pub mod status;
+pub mod wire;

@@ -1,0 +1,203 @@
+//! The status of a running hushwire, as JSON on the control socket.
+//!
+//! `status`, `wait`, `doctor` and the metrics all show it. Scripts read `status --json`: the names of the fields are an
+//! interface. Times are Unix times, in seconds.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use super::cluster::GossipPort;
+use crate::config::{PeerEndpoint, Protocol};
+use crate::sys::sandbox::Rights;
+use crate::text::wrap::duration;
+use crate::tunnel::{Counters, SessionState, Tcp, Trouble};
+
+/// The reason in [`Status::drops`] for datagrams that Alertmanager has addressed to a member outside the overlay.
+pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
+/// The warning in [`ConfigurationStatus::conflicts`] while their number rises.
+pub(crate) const STRAY_WARNING: &str = "in the last minute, Alertmanager has gossiped to a member outside the overlay; \
+    `hushwire doctor` names it";
+
+/// The state of a running hushwire at one moment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Status {
+    /// The version of the running program. The installed one may be newer.
+    pub version: String,
+    /// The process that takes signals.
+    pub pid: u32,
+    /// The process that reads keys and packets. Of a bare device, this is the same.
+    #[serde(default)]
+    pub worker_pid: u32,
+    /// The time of this status.
+    pub time: f64,
+    /// The time at which the process with the keys has started.
+    pub started: f64,
+    pub interface: InterfaceStatus,
+    /// None for a bare device.
+    pub configuration: Option<ConfigurationStatus>,
+    /// The rights of the process that reads keys and packets.
+    pub rights: Rights,
+    /// None for a bare device.
+    pub parent: Option<ParentStatus>,
+    /// The peers, in the order of the configuration.
+    pub peers: Vec<PeerStatus>,
+    /// Dropped packets that belong to no peer, by reason. Every reason is present, from zero.
+    pub drops: BTreeMap<String, u64>,
+}
+
+/// How many packets were refused on their way through the interface.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refused {
+    /// From peers.
+    pub incoming: u64,
+    /// To peers.
+    pub outgoing: u64,
+}
+
+/// The overlay interface and the underlay socket.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct InterfaceStatus {
+    /// The name of the TUN device.
+    pub name: String,
+    /// The name of this machine in the configuration.
+    pub machine: Option<String>,
+    /// Our public key, in base64.
+    pub public_key: String,
+    /// Overlay addresses.
+    pub address: Vec<IpNet>,
+    /// Overlay addresses that the interface does not have, because IPv6 is disabled.
+    #[serde(default)]
+    pub missing: Vec<IpNet>,
+    /// The UDP port on the underlay, as configured.
+    pub listen_port: u16,
+    /// The UDP port in use, if it is not the configured one: another program has that, or no peer answers there.
+    #[serde(default)]
+    pub other_port: Option<u16>,
+    /// The MTU of the TUN device, in bytes.
+    pub mtu: u16,
+    /// The rules of `[filter]`, as the configuration writes them. None if all packets may pass.
+    pub filter: Option<Vec<String>>,
+    /// Packets in the overlay that the firewall has refused.
+    pub refused: Refused,
+    /// What a connection to Alertmanager meets that comes out of the tunnel.
+    #[serde(default)]
+    pub gossip_port: GossipPort,
+    /// The network namespace of the interface, as in the configuration. None if it is that of hushwire.
+    pub netns: Option<String>,
+    /// True if the interface exists, has its addresses and is up.
+    pub attached: bool,
+    /// The reason why the interface is not attached; else empty.
+    pub detail: String,
+}
+
+/// The configuration of a running hushwire.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ConfigurationStatus {
+    /// The path of the file.
+    pub path: PathBuf,
+    /// The reason why hushwire runs with another configuration than the file had at the last reload.
+    pub problem: Option<String>,
+    /// A hash of the text in use, which is the same on machines with the same file.
+    pub hash: u64,
+    /// False if the file had errors at the last start or reload, or could not take effect.
+    pub reload_successful: bool,
+    /// The reason why the last reload was refused, on one line. None if it was not.
+    pub refusal: Option<String>,
+    /// The reason why a start with a faulty file would not find the configuration in use. None if it would.
+    pub unsaved: Option<String>,
+    /// Addresses, names and ports of the configuration that other programs on this machine use.
+    #[serde(default)]
+    pub conflicts: Vec<String>,
+    /// The time at which the configuration in use was loaded.
+    pub loaded: f64,
+}
+
+/// The parent, which keeps the overlay as declared.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ParentStatus {
+    pub pid: u32,
+    pub capabilities: Vec<String>,
+    /// How often it has replaced a worker that had ended or did not answer.
+    pub worker_restarts: u64,
+    /// How often it has corrected the overlay, because another program had changed it.
+    pub corrections: u64,
+}
+
+/// The state of one peer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PeerStatus {
+    /// The peer's name in the configuration.
+    pub name: Option<String>,
+    /// The peer's public key, in base64.
+    pub public_key: String,
+    /// The first endpoint in the configuration, as `host:port`.
+    pub configured_endpoint: Option<String>,
+    /// All endpoints in the configuration, in its order. Those for TCP begin with `tcp:`.
+    #[serde(default)]
+    pub configured_endpoints: Vec<String>,
+    /// The address to which datagrams go now.
+    pub endpoint: Option<SocketAddr>,
+    /// Addresses of its other endpoints that did not answer when they were last tried.
+    #[serde(default)]
+    pub silent_endpoints: Vec<SocketAddr>,
+    pub allowed_ips: Vec<IpNet>,
+    /// The rules of this peer, which count instead of those of `[filter]`.
+    #[serde(default)]
+    pub allow: Option<Vec<String>>,
+    /// True if packets pass in both directions.
+    pub up: bool,
+    /// The time since which they do not. None if the peer is up.
+    pub down_since: Option<f64>,
+    /// The reason, as far as it is known.
+    pub trouble: Option<Trouble>,
+    #[serde(default)]
+    pub session: SessionState,
+    /// Handshake initiations since the last one that the peer has answered.
+    #[serde(default)]
+    pub unanswered_initiations: u32,
+    /// The time of the last complete handshake.
+    pub last_handshake: Option<f64>,
+    /// Seconds between the last answered handshake initiation and its response.
+    pub round_trip_seconds: Option<f64>,
+    /// The time of the last authenticated datagram of the peer.
+    pub last_heard: Option<f64>,
+    /// True for each direction in which datagrams take a TCP connection, because UDP is dropped on the way.
+    #[serde(flatten)]
+    pub tcp: Tcp,
+    #[serde(flatten)]
+    pub counters: Counters,
+    /// Dropped packets of this peer, by reason. Every reason is present, from zero.
+    pub drops: BTreeMap<String, u64>,
+}
+
+impl PeerStatus {
+    /// Returns the name of the peer, else its public key.
+    pub fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.public_key)
+    }
+
+    /// Returns its endpoints for UDP in the configuration.
+    pub fn udp_endpoints(&self) -> impl Iterator<Item = &str> {
+        // An earlier version that is still running reports the first one alone.
+        let all = match &self.configured_endpoints[..] {
+            [] => self.configured_endpoint.as_slice(),
+            all => all,
+        };
+        let is_udp =
+            |text: &&str| text.parse().is_ok_and(|it: PeerEndpoint| it.protocol == Protocol::Udp);
+        all.iter().map(String::as_str).filter(is_udp)
+    }
+
+    /// Returns the state of the peer in words, such as `down for 12 s: it does not answer`.
+    pub fn describe(&self, time: f64) -> String {
+        let state = match self.down_since {
+            None => "up".to_owned(),
+            Some(since) => format!("down for {}", duration(time - since)),
+        };
+        self.trouble.map_or(state.clone(), |trouble| format!("{state}: {trouble}"))
+    }
+}

@@ -1,0 +1,257 @@
+//! The text of questions to other machines, and of their answers.
+//!
+//! It is JSON. Fields that a machine does not know are ignored, and a question that it does not know gets no answer. An answer
+//! is as short as possible, because a question must have its length, and names peers by the beginning of their keys.
+//!
+//! At an MTU of 1420, a report has room for 130 peers that are up, or for 35 in trouble. It leaves others out, and their
+//! state is shown as unknown.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::cluster::{PeerReport, Report};
+
+/// Characters of a key that tell the machines of a cluster apart.
+pub const SHORT: usize = 6;
+/// The most characters of a version.
+const VERSION: usize = 32;
+/// The bytes of a report without peers, and those of a peer in trouble.
+const REPORT: usize = 120;
+const PEER: usize = 34;
+
+/// A question to another machine.
+///
+/// A new kind is another variant here, and another arm in `Worker::answer_peer`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Question {
+    /// Asks for the [`Report`].
+    Report,
+    /// Asks for the [outages](super::history::outages) between two times, in seconds before the present.
+    Outages(u64, u64),
+}
+
+impl Question {
+    /// Returns none for a question that this version does not know.
+    pub fn read(text: &[u8]) -> Option<Self> {
+        serde_json::from_slice(text).ok()
+    }
+
+    pub fn write(self) -> Vec<u8> {
+        serde_json::to_vec(&self).unwrap_or_default()
+    }
+}
+
+/// A [`Report`] on its way.
+#[derive(Serialize, Deserialize)]
+struct Brief {
+    version: String,
+    configuration: u64,
+    attached: bool,
+    gossip_port: Value,
+    /// The peers that are up and have no trouble.
+    up: Vec<String>,
+    /// Other peers, with the seconds since which they are down, and their trouble.
+    others: Vec<(String, Option<f64>, Value)>,
+}
+
+/// Returns the bytes that the report of one of these machines needs.
+pub fn room(machines: usize) -> usize {
+    REPORT + PEER * machines
+}
+
+/// Returns a report of at most `room` bytes. Peers that do not fit are left out, those that are up first.
+pub fn write_report(report: &Report, room: usize) -> Option<Vec<u8>> {
+    let short = |peer: &PeerReport| peer.public_key.chars().take(SHORT).collect::<String>();
+    let is_well = |peer: &&PeerReport| peer.down_for.is_none() && peer.trouble.is_none();
+    let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
+    let (up, others): (Vec<_>, Vec<_>) = report.peers.iter().partition(is_well);
+    let others = others.into_iter().map(|peer| {
+        let trouble = serde_json::to_value(peer.trouble).unwrap_or_default();
+        (short(peer), peer.down_for.map(tenths), trouble)
+    });
+    let mut brief = Brief {
+        version: report.version.clone(),
+        configuration: report.configuration,
+        attached: report.attached,
+        gossip_port: serde_json::to_value(report.gossip_port).ok()?,
+        up: up.into_iter().map(short).collect(),
+        others: others.collect(),
+    };
+    loop {
+        let text = serde_json::to_vec(&brief).ok()?;
+        if text.len() <= room {
+            return Some(text);
+        }
+        if brief.up.pop().is_none() {
+            brief.others.pop()?;
+        }
+    }
+}
+
+/// Reads a report. `machines` are all public keys in base64: its peers have their order, and others are left out.
+pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
+    let brief: Brief = serde_json::from_slice(text).ok()?;
+    // The text is shown on a terminal.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
+    let is_time = |(_, seconds, _): &(String, Option<f64>, Value)| {
+        seconds.is_none_or(|seconds| (0.0..=1e10).contains(&seconds))
+    };
+    if brief.version.len() > VERSION
+        || !brief.version.chars().all(is_plain)
+        || !brief.others.iter().all(is_time)
+    {
+        return None;
+    }
+    let peer = |key: &String| {
+        let is_it = |short: &String| Some(short.as_str()) == key.get(..SHORT);
+        let (down_for, trouble) = match brief.others.iter().find(|(short, ..)| is_it(short)) {
+            Some((_, down_for, trouble)) => (*down_for, known(trouble)),
+            None => (None, brief.up.iter().any(is_it).then_some(None)?),
+        };
+        Some(PeerReport { public_key: key.clone(), down_for, trouble })
+    };
+    Some(Report {
+        peers: machines.iter().filter_map(peer).collect(),
+        gossip_port: known(&brief.gossip_port).unwrap_or_default(),
+        version: brief.version,
+        configuration: brief.configuration,
+        attached: brief.attached,
+    })
+}
+
+/// Returns a value, or none if a later version has added it.
+fn known<T: DeserializeOwned>(value: &Value) -> Option<T> {
+    T::deserialize(value).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::cluster::GossipPort;
+    use crate::tunnel::{PublicKey, Trouble};
+
+    fn key(number: u8) -> String {
+        PublicKey::from_bytes([number; 32]).to_string()
+    }
+
+    fn peer(number: u8, down_for: Option<f64>, trouble: Option<Trouble>) -> PeerReport {
+        PeerReport { public_key: key(number), down_for, trouble }
+    }
+
+    fn report(peers: Vec<PeerReport>) -> Report {
+        Report {
+            version: "0.3.0".into(),
+            configuration: u64::MAX,
+            attached: true,
+            gossip_port: GossipPort::Dropped,
+            peers,
+        }
+    }
+
+    fn machines(count: u8) -> Vec<String> {
+        (0..count).map(key).collect()
+    }
+
+    #[test]
+    fn report_is_read_as_it_was_written() {
+        let report = report(vec![
+            peer(1, None, None),
+            peer(2, Some(12.3), Some(Trouble::Silent)),
+            peer(3, None, Some(Trouble::TheirKeyChanged(PublicKey::from_bytes([9; 32])))),
+            peer(5, Some(0.0), None),
+            peer(6, Some(1e10), None),
+        ]);
+        let text = write_report(&report, 1000).unwrap();
+        assert_eq!(read_report(&text, &machines(10)), Some(report.clone()));
+        let known = Report { peers: report.peers[..2].to_vec(), ..report };
+        assert_eq!(read_report(&text, &machines(3)), Some(known), "others are left out");
+    }
+
+    #[test]
+    fn troubled_peers_of_ten_machines_fit_and_healthy_ones_are_left_out_first() {
+        let down = |n| peer(n, Some(86_400.5), Some(Trouble::FirewallThere));
+        let most = report((0..9).map(|n| peer(n, None, Some(Trouble::FirewallThere))).collect());
+        let text = write_report(&most, room(10)).unwrap();
+        assert_eq!(read_report(&text, &machines(10)), Some(most));
+        let mixed = report(vec![peer(0, None, None), down(1), peer(2, None, None)]);
+        let length = write_report(&mixed, 1000).unwrap().len();
+        for (room, left) in
+            [(length, vec![0, 1, 2]), (length - 1, vec![0, 1]), (length - 10, vec![1])]
+        {
+            let text = write_report(&mixed, room).unwrap();
+            let peers = read_report(&text, &machines(3)).unwrap().peers;
+            let keys: Vec<_> = peers.into_iter().map(|peer| peer.public_key).collect();
+            assert_eq!(keys, left.into_iter().map(key).collect::<Vec<_>>());
+        }
+        assert_eq!(write_report(&mixed, 50), None);
+    }
+
+    #[test]
+    fn report_in_one_packet_has_130_peers_or_35_in_trouble() {
+        // IPv6 headers and those of a question take 82 bytes.
+        let room = 1420 - 82;
+        for (count, trouble) in [(130, None), (35, Some(Trouble::FirewallThere))] {
+            let report = report((0..count).map(|n| peer(n, None, trouble)).collect());
+            let text = write_report(&report, room).unwrap();
+            assert_eq!(read_report(&text, &machines(count)), Some(report));
+        }
+    }
+
+    #[test]
+    fn later_versions_can_add_values_but_no_control_characters() {
+        let text = |version: &str, seconds: &str| {
+            let short = &key(1)[..SHORT];
+            format!(
+                r#"{{"version":"{version}","configuration":1,"attached":true,"gossip_port":"new",
+                "new":[1],"up":[],"others":[["{short}",{seconds},"new"]]}}"#
+            )
+        };
+        let read = |version, seconds| read_report(text(version, seconds).as_bytes(), &machines(2));
+        let report = read("0.4.0-rc1", "7").unwrap();
+        assert_eq!(report.gossip_port, GossipPort::Unknown);
+        assert_eq!(report.peers, [peer(1, Some(7.0), None)]);
+        for (version, seconds) in [
+            ("0.4\\u001b[2J", "7"),
+            ("0.4\\n", "7"),
+            ("0.3.000000000000000000000000000000", "7"),
+            ("0.4", "-1"),
+            ("0.4", "1e300"),
+        ] {
+            assert_eq!(read(version, seconds), None, "{version} {seconds}");
+        }
+        assert_eq!(Question::read(b"\"new\""), None);
+        assert_eq!(Question::read(&Question::Report.write()), Some(Question::Report));
+    }
+
+    #[test]
+    fn changed_reports_never_panic_and_name_known_machines_once() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let peers = (0..9).map(|n| peer(n, (n > 5).then_some(1.5), None)).collect();
+        let text = write_report(&report(peers), 1000).unwrap();
+        let machines = machines(6);
+        let mut read = 0;
+        for _ in 0..20_000 {
+            let mut text = text.clone();
+            for _ in 0..random.usize(0..4) {
+                let at = random.usize(..text.len());
+                match random.u8(..3) {
+                    0 => text[at] = random.u8(..),
+                    1 => text.truncate(at + 1),
+                    _ => text.insert(at, text[random.usize(..text.len())]),
+                }
+            }
+            if let Some(report) = read_report(&text, &machines) {
+                let keys: Vec<_> = report.peers.iter().map(|peer| &peer.public_key).collect();
+                assert!(keys.is_sorted_by_key(|key| machines.iter().position(|it| it == *key)));
+                read += 1;
+            }
+        }
+        assert!(read > 1000, "{read}");
+    }
+}

@@ -1,0 +1,7 @@
+//! Packet formats as plain data. Nothing here does I/O or depends on another module.
+
+pub mod datagram;
+pub mod ip;
+pub mod offload;
+pub mod tcp;
+pub mod vnet;

@@ -1,0 +1,257 @@
+//! Joins consecutive packets of one flow, so that one write to the TUN is enough.
+//!
+//! This is like GRO in the kernel (net/ipv4/tcp_offload.c, net/ipv4/udp_offload.c). The segments of a large
+//! packet arrive one after the other, so each packet is compared only with the previous one.
+
+use std::ops::Range;
+
+use super::Offload;
+use super::checksum::{fold, sum};
+use crate::net::ip::{Headers, TCP, UDP};
+use crate::net::vnet::{GSO_TCPV4, GSO_TCPV6, GSO_UDP_L4, NEEDS_CSUM, VnetHeader};
+
+/// The longest joined packet: the length field of IPv4 has 16 bits.
+const MAX_LENGTH: usize = 65_535;
+/// The most packets that are joined: `UDP_MAX_SEGMENTS` in include/linux/udp.h before Linux 6.9.
+pub const MAX_PACKETS: usize = 64;
+/// TCP flags that a joined packet may have.
+const ACK: u8 = 0x10;
+const PSH: u8 = 0x08;
+
+/// A packet for the TUN, or several joined ones.
+#[derive(Clone, Copy, Debug)]
+pub struct Joined<'a> {
+    /// Describes to the kernel how to cut the packet; all zero for a single one.
+    pub header: VnetHeader,
+    bytes: &'a [u8],
+    parts: &'a [Range<usize>],
+}
+
+impl<'a> Joined<'a> {
+    /// Returns the number of packets.
+    pub fn packets(&self) -> usize {
+        self.parts.len()
+    }
+
+    /// Returns the bytes in parts that follow each other.
+    pub fn parts(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+        let bytes = self.bytes;
+        self.parts.iter().map(|part| bytes.get(part.clone()).unwrap_or_default())
+    }
+}
+
+/// The queue of packets for the TUN.
+#[derive(Debug, Default)]
+pub struct Joiner {
+    offload: Offload,
+    bytes: Vec<u8>,
+    used: usize,
+    /// The first packet of each group as a whole, then the payloads of the others.
+    parts: Vec<Range<usize>>,
+    groups: Vec<Group>,
+    next: usize,
+}
+
+/// Packets that are joined.
+#[derive(Clone, Copy, Debug)]
+struct Group {
+    headers: Headers,
+    /// Offset of the first packet in the buffer, and of the payload in that packet.
+    begin: usize,
+    payload: usize,
+    /// Index of the first part, and the number of parts.
+    part: usize,
+    packets: usize,
+    /// Payload of each packet but the last.
+    size: usize,
+    length: usize,
+    next_sequence: u32,
+    /// True if the last packet has PSH.
+    is_pushed: bool,
+    is_open: bool,
+}
+
+impl Joiner {
+    /// Sets which packets are joined from now on.
+    pub fn set_offload(&mut self, offload: Offload) {
+        self.offload = offload;
+    }
+
+    /// Returns a buffer for the next packet. [`Joiner::push`] queues it.
+    pub fn reserve(&mut self, length: usize) -> &mut [u8] {
+        let end = self.used + length;
+        if self.bytes.len() < end {
+            self.bytes.resize(end, 0);
+        }
+        self.bytes.get_mut(self.used..end).unwrap_or_default()
+    }
+
+    /// Queues the packet in the buffer that [`Joiner::reserve`] returned last.
+    ///
+    /// The kernel does not verify the checksum of a joined packet. It is intact, because Poly1305 has
+    /// authenticated it.
+    pub fn push(&mut self, headers: &Headers) {
+        let begin = self.used;
+        self.used = (begin + headers.length).min(self.bytes.len());
+        let packet = self.bytes.get(begin..self.used).unwrap_or_default();
+        let payload = self.offload.can_join(headers).then(|| payload_of(headers, packet)).flatten();
+        if let Some(payload) = payload
+            && let Some(group) = self.groups.last_mut()
+            && let Some(first) = self.bytes.get(group.begin..)
+            && group.accepts(headers, packet, payload, first)
+        {
+            group.extend(packet, payload, headers);
+            return self.parts.push(begin + payload..self.used);
+        }
+        self.groups.push(Group {
+            headers: *headers,
+            begin,
+            payload: payload.unwrap_or(headers.length),
+            part: self.parts.len(),
+            packets: 1,
+            size: payload.map_or(0, |payload| headers.length - payload),
+            length: headers.length,
+            next_sequence: sequence(packet, headers)
+                .wrapping_add((headers.length - payload.unwrap_or(headers.length)) as u32),
+            is_pushed: false,
+            is_open: payload.is_some() && !is_pushed(packet, headers),
+        });
+        self.parts.push(begin..self.used);
+    }
+
+    /// Returns the next packet to write. An empty queue reuses its buffer.
+    pub fn poll(&mut self) -> Option<Joined<'_>> {
+        let Some(group) = self.groups.get(self.next) else {
+            (self.used, self.next) = (0, 0);
+            self.parts.clear();
+            self.groups.clear();
+            return None;
+        };
+        self.next += 1;
+        let header = match group.packets {
+            1 => None,
+            _ => self.bytes.get_mut(group.begin..).and_then(|first| group.write_headers(first)),
+        };
+        Some(Joined {
+            header: header.unwrap_or_default(),
+            bytes: &self.bytes,
+            parts: self.parts.get(group.part..group.part + group.packets).unwrap_or_default(),
+        })
+    }
+}
+
+impl Group {
+    /// Returns true if a packet continues the group. `first` begins with the group's first packet.
+    fn accepts(&self, headers: &Headers, packet: &[u8], payload: usize, first: &[u8]) -> bool {
+        let length = headers.length - payload;
+        let is_alike = |range: Range<usize>| packet.get(range.clone()) == first.get(range);
+        let transport = headers.transport;
+        let ip_is_alike = if headers.source.is_ipv4() {
+            // Everything but length, identification and checksum.
+            is_alike(0..2) && is_alike(6..10) && is_alike(12..20)
+        } else {
+            is_alike(0..4) && is_alike(6..40)
+        };
+        // Compare acknowledgement and data offset, window, urgent pointer and options.
+        let continues = headers.protocol == UDP
+            || sequence(packet, headers) == self.next_sequence
+                && is_alike(transport + 8..transport + 13)
+                && is_alike(transport + 14..transport + 16)
+                && is_alike(transport + 18..payload);
+        self.is_open
+            && self.packets < MAX_PACKETS
+            && length <= self.size
+            && self.length + length <= MAX_LENGTH
+            && ip_is_alike
+            && is_alike(transport..transport + 4)
+            && continues
+    }
+
+    fn extend(&mut self, packet: &[u8], payload: usize, headers: &Headers) {
+        let length = headers.length - payload;
+        self.packets += 1;
+        self.length += length;
+        self.next_sequence = self.next_sequence.wrapping_add(length as u32);
+        self.is_pushed = is_pushed(packet, headers);
+        self.is_open = length == self.size && !self.is_pushed;
+    }
+
+    /// Changes the headers of the first packet to those of the joined packet.
+    fn write_headers(&self, first: &mut [u8]) -> Option<VnetHeader> {
+        let Headers { transport, protocol, .. } = self.headers;
+        let (ip, rest) = first.split_at_mut_checked(transport)?;
+        let length = (self.length - transport) as u16;
+        let addresses = if let [0x45, _, high, low, _, _, _, _, _, _, c0, c1, ..] = ip {
+            [*high, *low] = (self.length as u16).to_be_bytes();
+            [*c0, *c1] = [0, 0];
+            let checksum = !fold(sum(ip));
+            ip.get_mut(10..12)?.copy_from_slice(&checksum.to_be_bytes());
+            ip.get(12..)?
+        } else {
+            ip.get_mut(4..6)?.copy_from_slice(&length.to_be_bytes());
+            ip.get(8..)?
+        };
+        // The kernel computes the checksum of each segment, starting from the sum of the pseudo-header.
+        let pseudo = fold(sum(addresses) + u64::from(protocol) + u64::from(length)).to_be_bytes();
+        let (gso_type, csum_offset) = match (protocol, self.headers.source.is_ipv4()) {
+            (UDP, _) => (GSO_UDP_L4, 6),
+            (_, true) => (GSO_TCPV4, 16),
+            (_, false) => (GSO_TCPV6, 16),
+        };
+        if protocol == UDP {
+            rest.get_mut(4..6)?.copy_from_slice(&length.to_be_bytes());
+        } else if self.is_pushed {
+            *rest.get_mut(13)? |= PSH;
+        }
+        rest.get_mut(csum_offset..csum_offset + 2)?.copy_from_slice(&pseudo);
+        Some(VnetHeader {
+            flags: NEEDS_CSUM,
+            gso_type,
+            hdr_len: self.payload as u16,
+            gso_size: self.size as u16,
+            csum_start: transport as u16,
+            csum_offset: csum_offset as u16,
+        })
+    }
+}
+
+impl Offload {
+    fn can_join(self, headers: &Headers) -> bool {
+        // Packets with IPv4 options or IPv6 extension headers are not joined.
+        let is_plain = headers.transport == if headers.source.is_ipv4() { 20 } else { 40 };
+        let is_enabled = match self {
+            Offload::None => false,
+            Offload::Tcp => headers.protocol == TCP,
+            Offload::TcpAndUdp => matches!(headers.protocol, TCP | UDP),
+        };
+        is_enabled && is_plain && !headers.is_fragment
+    }
+}
+
+/// Returns the offset of the payload if the packet can be joined with others.
+fn payload_of(headers: &Headers, packet: &[u8]) -> Option<usize> {
+    let transport = packet.get(headers.transport..)?;
+    let length = if headers.protocol == UDP {
+        // A joined datagram gets a checksum, so one without must stay single.
+        let [_, _, _, _, l0, l1, c0, c1, ..] = *transport else { return None };
+        let is_whole = usize::from(u16::from_be_bytes([l0, l1])) == transport.len();
+        (is_whole && [c0, c1] != [0, 0]).then_some(8)
+    } else {
+        let [offset, flags] = *transport.get(12..)?.first_chunk()?;
+        let is_plain = flags & !PSH == ACK && offset & 15 == 0;
+        is_plain.then_some(usize::from(offset >> 4) * 4).filter(|length| *length >= 20)
+    };
+    Some(headers.transport + length?).filter(|payload| *payload < headers.length)
+}
+
+/// Returns true for a TCP segment with PSH: the receiver delivers its data at once, so none is joined after it.
+fn is_pushed(packet: &[u8], headers: &Headers) -> bool {
+    let flags = packet.get(headers.transport + 13);
+    headers.protocol == TCP && flags.is_some_and(|flags| flags & PSH != 0)
+}
+
+/// Returns the sequence number of a TCP segment.
+fn sequence(packet: &[u8], headers: &Headers) -> u32 {
+    let bytes = packet.get(headers.transport + 4..).and_then(|rest| rest.first_chunk());
+    bytes.map_or(0, |bytes| u32::from_be_bytes(*bytes))
+}

@@ -1,0 +1,21 @@
+//! Cuts and joins large packets of the TUN.
+//!
+//! A TUN with `IFF_VNET_HDR` has a virtio header before each packet. [`Segments`] cuts a packet that is larger
+//! than the MTU and completes checksums. [`Joiner`] joins packets of one flow. Bytes from a peer or the kernel
+//! cannot cause a panic here.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+mod checksum;
+mod join;
+mod segment;
+
+pub use join::{Joined, Joiner, MAX_PACKETS};
+pub use segment::{Segments, Unusable};
+
+pub use super::vnet::{
+    DATA_VALID, GSO_ECN, GSO_NONE, GSO_TCPV4, GSO_TCPV6, GSO_UDP, GSO_UDP_L4, NEEDS_CSUM, Offload,
+    VnetHeader,
+};

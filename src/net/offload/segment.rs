@@ -1,0 +1,171 @@
+//! Cuts a large packet of the TUN into packets for the network.
+//!
+//! Each gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and udp_offload.c.
+
+use std::fmt;
+
+use super::checksum::{fold, sum};
+use crate::net::ip::{Headers, TCP, UDP};
+use crate::net::vnet::{
+    GSO_ECN, GSO_NONE, GSO_TCPV4, GSO_TCPV6, GSO_UDP_L4, NEEDS_CSUM, VnetHeader,
+};
+
+const FIN: u8 = 0x01;
+const PSH: u8 = 0x08;
+const CWR: u8 = 0x80;
+
+/// The error for a packet that does not match its virtio header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unusable;
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the packet does not match its virtio header")
+    }
+}
+
+impl std::error::Error for Unusable {}
+
+/// The segments of a large packet, or the packet itself if it is not large.
+#[derive(Debug)]
+pub struct Segments<'a> {
+    packet: &'a [u8],
+    protocol: u8,
+    /// Offset of the transport header.
+    transport: usize,
+    /// Offset of the payload.
+    payload: usize,
+    /// Payload of each segment but the last.
+    size: usize,
+    /// Offset of the checksum to complete; `None` if it is complete.
+    checksum: Option<usize>,
+    /// The kernel's value in the checksum field: the sum of the pseudo-header, with the length of all segments.
+    pseudo: u64,
+    /// Payload bytes of earlier segments; `None` after the last one.
+    done: Option<usize>,
+}
+
+impl<'a> Segments<'a> {
+    /// Checks that a packet matches its virtio header.
+    ///
+    /// # Errors
+    /// [`Unusable`].
+    pub fn new(
+        offload: &VnetHeader,
+        headers: &Headers,
+        packet: &'a [u8],
+    ) -> Result<Self, Unusable> {
+        let packet = packet.get(..headers.length).ok_or(Unusable)?;
+        let transport = usize::from(offload.csum_start);
+        let checksum = (offload.flags & NEEDS_CSUM != 0)
+            .then_some(transport + usize::from(offload.csum_offset));
+        let pseudo = checksum.map_or(Some(0), |at| number(packet, at)).ok_or(Unusable)?;
+        let whole = Self {
+            packet,
+            protocol: headers.protocol,
+            transport,
+            payload: 0,
+            size: packet.len(),
+            checksum,
+            pseudo,
+            done: Some(0),
+        };
+        if offload.gso_type == GSO_NONE {
+            return Ok(whole);
+        }
+        let (length, expected) = match (offload.gso_type & !GSO_ECN, headers.protocol) {
+            (GSO_TCPV4, TCP) if headers.source.is_ipv4() => (tcp_header(packet, transport), 16),
+            (GSO_TCPV6, TCP) if headers.source.is_ipv6() => (tcp_header(packet, transport), 16),
+            (GSO_UDP_L4, UDP) => (Some(8), 6),
+            _ => return Err(Unusable),
+        };
+        let payload = transport + length.ok_or(Unusable)?;
+        let fits = headers.transport == transport
+            && !headers.is_fragment
+            && checksum == Some(transport + expected)
+            && offload.gso_size > 0
+            && payload <= packet.len();
+        let large = Self { payload, size: offload.gso_size.into(), ..whole };
+        fits.then_some(large).ok_or(Unusable)
+    }
+
+    /// Writes the next segment to `out`, and returns its length. Returns `None` after the last one, or if `out`
+    /// is too short.
+    pub fn next(&mut self, out: &mut [u8]) -> Option<usize> {
+        let begin = self.done.take()?;
+        let rest = self.packet.get(self.payload + begin..)?;
+        let payload = rest.get(..self.size).unwrap_or(rest);
+        let length = self.payload + payload.len();
+        let segment = out.get_mut(..length)?;
+        let (headers, payload_out) = segment.split_at_mut_checked(self.payload)?;
+        headers.copy_from_slice(self.packet.get(..self.payload)?);
+        payload_out.copy_from_slice(payload);
+        let is_last = payload.len() == rest.len();
+        if !is_last {
+            self.done = Some(begin + self.size);
+        }
+        if self.payload > 0 {
+            self.write_headers(segment, begin, is_last)?;
+        }
+        if let Some(at) = self.checksum {
+            segment.get_mut(at..at + 2)?.fill(0);
+            // The sum contains the length of all segments: replace it with that of this one.
+            let (before, after) = (self.packet.len(), segment.len());
+            let length = u64::from(!fold((before - self.transport) as u64))
+                + (after - self.transport) as u64;
+            let length = if self.payload > 0 { length } else { 0 };
+            let checksum = !fold(self.pseudo + length + sum(segment.get(self.transport..)?));
+            // For UDP, 0 means that there is no checksum (RFC 768). In other protocols, both values are equal.
+            let checksum = if checksum == 0 { 0xffff } else { checksum };
+            segment.get_mut(at..at + 2)?.copy_from_slice(&checksum.to_be_bytes());
+        }
+        Some(length)
+    }
+
+    /// Updates lengths, identification, sequence number and flags in the headers of a segment.
+    fn write_headers(&self, segment: &mut [u8], begin: usize, is_last: bool) -> Option<()> {
+        let length = segment.len();
+        let (ip, transport) = segment.split_at_mut_checked(self.transport)?;
+        if ip.first()? >> 4 == 4 {
+            let index = (begin / self.size) as u16;
+            let id = number(ip, 4)? as u16;
+            put(ip, 2, length as u16)?;
+            put(ip, 4, id.wrapping_add(index))?;
+            put(ip, 10, 0)?;
+            let checksum = !fold(sum(ip));
+            put(ip, 10, checksum)?;
+        } else {
+            put(ip, 4, (length - 40) as u16)?;
+        }
+        if self.protocol == UDP {
+            return put(transport, 4, (length - self.transport) as u16);
+        }
+        let [_, _, _, _, s0, s1, s2, s3, _, _, _, _, _, flags, ..] = transport else { return None };
+        let sequence = u32::from_be_bytes([*s0, *s1, *s2, *s3]).wrapping_add(begin as u32);
+        [*s0, *s1, *s2, *s3] = sequence.to_be_bytes();
+        if begin > 0 {
+            // The receiver must see CWR only once (RFC 3168 section 6.1.2).
+            *flags &= !CWR;
+        }
+        if !is_last {
+            *flags &= !(FIN | PSH);
+        }
+        Some(())
+    }
+}
+
+/// Returns the length of a TCP header.
+fn tcp_header(packet: &[u8], transport: usize) -> Option<usize> {
+    let length = usize::from(packet.get(transport + 12)? >> 4) * 4;
+    (length >= 20).then_some(length)
+}
+
+fn number(bytes: &[u8], at: usize) -> Option<u64> {
+    let bytes = bytes.get(at..)?.first_chunk()?;
+    Some(u16::from_be_bytes(*bytes).into())
+}
+
+fn put(bytes: &mut [u8], at: usize, number: u16) -> Option<()> {
+    *bytes.get_mut(at..)?.first_chunk_mut()? = number.to_be_bytes();
+    Some(())
+}

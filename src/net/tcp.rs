@@ -1,0 +1,85 @@
+//! TCP segments without data, with which hushwire begins or refuses connections in the name of a machine.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::ip::{Headers, TCP, checksum};
+
+/// Flags that begin, refuse and acknowledge.
+pub const SYN: u8 = 0x02;
+pub const RST: u8 = 0x04;
+pub const ACK: u8 = 0x10;
+
+const HEADER: usize = 20;
+/// The receive window of a new connection on Linux.
+const WINDOW: u16 = 64_240;
+/// The largest segment, as an option: 1360 bytes. Some firewalls drop a request without it.
+const LARGEST_SEGMENT: [u8; 4] = [2, 4, 0x05, 0x50];
+
+/// A segment without data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Segment {
+    pub from: SocketAddr,
+    pub to: SocketAddr,
+    pub sequence: u32,
+    pub acknowledged: u32,
+    pub flags: u8,
+}
+
+impl Segment {
+    /// Reads the segment in an IP packet; `None` if that has another protocol. Data and most flags are ignored.
+    pub fn of(headers: &Headers, packet: &[u8]) -> Option<Self> {
+        let (source, destination) = headers.ports.filter(|_| headers.protocol == TCP)?;
+        let segment = packet.get(headers.transport..)?;
+        let number = |at| segment.get(at..)?.first_chunk().map(|it| u32::from_be_bytes(*it));
+        Some(Self {
+            from: SocketAddr::new(headers.source, source),
+            to: SocketAddr::new(headers.destination, destination),
+            sequence: number(4)?,
+            acknowledged: number(8)?,
+            flags: segment.get(13)? & (SYN | RST | ACK),
+        })
+    }
+
+    /// Returns the reset that refuses this SYN (RFC 9293 section 3.5.2).
+    pub(crate) fn refusal(&self) -> Self {
+        let acknowledged = self.sequence.wrapping_add(1);
+        Self { from: self.to, to: self.from, sequence: 0, acknowledged, flags: RST | ACK }
+    }
+
+    /// Returns the IP packet with this segment. Both addresses must be of one family, or there is none.
+    pub fn to_packet(&self) -> Option<Vec<u8>> {
+        let addresses = match (self.from.ip(), self.to.ip()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => [from.octets(), to.octets()].concat(),
+            (IpAddr::V6(from), IpAddr::V6(to)) => [from.octets(), to.octets()].concat(),
+            _ => return None,
+        };
+        let (window, options) = match self.flags {
+            SYN => (WINDOW, &LARGEST_SEGMENT[..]),
+            _ => (0, &[][..]),
+        };
+        let length = (HEADER + options.len()) as u8;
+        let mut segment = [self.from.port().to_be_bytes(), self.to.port().to_be_bytes()].concat();
+        segment.extend(self.sequence.to_be_bytes());
+        segment.extend(self.acknowledged.to_be_bytes());
+        segment.extend([(length / 4) << 4, self.flags]);
+        segment.extend(window.to_be_bytes());
+        segment.extend([0; 4]);
+        segment.extend(options);
+        let pseudo = [&addresses[..], &[0, TCP, 0, length]].concat();
+        let sum = checksum(&[&pseudo[..], &segment].concat());
+        segment.get_mut(16..18)?.copy_from_slice(&sum.to_be_bytes());
+        let mut packet = match self.from {
+            // Without fragments, 64 hops.
+            SocketAddr::V4(_) => {
+                vec![0x45, 0, 0, HEADER as u8 + length, 0, 0, 0x40, 0, 64, TCP, 0, 0]
+            }
+            SocketAddr::V6(_) => vec![0x60, 0, 0, 0, 0, length, TCP, 64],
+        };
+        packet.extend(addresses);
+        if self.from.is_ipv4() {
+            let sum = checksum(&packet);
+            packet.get_mut(10..12)?.copy_from_slice(&sum.to_be_bytes());
+        }
+        Some([packet, segment].concat())
+    }
+}

@@ -1,0 +1,195 @@
+//! The part of the firewall for packets through the interface: what `[filter]` allows, and answers to it.
+//!
+//! `allowed_ips` can also have a network behind a machine. Its hosts answer, and ask nothing, so that none of them can
+//! join the cluster. Gossip passes between overlay addresses alone.
+//!
+//! ```text
+//! chain ask     { oifgroup 9094 update @asked4 { ip daddr . udp dport . udp sport } accept; accept }
+//! chain answer  { oifgroup 9094 accept; ip saddr . udp sport . udp dport @asked4 accept }
+//! chain answers { tcp sport 9094 … accept; icmp … accept; udp sport 9094 jump answer; drop }
+//! chain host    { ip saddr { every overlay address } return; goto answers }
+//! chain to_host { ip daddr { every overlay address } return; jump clear }
+//! chain gossip  { ip saddr { networks } jump host; ip daddr { networks } jump to_host
+//!                 tcp dport 9094 accept; tcp sport 9094 … accept
+//!                 udp sport 9094 udp dport 9094 accept; udp dport 9094 jump ask
+//!                 icmp … accept; udp sport 9094 jump answer }
+//! chain gossip0 { the same for peers with rules of their own; `gossip` has a goto for their addresses }
+//! ```
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use libc::{IPPROTO_ICMP as ICMP, IPPROTO_ICMPV6 as ICMP6, IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
+
+use super::nftables::{
+    ACCEPT, DADDR, DPORT, DROP, Field, ICMP_TYPE, L4PROTO, OIFGROUP, PORTS, RETURN, SADDR, SPORT,
+    Table, goto, is, is_between, is_later_fragment, is_remembered, jump, opens_no_connection,
+    remember,
+};
+use super::{is_single, own_addresses};
+use crate::config::Rule;
+use crate::overlay::Overlay;
+
+/// The sets of UDP questions that left through the interface, and the time in which an answer may come.
+const ASKED: &str = "asked";
+const ANSWER_TIME: Duration = Duration::from_secs(30);
+
+/// All ports, for hosts that may only answer.
+const EVERYTHING: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
+
+/// Adds the chain `gossip`, and those that it needs. `clear` must be there.
+pub fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8]) {
+    add_question_chains(table, group);
+    let networks = || overlay.networks.iter().copied();
+    if !overlay.networks.is_empty() {
+        add_chain(table, overlay, "answers", |_| {}, allow_answers);
+        let members = overlay.routes.iter().filter(|it| is_single(it)).copied();
+        let members: Vec<_> = members.chain(own_addresses(overlay)).collect();
+        table.chain("host", None);
+        table.rules_for(SADDR, members.clone(), RETURN);
+        table.rule(&[], goto("answers"));
+        table.chain("to_host", None);
+        table.rules_to(members, RETURN);
+        table.rule(&[], jump("clear"));
+    }
+    let look_at_networks = |table: &mut Table| {
+        table.rules_for(SADDR, networks(), jump("host"));
+        table.rules_to(networks(), jump("to_host"));
+    };
+    add_chain(table, overlay, "gossip", look_at_networks, |table, rules| {
+        allow(table, rules, overlay);
+    });
+}
+
+/// Adds a chain with the rules of the filter, and one for each list of peers with rules of their own. `begin` adds rules
+/// before all others.
+fn add_chain(
+    table: &mut Table,
+    overlay: &Overlay,
+    name: &str,
+    begin: impl Fn(&mut Table),
+    add_rules: impl Fn(&mut Table, Option<&[Rule]>),
+) {
+    let chains: Vec<_> = (0..overlay.exceptions.len()).map(|n| format!("{name}{n}")).collect();
+    for (chain, (_, allow)) in chains.iter().zip(&overlay.exceptions) {
+        table.chain(chain, None);
+        add_rules(table, Some(allow));
+    }
+    table.chain(name, None);
+    begin(table);
+    for (chain, (networks, _)) in chains.iter().zip(&overlay.exceptions) {
+        for address in [SADDR, DADDR] {
+            table.rules_for(address, networks.iter().copied(), goto(chain));
+        }
+    }
+    add_rules(table, overlay.allow.as_deref());
+}
+
+/// Adds the chains for UDP packets to and from an allowed port. An answer passes if its question has left through the
+/// interface: a source port alone would let a peer reach any port.
+fn add_question_chains(table: &mut Table, group: &[u8]) {
+    let leaves = is(OIFGROUP, group);
+    table.memory(ASKED, ANSWER_TIME);
+    table.chain("ask", None);
+    for is_ipv6 in [false, true] {
+        let question = remember(ASKED, is_ipv6, DADDR, [DPORT, SPORT]);
+        table.rule(&[leaves.clone(), question], ACCEPT);
+    }
+    table.rule(&[], ACCEPT);
+    table.chain("answer", None);
+    // The peer knows what it has asked.
+    table.rule(&[leaves], ACCEPT);
+    for is_ipv6 in [false, true] {
+        table.rule(&[is_remembered(ASKED, is_ipv6, SADDR, [SPORT, DPORT])], ACCEPT);
+    }
+}
+
+/// Accepts the packets that these rules allow; `None` allows all.
+fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
+    let rules = rules.unwrap_or(&[Rule::All]);
+    for rule in rules {
+        match rule {
+            Rule::All => {
+                if !overlay.networks.is_empty() {
+                    // Their hosts may answer only what was asked.
+                    allow_udp(table, &(1..=u16::MAX), &overlay.gossip_ports);
+                }
+                table.rule(&[], ACCEPT);
+            }
+            // Echo requests. The replies are answers.
+            Rule::Icmp => [(ICMP, 8, 8), (ICMP6, 128, 128)]
+                .into_iter()
+                .for_each(|(protocol, first, last)| allow_icmp(table, protocol, first, last)),
+            Rule::Tcp(ports) => {
+                table.rule(&[is(L4PROTO, &[TCP as u8]), is_in(DPORT, ports)], ACCEPT);
+                allow_tcp_answers(table, ports);
+            }
+            Rule::Udp(ports) => allow_udp(table, ports, &overlay.gossip_ports),
+        }
+    }
+    // Last, so that gossip meets fewer rules.
+    for rule in rules {
+        match rule {
+            Rule::Icmp => allow_echo_replies(table),
+            Rule::Udp(ports) => allow_udp_answers(table, ports),
+            Rule::All | Rule::Tcp(_) => {}
+        }
+    }
+    allow_errors(table);
+}
+
+/// Accepts answers from what these rules allow, and drops all other packets.
+fn allow_answers(table: &mut Table, rules: Option<&[Rule]>) {
+    let rules = rules.filter(|rules| !rules.contains(&Rule::All)).unwrap_or(&EVERYTHING);
+    for rule in rules {
+        match rule {
+            Rule::All => {}
+            Rule::Icmp => allow_echo_replies(table),
+            Rule::Tcp(ports) => allow_tcp_answers(table, ports),
+            Rule::Udp(ports) => allow_udp_answers(table, ports),
+        }
+    }
+    allow_errors(table);
+    table.rule(&[], DROP);
+}
+
+fn allow_tcp_answers(table: &mut Table, ports: &RangeInclusive<u16>) {
+    let answer = [is(L4PROTO, &[TCP as u8]), is_in(SPORT, ports), opens_no_connection()];
+    table.rule(&answer, ACCEPT);
+}
+
+fn allow_udp(table: &mut Table, ports: &RangeInclusive<u16>, gossip_ports: &[u16]) {
+    let udp = is(L4PROTO, &[UDP as u8]);
+    // Gossip has the same port at both ends, so that nothing need be remembered for its answers.
+    for port in gossip_ports.iter().filter(|port| ports.contains(port)) {
+        let both = [port.to_be_bytes(); 2].concat();
+        table.rule(&[udp.clone(), is(PORTS, &both)], ACCEPT);
+    }
+    table.rule(&[udp, is_in(DPORT, ports)], jump("ask"));
+}
+
+fn allow_udp_answers(table: &mut Table, ports: &RangeInclusive<u16>) {
+    table.rule(&[is(L4PROTO, &[UDP as u8]), is_in(SPORT, ports)], jump("answer"));
+}
+
+fn allow_echo_replies(table: &mut Table) {
+    allow_icmp(table, ICMP, 0, 0);
+    allow_icmp(table, ICMP6, 129, 129);
+}
+
+/// Errors are always allowed, because path MTU discovery needs them.
+fn allow_errors(table: &mut Table) {
+    for (protocol, first, last) in [(ICMP, 3, 3), (ICMP, 11, 12), (ICMP6, 1, 4)] {
+        allow_icmp(table, protocol, first, last);
+    }
+    // Only the first fragment has ports, and the others are useless without it.
+    table.rule(&[is_later_fragment()], ACCEPT);
+}
+
+fn allow_icmp(table: &mut Table, protocol: i32, first: u8, last: u8) {
+    table.rule(&[is(L4PROTO, &[protocol as u8]), is_between(ICMP_TYPE, &[first], &[last])], ACCEPT);
+}
+
+fn is_in(field: Field, ports: &RangeInclusive<u16>) -> Vec<u8> {
+    is_between(field, &ports.start().to_be_bytes(), &ports.end().to_be_bytes())
+}

@@ -1,0 +1,382 @@
+//! The firewall of the overlay: the nftables table `inet hushwire_INTERFACE`.
+//!
+//! A packet from or to an overlay address passes through the interface or is dropped, and only allowed traffic passes
+//! through the interface. The table also protects while the interface is missing or hushwire is not running.
+//!
+//! Another interface can have such an address itself, by a mistake in the configuration or a network that came later.
+//! There the rules close the ports of gossip alone, so that the machine stays reachable. A neighbour gains nothing by
+//! that: an address belongs to the interface that has it, whatever the packet says.
+//!
+//! Operators save the rules of all programs with `nft list ruleset`, and load them later. So `nft` must be able to
+//! load the table, and a loaded one, which can be old, is replaced at once.
+//!
+//! ```text
+//! table inet hushwire_hush0 {          # 9094 stands for the interface's group, and for each port of gossip
+//!   chain beside  { ip daddr { every overlay address and `closed` } return; accept }
+//!   chain clear   { tcp dport 9094 drop; udp dport 9094 drop }
+//!   chain enter   { jump beside; jump clear; fib daddr . iif type local accept;
+//!                   ip saddr { networks behind this machine } jump onward; drop }
+//!   chain onward  { ip daddr { peers } accept }
+//!   chain own     { jump clear; fib saddr . oif type local return; drop }
+//!   chain exit    { ip saddr { ours } jump own; jump beside; jump clear;
+//!                   ip saddr { closed networks } jump home; drop }
+//!   chain home    { fib saddr . oif type local accept }
+//!   chain gossip  { see `allowed.rs` }
+//!   chain send    { see `egress.rs` }
+//!   chain arrive  { hook prerouting;   iifgroup != 9094 iifname != "lo" jump enter }
+//!   chain deliver { hook input;        iifgroup != 9094 iifname != "lo" jump enter
+//!                                      iifgroup != 9094 accept
+//!                                      ip daddr { ours } jump gossip
+//!                                      counter name refused_in drop }
+//!   chain inward  { ip daddr { networks behind this machine } jump gossip; drop }
+//!   chain outward { ip saddr { ours } drop; ip saddr { networks behind this machine } jump gossip; drop }
+//!   chain forward { hook forward;      iifgroup 9094 jump inward; oifgroup 9094 jump outward }
+//!   chain leave   { hook postrouting;  oifgroup != 9094 oifname != "lo" jump exit
+//!                                      oifgroup != 9094 accept
+//!                                      jump gossip
+//!                                      counter name refused_out drop }
+//! }
+//! ```
+
+mod allowed;
+pub(super) mod egress;
+pub(super) mod nftables;
+mod stale;
+pub(super) mod tables;
+
+use std::collections::BTreeSet;
+use std::io;
+
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
+
+use super::{Overlay, group};
+use crate::health::status::Refused;
+use crate::sys::netlink::Netlink;
+use egress::{Confined, Egress, STRAY};
+use nftables::{
+    ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIFGROUP, IIFNAME, L4PROTO, LOOPBACK, OIFGROUP, OIFNAME,
+    RETURN, SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
+};
+
+/// The beginning of the names.
+const PREFIX: &str = "hushwire_";
+
+/// The beginning of the names of all tables, those of earlier versions included.
+pub const ALL_TABLES: &str = "hushwire";
+
+/// The table of version 0.1.
+const OLD_TABLE: &str = "hushwire";
+/// The beginning of the names in version 0.2.
+const OLD_PREFIX: &str = "hushwire-";
+
+/// How often an installation is repeated while another program changes its own tables.
+const INSTALLATIONS: usize = 3;
+
+/// The two counters of packets through the interface that no rule allows.
+const REFUSED: [&str; 2] = ["refused_in", "refused_out"];
+
+/// The optional expressions of a kernel: `CONFIG_NFT_FIB_INET` and `CONFIG_NFT_REJECT_INET`.
+#[derive(Clone, Copy)]
+struct Features {
+    has_fib: bool,
+    can_reject: bool,
+}
+
+/// The table of one interface, in one network namespace.
+#[derive(Clone, Debug)]
+pub struct Firewall {
+    table: String,
+    confined: Confined,
+    /// The kernel's listing of the table after the last installation.
+    installed: Option<Vec<Vec<u8>>>,
+    /// The last generation of nftables in which the table was intact, and no stale one was there.
+    generation: Option<u32>,
+}
+
+impl Firewall {
+    /// Returns a firewall that is not installed, and therefore not intact.
+    pub fn new(interface: &str) -> Self {
+        Self {
+            table: table_name(interface),
+            confined: Confined::default(),
+            installed: None,
+            generation: None,
+        }
+    }
+
+    /// Installs the table unless it is intact, and deletes stale ones. Returns true if another program had changed it.
+    ///
+    /// `present` returns the addresses of the interface: a former overlay address stays closed while it exists.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub fn correct(
+        &mut self,
+        kernel: &Netlink,
+        overlay: &Overlay,
+        present: impl FnOnce() -> Vec<IpNet>,
+    ) -> io::Result<bool> {
+        // Every change to any table starts a new generation.
+        let generation = nftables::generation(kernel)?;
+        if self.installed.is_some() && self.generation == Some(generation) {
+            return Ok(false);
+        }
+        let was_there = self.installed.is_some();
+        let is_intact = match nftables::listing(kernel, &self.table) {
+            // Other programs change their tables without a pause. The next call looks again.
+            Err(error) if was_there && error.kind() == io::ErrorKind::Interrupted => {
+                return Ok(false);
+            }
+            // A table that was deleted cannot be listed.
+            listing => was_there && listing.ok() == self.installed,
+        };
+        self.generation = Some(generation);
+        if !is_intact {
+            let (name, present) = (self.table.clone(), present());
+            let confined = self.confined.clone();
+            self.install(kernel, |features| table(&name, overlay, &present, &confined, features))?;
+        }
+        // Delete stale tables last, so that no packet can leave in clear in between.
+        if !matches!(stale::remove(kernel, overlay), Ok(true)) {
+            self.generation = None;
+        }
+        Ok(was_there && !is_intact)
+    }
+
+    fn install(&mut self, kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {
+        self.installed = None;
+        for _ in 0..INSTALLATIONS {
+            let before = nftables::generation(kernel)?;
+            let mut installed = Ok(());
+            for (has_fib, can_reject) in
+                [(true, true), (false, true), (true, false), (false, false)]
+            {
+                installed = table(Features { has_fib, can_reject }).install(kernel);
+                // That is the error for an expression that the kernel lacks.
+                if !installed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+                    break;
+                }
+            }
+            installed?;
+            let listing = nftables::listing(kernel, &self.table);
+            let generation = nftables::generation(kernel)?;
+            // The listing counts only if no other program has changed a table in the meantime.
+            if generation == before.wrapping_add(1) {
+                (self.installed, self.generation) = (Some(listing?), Some(generation));
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the sockets to which `strict` applies.
+    pub(super) fn confine(&mut self, confined: Confined) {
+        if self.confined != confined {
+            self.confined = confined;
+            self.renew();
+        }
+    }
+
+    /// Returns how many datagrams were addressed to members outside the overlay.
+    pub(super) fn strays(&self, kernel: &Netlink) -> io::Result<u64> {
+        nftables::packets(kernel, &self.table, STRAY)
+    }
+
+    /// Makes the next correction install the table in any case.
+    pub fn renew(&mut self) {
+        self.installed = None;
+    }
+
+    /// Returns how many packets were refused since the table was made.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub fn refused(&self, kernel: &Netlink) -> io::Result<Refused> {
+        let [incoming, outgoing] = REFUSED.map(|name| nftables::packets(kernel, &self.table, name));
+        Ok(Refused { incoming: incoming?, outgoing: outgoing? })
+    }
+}
+
+/// Deletes the table of one interface, or of all. Returns the names of the tables.
+///
+/// `is_kept` returns true if a running hushwire would install the table of an interface again.
+///
+/// # Errors
+/// Fails if a table cannot be deleted; the others are deleted all the same.
+pub fn remove(
+    kernel: &Netlink,
+    interface: Option<&str>,
+    is_kept: impl Fn(&str) -> bool,
+) -> io::Result<Vec<String>> {
+    let mut tables = nftables::tables(kernel)?;
+    tables.retain(|table| match interface {
+        Some(interface) => *table == table_name(interface),
+        None => is_ours(table) || is_old(table),
+    });
+    let mut result = Ok(());
+    for table in &tables {
+        let deleted = match is_kept(&interface_of(table)) {
+            true => Err(io::Error::from_raw_os_error(libc::EPERM)),
+            false => nftables::delete(kernel, table),
+        };
+        result = match deleted {
+            // The table of a running hushwire 0.2 has an owner.
+            Err(error) if error.raw_os_error() == Some(libc::EPERM) => Err(io::Error::other(
+                format!("inet {table} belongs to a running hushwire; stop that first"),
+            )),
+            Err(error) => Err(error),
+            Ok(()) => result,
+        };
+    }
+    result.map(|()| tables)
+}
+
+/// Returns true if this version gives a table such a name.
+pub fn is_ours(table: &str) -> bool {
+    table.starts_with(PREFIX)
+}
+
+/// Returns true if version 0.1 or 0.2 gave a table such a name.
+pub fn is_old(table: &str) -> bool {
+    table == OLD_TABLE || table.starts_with(OLD_PREFIX)
+}
+
+/// Returns the name of an interface's table.
+///
+/// `nft` cannot read `=` and `+` in it. No interface has a `/` in its name.
+pub fn table_name(interface: &str) -> String {
+    format!("{PREFIX}{}", interface.replace('=', "/e").replace('+', "/p"))
+}
+
+/// Returns the interface of a table.
+pub fn interface_of(table: &str) -> String {
+    let name = table.strip_prefix(PREFIX).or_else(|| table.strip_prefix(OLD_PREFIX));
+    name.unwrap_or_default().replace("/e", "=").replace("/p", "+")
+}
+
+/// Returns the overlay addresses of this machine, or of all machines if it is not known which one this is.
+pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
+    match overlay.addresses.is_empty() {
+        true => overlay.routes.iter().filter(|route| is_single(route)).copied().collect(),
+        false => overlay.addresses.iter().map(single).collect(),
+    }
+}
+
+/// Returns the table for `overlay`. Without `fib` expressions, it also closes addresses that another interface has.
+fn table(
+    name: &str,
+    overlay: &Overlay,
+    present: &[IpNet],
+    confined: &Confined,
+    features: Features,
+) -> Table {
+    let Features { has_fib, can_reject } = features;
+    let group = group(&overlay.interface).to_ne_bytes();
+    let mut table = Table::new(name);
+    REFUSED.iter().for_each(|name| table.counter(name));
+
+    // Packets that do not pass through the interface. They are dropped, not rejected: an error would quote the
+    // packet, perhaps unencrypted.
+    let ours = own_addresses(overlay);
+    let addresses = present.iter().chain(&overlay.addresses).map(single);
+    // While the machine has no network yet, nobody knows which of the networks it gets itself.
+    let is_certain = |route: &&IpNet| !overlay.addresses.is_empty() || is_single(route);
+    let others = overlay.routes.iter().filter(is_certain).chain(&overlay.closed).copied();
+    let closed: BTreeSet<IpNet> = addresses.chain(others).collect();
+    let networks = closed.clone().into_iter().filter(|closed| !is_single(closed));
+    let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
+    if let Some(&port) = overlay.gossip_ports.first() {
+        let (group, ours, closed) = (&group, &ours, &closed);
+        Egress { port, group, ours, closed, confined, can_reject }.add_chains(&mut table);
+    }
+    table.chain("beside", None);
+    table.rules_to(closed, RETURN);
+    table.rule(&[], ACCEPT);
+    table.chain("clear", None);
+    for port in &overlay.gossip_ports {
+        for protocol in [TCP, UDP] {
+            let port = is(DPORT, &port.to_be_bytes());
+            table.rule(&[is(L4PROTO, &[protocol as u8]), port], DROP);
+        }
+    }
+    table.chain("onward", None);
+    table.rules_to(overlay.routes.iter().filter(|it| is_single(it)).copied(), ACCEPT);
+    table.chain("enter", None);
+    table.rule(&[], jump("beside"));
+    table.rule(&[], jump("clear"));
+    if has_fib {
+        table.rule(&[is(DADDR_OF_IIF, &local)], ACCEPT);
+    }
+    // Answers on their way to the overlay, which `forward` looks at.
+    table.rules_for(SADDR, overlay.behind.iter().copied(), jump("onward"));
+    table.rule(&[], DROP);
+    table.chain("own", None);
+    table.rule(&[], jump("clear"));
+    if has_fib {
+        table.rule(&[is(SADDR_OF_OIF, &local)], RETURN);
+    }
+    table.rule(&[], DROP);
+    table.chain("home", None);
+    if has_fib {
+        table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
+    }
+    table.chain("exit", None);
+    table.rules_for(SADDR, present.iter().map(single).chain(ours.clone()), jump("own"));
+    table.rule(&[], jump("beside"));
+    table.rule(&[], jump("clear"));
+    table.rules_for(SADDR, networks, jump("home"));
+    table.rule(&[], DROP);
+
+    // Packets through the interface, in both directions.
+    allowed::add_chains(&mut table, overlay, &group);
+
+    table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
+    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
+
+    // Source routes and address translation change the destination after `arrive`.
+    table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
+    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
+    table.rule(&[is_not(IIFGROUP, &group)], ACCEPT);
+    // Peers reach the overlay addresses and the networks behind the machine, and no other address of it.
+    let behind = || overlay.behind.iter().copied();
+    table.rules_to(ours.into_iter().chain(behind()), jump("gossip"));
+    table.rule(&[counter(REFUSED[0])], DROP);
+
+    table.chain("inward", None);
+    table.rules_to(behind(), jump("gossip"));
+    table.rule(&[], DROP);
+    table.chain("outward", None);
+    // No neighbour speaks for this machine.
+    table.rules_for(SADDR, own_addresses(overlay), DROP);
+    table.rules_for(SADDR, behind(), jump("gossip"));
+    table.rule(&[], DROP);
+    table.chain("forward", Some(libc::NF_INET_FORWARD));
+    table.rule(&[is(IIFGROUP, &group)], jump("inward"));
+    table.rule(&[is(OIFGROUP, &group)], jump("outward"));
+
+    // Not in the `output` hook: after it, a mark can still choose another interface.
+    table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
+    table.rule(&[is_not(OIFGROUP, &group), is_not(OIFNAME, LOOPBACK)], jump("exit"));
+    table.rule(&[is_not(OIFGROUP, &group)], ACCEPT);
+    table.rule(&[], jump("gossip"));
+    // The kernel sends multicast reports on every interface: not worth counting.
+    table.rules_to(multicast(), DROP);
+    table.rule(&[counter(REFUSED[1])], DROP);
+    table
+}
+
+fn multicast() -> [IpNet; 2] {
+    let v4 = Ipv4Net::new_assert([224, 0, 0, 0].into(), 4);
+    let v6 = Ipv6Net::new_assert([0xff00, 0, 0, 0, 0, 0, 0, 0].into(), 8);
+    [v4.into(), v6.into()]
+}
+
+/// Returns the address without the prefix of its network.
+fn single(address: &IpNet) -> IpNet {
+    address.addr().into()
+}
+
+pub(super) fn is_single(network: &IpNet) -> bool {
+    network.prefix_len() == network.max_prefix_len()
+}

@@ -1,0 +1,397 @@
+//! nftables: builds, installs and lists tables with netlink messages.
+//!
+//! The kernel numbers the attributes of each object from 1, in the order of `linux/netfilter/nf_tables.h`. The
+//! lists here have the same order, with `&[]` for an absent attribute. To see the expressions of a rule, run
+//! `nft --debug=netlink list table`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use libc::{NFT_PAYLOAD_NETWORK_HEADER as NETWORK, NFT_PAYLOAD_TRANSPORT_HEADER as TRANSPORT};
+
+use crate::sys::netlink::{Netlink, attribute, bytes_at, message, octets, text, value};
+
+/// Priority of the chains: before defragmentation, which joins fragments of all interfaces.
+const PRIORITY: i32 = -450;
+
+const IPV4: u8 = libc::NFPROTO_IPV4 as u8;
+const IPV6: u8 = libc::NFPROTO_IPV6 as u8;
+
+/// The register that passes a value from one expression to the next.
+const REGISTER: i32 = 1;
+
+/// The register of four bytes at the beginning of [`REGISTER`]. More of them follow.
+const FIRST_WORD: i32 = 8;
+
+/// The type of a counter among the named objects.
+const COUNTER: i32 = 1;
+
+/// The largest number of elements that a set remembers, as in a set of `nft` without a size.
+const MOST_REMEMBERED: i32 = 65_535;
+
+/// A field of a packet: the expression that loads it, and its attributes behind the register.
+pub type Field = (&'static str, &'static [i32]);
+pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
+pub const IIFNAME: Field = ("meta", &[libc::NFT_META_IIFNAME]);
+pub const OIFGROUP: Field = ("meta", &[libc::NFT_META_OIFGROUP]);
+pub const OIFNAME: Field = ("meta", &[libc::NFT_META_OIFNAME]);
+/// The name of the loopback interface, as [`IIFNAME`] and [`OIFNAME`] have it.
+pub const LOOPBACK: &[u8] = b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+/// The owner of the sending socket.
+pub const SKUID: Field = ("meta", &[libc::NFT_META_SKUID]);
+pub const L4PROTO: Field = ("meta", &[libc::NFT_META_L4PROTO]);
+pub const SPORT: Field = ("payload", &[TRANSPORT, 0, 2]);
+pub const DPORT: Field = ("payload", &[TRANSPORT, 2, 2]);
+/// The source port, then the destination port.
+pub const PORTS: Field = ("payload", &[TRANSPORT, 0, 4]);
+pub const ICMP_TYPE: Field = ("payload", &[TRANSPORT, 0, 1]);
+const NFPROTO: Field = ("meta", &[libc::NFT_META_NFPROTO]);
+/// Fields with an address: that of IPv4, and that of IPv6.
+pub type Address = [Field; 2];
+pub const SADDR: Address = [("payload", &[NETWORK, 12, 4]), ("payload", &[NETWORK, 8, 16])];
+pub const DADDR: Address = [("payload", &[NETWORK, 16, 4]), ("payload", &[NETWORK, 24, 16])];
+/// The kind of the destination, as seen by the interface through which the packet arrives: `fib daddr . iif type`.
+pub const DADDR_OF_IIF: Field = ("fib", &[3, 0x2 | 0x8]);
+/// The kind of the source, as seen by the interface through which the packet leaves: `fib saddr . oif type`.
+pub const SADDR_OF_OIF: Field = ("fib", &[3, 0x1 | 0x10]);
+const TCP_FLAGS: Field = ("payload", &[TRANSPORT, 13, 1]);
+
+/// The end of a rule: its code and, for a jump, the chain.
+pub type Verdict<'a> = (i32, Option<&'a str>);
+pub const ACCEPT: Verdict<'_> = (libc::NF_ACCEPT, None);
+pub const DROP: Verdict<'_> = (libc::NF_DROP, None);
+/// Continues behind the jump to this chain.
+pub const RETURN: Verdict<'_> = (libc::NFT_RETURN, None);
+
+/// Returns the verdict that continues in another chain and returns after its end.
+pub fn jump(chain: &str) -> Verdict<'_> {
+    (libc::NFT_JUMP, Some(chain))
+}
+
+/// Returns the verdict that continues in another chain, and leaves the present one.
+pub fn goto(chain: &str) -> Verdict<'_> {
+    (libc::NFT_GOTO, Some(chain))
+}
+
+/// The messages that fill a table.
+pub struct Table {
+    name: Vec<u8>,
+    /// The chain that receives the next rule.
+    chain: Vec<u8>,
+    messages: Vec<u8>,
+}
+
+impl Table {
+    /// Returns a table without chains.
+    pub fn new(name: &str) -> Self {
+        Self { name: text(name), chain: Vec::new(), messages: Vec::new() }
+    }
+
+    /// Adds a counter. It keeps its count when the table is installed again.
+    pub fn counter(&mut self, name: &str) {
+        self.add(libc::NFT_MSG_NEWOBJ, &[&text(name), &number(COUNTER), &list(&[&[0; 8]])]);
+    }
+
+    /// Adds a chain for the next rules. Without a hook, packets reach it only by a jump.
+    pub fn chain(&mut self, name: &str, hook: Option<i32>) {
+        self.chain = text(name);
+        let Some(hook) = hook else {
+            return self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name)]);
+        };
+        let (hook, policy) = (list(&[&number(hook), &number(PRIORITY)]), number(libc::NF_ACCEPT));
+        self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name), &hook, &policy, &[], b"filter\0"]);
+    }
+
+    /// Adds a rule: `verdict` for a packet that all expressions match.
+    pub fn rule(&mut self, expressions: &[Vec<u8>], (code, target): Verdict<'_>) {
+        let verdict = list(&[&number(code), &target.map(text).unwrap_or_default()]);
+        let verdict = expression("immediate", &[&number(0), &list(&[&[], &verdict])]);
+        let (chain, expressions) = (self.chain.clone(), expressions.concat());
+        self.add(libc::NFT_MSG_NEWRULE, &[&chain, &[], &[expressions, verdict].concat()]);
+    }
+
+    /// Adds a rule that rejects matching TCP segments with a reset.
+    pub fn reset(&mut self, expressions: &[u8]) {
+        let reject = expression("reject", &[&number(libc::NFT_REJECT_TCP_RST)]);
+        let chain = self.chain.clone();
+        self.add(libc::NFT_MSG_NEWRULE, &[&chain, &[], &[expressions, &reject].concat()]);
+    }
+
+    /// Adds rules for packets to these networks.
+    pub fn rules_to(&mut self, networks: impl IntoIterator<Item = IpNet>, verdict: Verdict<'_>) {
+        self.rules_for(DADDR, networks, verdict);
+    }
+
+    /// Adds rules for packets with an address in these networks, one for each prefix length.
+    pub fn rules_for(
+        &mut self,
+        [ipv4, ipv6]: Address,
+        networks: impl IntoIterator<Item = IpNet>,
+        verdict: Verdict<'_>,
+    ) {
+        let mut sets = BTreeMap::<_, Vec<_>>::new();
+        for network in networks {
+            let key = (network.addr().is_ipv6(), network.prefix_len());
+            sets.entry(key).or_default().push(octets(network.network()));
+        }
+        for ((is_ipv6, length), networks) in sets {
+            // `nft list` needs the data type of the addresses: 7 or 8.
+            let (family, address, kind, width) =
+                if is_ipv6 { (IPV6, ipv6, 8, 16) } else { (IPV4, ipv4, 7, 4) };
+            let mask = u128::MAX.checked_shl(128 - u32::from(length)).unwrap_or(0).to_be_bytes();
+            let mask = mask.get(..width).unwrap_or_default();
+            let is_in_set = self.set(kind, width, &networks);
+            self.rule(&[is(NFPROTO, &[family]), load(address), and(mask), is_in_set], verdict);
+        }
+    }
+
+    /// Adds a set. Returns the expression that searches it for the loaded value.
+    fn set(&mut self, kind: i32, width: usize, elements: &[Vec<u8>]) -> Vec<u8> {
+        // The kernel chooses the name. The identifier only has to be unique.
+        let (name, id) = (b"__set%d\0", number(self.messages.len() as i32));
+        let flags = number(libc::NFT_SET_ANONYMOUS | libc::NFT_SET_CONSTANT);
+        let (kind, width) = (number(kind), number(width as i32));
+        self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &[], &id]);
+        // An attribute holds less than 64 KiB.
+        for elements in elements.chunks(1000) {
+            let element = |value: &Vec<u8>| attribute(1, &list(&[&list(&[value])]));
+            let elements: Vec<u8> = elements.iter().flat_map(element).collect();
+            self.add(libc::NFT_MSG_NEWSETELEM, &[name, &elements, &id]);
+        }
+        expression("lookup", &[name, &number(REGISTER), &[], &id])
+    }
+
+    /// Adds a set for [`remember`], one for each address family. It forgets an element after this time.
+    pub fn memory(&mut self, name: &str, time: Duration) {
+        for is_ipv6 in [false, true] {
+            let name = text(&of_family(name, is_ipv6));
+            let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
+            // `nft list` needs the data types: an address and two ports, with 6 bits for each.
+            let (address, width) = if is_ipv6 { (8, 16) } else { (7, 4) };
+            let kind = number(address << 12 | 13 << 6 | 13);
+            let (width, id) = (number(width + 8), number(self.messages.len() as i32));
+            let size = list(&[&number(MOST_REMEMBERED)]);
+            let time = (time.as_millis() as u64).to_be_bytes();
+            let values: [&[u8]; 10] =
+                [&name, &flags, &kind, &width, &[], &[], &[], &size, &id, &time];
+            self.add(libc::NFT_MSG_NEWSET, &values);
+        }
+    }
+
+    /// Installs the table in one transaction, so that a packet meets either all old rules or all new ones.
+    ///
+    /// # Errors
+    /// The kernel's error; the old rules stay.
+    pub fn install(&self, kernel: &Netlink) -> io::Result<()> {
+        let name = &self.name;
+        // The table has no owner (flag 0x2): a saved rule set with such a table could not be loaded.
+        let add = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name, &number(0)]);
+        let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[name]);
+        let empty = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
+        let refilled = [&add[..], &empty, &self.messages].concat();
+        // Refilling fails if another program has changed a chain's hook. A renewed table has new counters.
+        let plain = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
+        let renewed = [&plain[..], &delete, &add, &self.messages].concat();
+        commit(kernel, &refilled).or_else(|_| commit(kernel, &renewed))
+    }
+
+    fn add(&mut self, kind: i32, values: &[&[u8]]) {
+        let values = [&[&self.name[..]], values].concat();
+        let flags = libc::NLM_F_CREATE | libc::NLM_F_APPEND;
+        self.messages.extend(nft_message(kind, flags, &values));
+    }
+}
+
+/// Deletes a table and its contents, if it exists.
+pub fn delete(kernel: &Netlink, table: &str) -> io::Result<()> {
+    let name = text(table);
+    let add = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[&name]);
+    let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[&name]);
+    commit(kernel, &[add, delete].concat())
+}
+
+/// Returns the names of all tables of this family.
+pub fn tables(kernel: &Netlink) -> io::Result<Vec<String>> {
+    let all = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, libc::NLM_F_DUMP, &[]))?;
+    let name = |values: &Vec<u8>| {
+        let name = String::from_utf8_lossy(value(values, 1)?).into_owned();
+        Some(name.trim_end_matches('\0').to_owned())
+    };
+    Ok(all.iter().filter_map(name).collect())
+}
+
+fn commit(kernel: &Netlink, messages: &[u8]) -> io::Result<()> {
+    let edge = |kind| message(kind as u16, 0, &[&[0, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8]]);
+    let [begin, end] = [libc::NFNL_MSG_BATCH_BEGIN, libc::NFNL_MSG_BATCH_END].map(edge);
+    kernel.request(&[&begin[..], messages, &end].concat()).map(|_| ())
+}
+
+/// Returns the expressions that match a packet if the field has this value.
+pub fn is(field: Field, value: &[u8]) -> Vec<u8> {
+    [load(field), cmp(libc::NFT_CMP_EQ, value)].concat()
+}
+
+/// Returns the expressions that match a packet if the field has another value.
+pub fn is_not(field: Field, value: &[u8]) -> Vec<u8> {
+    [load(field), cmp(libc::NFT_CMP_NEQ, value)].concat()
+}
+
+/// Returns the expressions that match a packet if the field is in a range, both ends included.
+pub fn is_between(field: Field, first: &[u8], last: &[u8]) -> Vec<u8> {
+    if first == last {
+        return is(field, first);
+    }
+    let (equal, first, last) = (number(0), list(&[first]), list(&[last]));
+    [load(field), expression("range", &[&number(REGISTER), &equal, &first, &last])].concat()
+}
+
+/// Returns the expressions that match a packet if the field has one of these bits.
+pub fn has_any_bit(field: Field, mask: &[u8]) -> Vec<u8> {
+    [load(field), and(mask), cmp(libc::NFT_CMP_NEQ, &vec![0; mask.len()])].concat()
+}
+
+/// `tcp flags & (syn | ack) != syn`
+pub fn opens_no_connection() -> Vec<u8> {
+    [load(TCP_FLAGS), and(&[0x12]), cmp(libc::NFT_CMP_NEQ, &[0x02])].concat()
+}
+
+/// `frag frag-off != 0`
+pub fn is_later_fragment() -> Vec<u8> {
+    let header = [libc::IPPROTO_FRAGMENT as u8];
+    let offset = expression("exthdr", &[&number(REGISTER), &header, &number(2), &number(2)]);
+    [is(NFPROTO, &[IPV6]), offset, and(&[0xff, 0xf8]), cmp(libc::NFT_CMP_NEQ, &[0, 0])].concat()
+}
+
+/// Returns the expressions that remember an address and two ports of a UDP packet in a set. They match unless it is full.
+pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
+    let (set, update) = (text(&of_family(set, is_ipv6)), number(1));
+    let update = expression("dynset", &[&set, &[], &update, &number(FIRST_WORD)]);
+    [load_flow(is_ipv6, address, ports), update].concat()
+}
+
+/// Returns the expressions that match a UDP packet if a set has its address and its two ports.
+pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
+    let lookup = expression("lookup", &[&text(&of_family(set, is_ipv6)), &number(FIRST_WORD)]);
+    [load_flow(is_ipv6, address, ports), lookup].concat()
+}
+
+/// Loads an address and two ports of a UDP packet side by side.
+fn load_flow(is_ipv6: bool, [ipv4, ipv6]: Address, [one, other]: [Field; 2]) -> Vec<u8> {
+    let (family, address, words) = if is_ipv6 { (IPV6, ipv6, 4) } else { (IPV4, ipv4, 1) };
+    let port = FIRST_WORD + words;
+    // `nft list` needs the protocol to name the ports.
+    [
+        is(NFPROTO, &[family]),
+        is(L4PROTO, &[libc::IPPROTO_UDP as u8]),
+        load_into(FIRST_WORD, address),
+        load_into(port, one),
+        load_into(port + 1, other),
+    ]
+    .concat()
+}
+
+/// Returns the name of the set for one address family.
+fn of_family(set: &str, is_ipv6: bool) -> String {
+    format!("{set}{}", if is_ipv6 { 6 } else { 4 })
+}
+
+/// Returns the expression that adds a packet to a counter of the table.
+pub fn counter(name: &str) -> Vec<u8> {
+    expression("objref", &[&number(COUNTER), &text(name)])
+}
+
+fn load(field: Field) -> Vec<u8> {
+    load_into(REGISTER, field)
+}
+
+fn load_into(register: i32, (name, numbers): Field) -> Vec<u8> {
+    let numbers = [&[register][..], numbers].concat();
+    let values: Vec<_> = numbers.into_iter().map(number).collect();
+    expression(name, &values.iter().map(|value| &value[..]).collect::<Vec<_>>())
+}
+
+fn and(mask: &[u8]) -> Vec<u8> {
+    let (one, length, zeros) = (number(REGISTER), number(mask.len() as i32), vec![0; mask.len()]);
+    expression("bitwise", &[&one, &one, &length, &list(&[mask]), &list(&[&zeros])])
+}
+
+fn cmp(how: i32, value: &[u8]) -> Vec<u8> {
+    expression("cmp", &[&number(REGISTER), &number(how), &list(&[value])])
+}
+
+fn expression(name: &str, values: &[&[u8]]) -> Vec<u8> {
+    attribute(1, &list(&[&text(name), &list(values)]))
+}
+
+/// Returns attributes numbered from 1.
+fn list(values: &[&[u8]]) -> Vec<u8> {
+    let numbered = (1..).zip(values).filter(|(_, value)| !value.is_empty());
+    numbered.flat_map(|(place, value)| attribute(place, value)).collect()
+}
+
+/// Returns a number in the byte order of nftables.
+fn number(value: i32) -> [u8; 4] {
+    value.to_be_bytes()
+}
+
+/// Returns the chains and rules of a table as the kernel describes them, without packet counts, and whether the table is
+/// disabled.
+pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
+    let table = text(table);
+    let about = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
+    // The last bit of the flags. The others depend on whether the owner's socket is open.
+    let is_dormant = value(&about, 2).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
+    let mut listing = vec![vec![is_dormant]];
+    for kind in [libc::NFT_MSG_GETCHAIN, libc::NFT_MSG_GETRULE] {
+        let answers = request(kernel, &nft_message(kind, libc::NLM_F_DUMP, &[&table]))?;
+        // The kernel lists the chains of all tables.
+        listing.extend(answers.into_iter().filter(|values| value(values, 1) == Some(&table)));
+    }
+    Ok(listing)
+}
+
+/// Returns the chains, rules and elements of sets of a table as the kernel describes them.
+pub fn contents(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
+    let mut contents = listing(kernel, table)?;
+    let table = text(table);
+    let sets = nft_message(libc::NFT_MSG_GETSET, libc::NLM_F_DUMP, &[&table]);
+    for set in request(kernel, &sets)? {
+        let name = value(&set, 2).unwrap_or_default();
+        let elements = &[&table, name];
+        let elements = nft_message(libc::NFT_MSG_GETSETELEM, libc::NLM_F_DUMP, elements);
+        contents.extend(request(kernel, &elements)?);
+    }
+    Ok(contents)
+}
+
+/// Returns the generation of nftables, which increases with every change to any table.
+pub fn generation(kernel: &Netlink) -> io::Result<u32> {
+    let answers = request(kernel, &nft_message(libc::NFT_MSG_GETGEN, 0, &[]))?.concat();
+    Ok(u32::from_be_bytes(bytes_at(value(&answers, 1).unwrap_or_default(), 0)?))
+}
+
+/// Returns the packets of a counter.
+pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> {
+    let values: [&[u8]; 3] = [&text(table), &text(counter), &number(COUNTER)];
+    let answers = request(kernel, &nft_message(libc::NFT_MSG_GETOBJ, 0, &values))?.concat();
+    // `NFTA_OBJ_DATA`, which contains `NFTA_COUNTER_PACKETS`.
+    let count = value(&answers, 4).and_then(|data| value(data, 2)).unwrap_or_default();
+    Ok(u64::from_be_bytes(bytes_at(count, 0)?))
+}
+
+/// Asks a question. Returns the attributes of the answers, without the header: that changes with each generation.
+fn request(kernel: &Netlink, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+    let answers = kernel.request(messages).map_err(|error| match error.raw_os_error() {
+        // The kernel has no nf_tables, so the question is unknown to it.
+        Some(libc::EINVAL) => io::Error::from_raw_os_error(libc::EOPNOTSUPP),
+        _ => error,
+    })?;
+    Ok(answers.iter().filter_map(|body| body.get(4..)).map(<[u8]>::to_vec).collect())
+}
+
+fn nft_message(kind: i32, flags: i32, values: &[&[u8]]) -> Vec<u8> {
+    let kind = (libc::NFNL_SUBSYS_NFTABLES << 8 | kind) as u16;
+    message(kind, flags, &[&[libc::NFPROTO_INET as u8, 0, 0, 0], &list(values)])
+}

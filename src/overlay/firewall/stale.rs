@@ -1,0 +1,51 @@
+//! Deletes firewall tables that no hushwire keeps.
+//!
+//! They come from earlier versions, from a start with another interface name, and from rule sets that an operator saved
+//! and loaded again. Their rules are old, and would drop the gossip of the present overlay.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use super::nftables;
+use super::{interface_of, is_old, is_ours};
+use crate::control::uapi;
+use crate::overlay::{Overlay, interface, is_hushwires};
+use crate::sys::netlink::{Netlink, octets};
+
+/// Deletes the stale tables beside that of `overlay`. Returns true if none is left.
+///
+/// # Errors
+/// The tables cannot be listed.
+pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
+    let mut is_done = true;
+    for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
+        let name = interface_of(table);
+        let is_stale = is_old(table) || blocks(kernel, table, overlay)?;
+        // Another running hushwire would install its table again, without an end.
+        if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
+            // The `nft` that loads a table of version 0.2 owns it until it ends.
+            is_done &= nftables::delete(kernel, table).is_ok();
+        }
+    }
+    Ok(is_done)
+}
+
+/// Returns true if a table closes addresses of the overlay for an interface that is not in this namespace.
+fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> {
+    let name = interface_of(table);
+    // Without addresses, this is the table for a later start, beside which the other one does no harm.
+    if name == overlay.interface || overlay.addresses.is_empty() {
+        return Ok(false);
+    }
+    let addresses = overlay.addresses.iter().chain(&overlay.routes);
+    let addresses: BTreeSet<_> = addresses.map(|network| octets(network.addr())).collect();
+    // The kernel aligns all values in a listing.
+    let has = |values: &Vec<u8>, length| {
+        values.windows(length).step_by(4).any(|value| addresses.contains(value))
+    };
+    if !nftables::contents(kernel, table)?.iter().any(|values| has(values, 4) || has(values, 16)) {
+        return Ok(false);
+    }
+    let others = interface::all(&Netlink::route()?);
+    Ok(!others.iter().any(|(_, group, _)| is_hushwires(&name, *group)))
+}

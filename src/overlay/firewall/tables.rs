@@ -1,0 +1,122 @@
+//! The firewall tables on their own: at boot, while hushwire does not run, and when it is removed.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use ipnet::IpNet;
+
+use super::nftables;
+use super::{Firewall, table_name};
+use crate::config::DEFAULT_GOSSIP_PORT;
+use crate::overlay::firewall;
+use crate::overlay::routing::{legacy, policy_rules};
+use crate::overlay::{Confined, Error, Overlay, Place};
+use crate::sys::namespace::Namespace;
+use crate::sys::netlink::Netlink;
+
+/// Installs the firewall of an overlay, with or without its interface.
+///
+/// # Errors
+/// The kernel's error.
+pub fn install_firewall(overlay: &Overlay) -> Result<(), Error> {
+    install_confining(overlay, Confined::default())
+}
+
+/// Does the same as [`install_firewall`], with the rules for `strict`.
+pub(crate) fn install_confining(overlay: &Overlay, confined: Confined) -> Result<(), Error> {
+    let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
+    let mut firewall = Firewall::new(&overlay.interface);
+    firewall.confine(confined);
+    let installed = firewall.correct(&kernel, overlay, Vec::new);
+    installed.map(|_| ()).map_err(Error::Firewall)
+}
+
+/// Returns true if the firewall table of an interface exists.
+///
+/// # Errors
+/// The kernel's error.
+pub fn has_firewall(interface: &str) -> Result<bool, Error> {
+    let tables = Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel));
+    tables.map(|all| all.contains(&table_name(interface))).map_err(Error::Firewall)
+}
+
+/// Protects the addresses of an overlay if its configuration has errors. The first start removes this table.
+///
+/// # Errors
+/// The kernel's error.
+pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
+    let tables = Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel));
+    // The table of a running hushwire is more precise; this one would cut off its peers.
+    if tables
+        .map_err(Error::Firewall)?
+        .iter()
+        .any(|table| firewall::is_ours(table) || firewall::is_old(table))
+    {
+        return Ok(());
+    }
+    install_firewall(&Overlay {
+        interface: String::new(),
+        mtu: 0,
+        addresses: BTreeSet::new(),
+        routes: addresses,
+        closed: BTreeSet::new(),
+        behind: BTreeSet::new(),
+        networks: BTreeSet::new(),
+        gossip_ports: vec![DEFAULT_GOSSIP_PORT],
+        allow: None,
+        exceptions: Vec::new(),
+    })
+}
+
+/// Removes the leftovers of hushwire 0.1 in the kernel, and routing rules of interfaces that are gone: in hushwire's own
+/// namespace and the interface's.
+///
+/// # Errors
+/// The kernel's error.
+pub fn remove_legacy(place: &Place) -> Result<(), Error> {
+    let remove = || legacy::remove().and_then(|()| remove_unused_rules());
+    let there = elsewhere(place).map_or(Ok(()), |it| it.inside(remove).and_then(|it| it));
+    remove().and(there).map_err(Error::Firewall)
+}
+
+/// Returns the namespace of an interface if it is another one, and its container has not ended.
+fn elsewhere(place: &Place) -> Option<Namespace> {
+    match place {
+        Place::At(path) => Namespace::open(path).ok(),
+        Place::Of(process, _) => process.namespace().ok()?,
+        _ => None,
+    }
+}
+
+fn remove_unused_rules() -> io::Result<()> {
+    policy_rules::remove(&Netlink::route()?, None)
+}
+
+/// Deletes the firewall table of an interface, in hushwire's own namespace and the interface's. Errors are ignored.
+pub fn remove_firewall(interface: &str, place: &Place) {
+    let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
+    let _ = remove();
+    let _ = elsewhere(place).map(|there| there.inside(remove));
+}
+
+/// Deletes all firewall tables of hushwire, in this namespace and in that of the interface. Returns their names.
+///
+/// `is_running` returns true if a hushwire runs for an interface.
+///
+/// # Errors
+/// Fails if a table belongs to a running hushwire; the others are deleted all the same.
+pub fn remove_firewalls(
+    there: Option<Namespace>,
+    is_running: impl Fn(&str) -> bool + Sync,
+) -> Result<Vec<String>, Error> {
+    let remove = || {
+        let removed = firewall::remove(&Netlink::netfilter()?, None, &is_running);
+        remove_unused_rules()?;
+        removed
+    };
+    let mut removed = remove().map_err(Error::Firewall)?;
+    if let Some(there) = there {
+        removed.extend(there.inside(remove).and_then(|removed| removed).unwrap_or_default());
+    }
+    Ok(removed)
+}

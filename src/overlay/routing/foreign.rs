@@ -1,0 +1,123 @@
+//! The addresses and routes of other interfaces, in the network namespace of the calling thread.
+//!
+//! The firewall closes no prefix that somebody else has.
+
+use std::io;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use crate::config::network::is_specific;
+use crate::overlay::{group, interface};
+use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets, value};
+
+/// Asks for the route itself instead of the way of a packet. Missing in the `libc` crate.
+const RTM_F_FIB_MATCH: u32 = 0x2000;
+
+/// Returns the addresses of other interfaces that are up, except loopback and dummy interfaces, through which no
+/// packet arrives. `is_own` gets the name and group of an interface.
+pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, String)> {
+    let Ok(kernel) = Netlink::route() else { return Vec::new() };
+    interface::all(&kernel)
+        .into_iter()
+        .filter(|(name, group, _)| !is_own(name, *group))
+        .flat_map(|(name, _, addresses)| {
+            addresses.into_iter().map(move |a| (a.addr(), name.clone()))
+        })
+        .collect()
+}
+
+/// Returns true if hushwire made the interface and its name has not changed.
+pub fn is_hushwires(interface: &str, its_group: u32) -> bool {
+    group(interface) == its_group
+}
+
+/// Returns an address in a network, or around it, and the interface that has it.
+///
+/// `overlay` has the names of the overlay interface, which does not count.
+pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
+    let kernel = Netlink::route().ok()?;
+    let overlaps = |address: &IpNet| {
+        let around = address.trunc();
+        network.contains(&address.addr()) || is_specific(&around) && around.contains(network)
+    };
+    let others = interface::all(&kernel).into_iter().filter(|(_, its, _)| !is_in(*its, overlay));
+    others
+        .flat_map(|(name, _, addresses)| addresses.into_iter().map(move |it| (it, name.clone())))
+        .find(|(address, _)| overlaps(address))
+}
+
+/// Returns true if the machine has a network beside the overlay: an interface with a carrier, and an address that a router
+/// or an operator has given.
+pub fn have_network(overlay: &[String]) -> bool {
+    let Ok(kernel) = Netlink::route() else { return true };
+    let is_given = |address: &IpNet| match address.addr() {
+        IpAddr::V4(ip) => !ip.is_link_local(),
+        IpAddr::V6(ip) => !ip.is_unicast_link_local(),
+    };
+    let running = interface::with_flags(&kernel, libc::IFF_UP | libc::IFF_RUNNING);
+    let mut others = running.iter().filter(|(_, its, _)| !is_in(*its, overlay));
+    others.any(|(_, _, addresses)| addresses.iter().any(is_given))
+}
+
+/// Returns true if packets to an address have a way of their own, other than the overlay or a default route.
+pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
+    let find = || {
+        let kernel = Netlink::route()?;
+        let route = route_to(&kernel, address, RTM_F_FIB_MATCH)?;
+        let [_, length] = bytes_at(&route, 0)?;
+        if !IpNet::new(address, length).is_ok_and(|prefix| is_specific(&prefix)) {
+            return Ok(false);
+        }
+        // A route with several ways has no single interface.
+        let way = way(&kernel, &route);
+        Ok::<_, io::Error>(!way.is_some_and(|(_, its_group)| is_in(its_group, overlay)))
+    };
+    // Without any route, the kernel answers with an error.
+    find().unwrap_or(false)
+}
+
+/// Returns true if packets to an address leave through the interface of an overlay.
+pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
+    let find = || {
+        let kernel = Netlink::route().ok()?;
+        way(&kernel, &route_to(&kernel, address, 0).ok()?)
+    };
+    find().is_some_and(|(_, its_group)| is_hushwires(overlay, its_group))
+}
+
+/// Returns the addresses to which packets leave by another interface than the overlay's, each with the name of that one.
+pub fn astray(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<(IpAddr, String)> {
+    let Ok(kernel) = Netlink::route() else { return Vec::new() };
+    let find = |address| {
+        let route = route_to(&kernel, address, 0).ok()?;
+        // Byte 7 is the type. Packets to an address of the machine itself do not leave.
+        let (name, its_group) =
+            way(&kernel, &route).filter(|_| route.get(7) != Some(&libc::RTN_LOCAL))?;
+        (!is_hushwires(overlay, its_group)).then_some((address, name))
+    };
+    addresses.filter_map(find).collect()
+}
+
+fn route_to(kernel: &Netlink, address: IpAddr, flags: u32) -> io::Result<Vec<u8>> {
+    let (family, length) =
+        if address.is_ipv4() { (libc::AF_INET, 32) } else { (libc::AF_INET6, 128) };
+    let header = [&[family as u8, length, 0, 0, 0, 0, 0, 0][..], &flags.to_ne_bytes()].concat();
+    let wanted = attribute(libc::RTA_DST, &octets(address));
+    Ok(kernel.request(&message(libc::RTM_GETROUTE, 0, &[&header, &wanted]))?.concat())
+}
+
+/// Returns name and group of a route's interface.
+fn way(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
+    let index = number(route.get(12..)?, libc::RTA_OIF)?;
+    let link = [[0; 4], index.to_ne_bytes(), [0; 4], [0; 4]].concat();
+    let link = kernel.request(&message(libc::RTM_GETLINK, 0, &[&link])).ok()?.concat();
+    let attributes = link.get(16..)?;
+    let name = String::from_utf8_lossy(value(attributes, libc::IFLA_IFNAME)?);
+    Some((name.trim_end_matches('\0').to_owned(), number(attributes, libc::IFLA_GROUP)?))
+}
+
+/// Returns true if the group is that of one of these interfaces.
+fn is_in(its_group: u32, interfaces: &[String]) -> bool {
+    interfaces.iter().any(|name| is_hushwires(name, its_group))
+}

@@ -1,0 +1,126 @@
+//! IPsec policies that let the packets of the overlay pass.
+//!
+//! The policy of a VPN can contain overlay addresses, and then takes their packets. For IPv4, a setting of the interface
+//! prevents that. For IPv6, the kernel has none for packets that leave. So while a program uses IPsec, each IPv6 address
+//! of this machine's overlay has two policies of its own, which come before those of a VPN:
+//!
+//! ```text
+//! src fd99::1/128 dst ::/0 uid 14646411 dir out priority 0       # the uid stands for the interface
+//! src ::/0 dst fd99::1/128 uid 14646411 dir in priority 0
+//! ```
+
+use std::fs;
+use std::io;
+use std::net::IpAddr;
+
+use crate::overlay::{Overlay, group};
+use crate::sys::netlink::{Netlink, bytes_at, message, octets};
+
+// `linux/xfrm.h`, which the `libc` crate does not have.
+const XFRM_MSG_NEWPOLICY: u16 = 0x13;
+const XFRM_MSG_DELPOLICY: u16 = 0x14;
+const XFRM_MSG_GETPOLICY: u16 = 0x15;
+/// Length of a selector, which says whose packets a policy is for.
+const SELECTOR: usize = 56;
+/// Places of the family and the user in a selector. The kernel keeps the user, and compares it with nothing.
+const FAMILY: usize = 40;
+const USER: usize = 52;
+/// Place of the direction in a policy.
+const DIRECTION: usize = 160;
+const IN: u8 = 0;
+const OUT: u8 = 1;
+
+/// A policy for all packets from or to one address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Policy {
+    selector: [u8; SELECTOR],
+    direction: u8,
+}
+
+impl Policy {
+    fn new(address: IpAddr, direction: u8, group: u32) -> Self {
+        let (address, any) = (octets(address), vec![0; 16]);
+        let (to, from, lengths) =
+            if direction == IN { (address, any, [128, 0]) } else { (any, address, [0, 128]) };
+        let (ports, protocol_and_interface) = ([0; 8], [0; 8]);
+        let family = (libc::AF_INET6 as u16).to_ne_bytes();
+        let parts: [&[u8]; 7] =
+            [&to, &from, &ports, &family, &lengths, &protocol_and_interface, &group.to_ne_bytes()];
+        let mut selector = [0; SELECTOR];
+        selector.iter_mut().zip(parts.concat()).for_each(|(to, byte)| *to = byte);
+        Self { selector, direction }
+    }
+
+    fn read(policy: &[u8]) -> io::Result<Self> {
+        let [direction] = bytes_at(policy, DIRECTION)?;
+        Ok(Self { selector: bytes_at(policy, 0)?, direction })
+    }
+
+    fn is_of(&self, group: u32) -> bool {
+        bytes_at(&self.selector, USER).is_ok_and(|user| user == group.to_ne_bytes())
+    }
+
+    fn is_ipv6(&self) -> bool {
+        let family = (libc::AF_INET6 as u16).to_ne_bytes();
+        bytes_at(&self.selector, FAMILY).is_ok_and(|its| its == family)
+    }
+
+    fn add(&self, kernel: &Netlink) -> io::Result<()> {
+        // No limit in bytes or packets, and none in time. The lowest priority number comes first. Action 0 is to allow.
+        let (limits, times_and_use, priority_and_index) = ([0xff; 32], [0; 64], [0; 8]);
+        let end = [self.direction, 0, 0, 0, 0, 0, 0, 0];
+        let parts: [&[u8]; 5] =
+            [&self.selector, &limits, &times_and_use, &priority_and_index, &end];
+        kernel.request(&message(XFRM_MSG_NEWPOLICY, 0, &parts)).map(|_| ())
+    }
+
+    fn delete(&self, kernel: &Netlink) -> io::Result<()> {
+        let (index, end) = ([0; 4], [self.direction, 0, 0, 0]);
+        let parts: [&[u8]; 3] = [&self.selector, &index, &end];
+        kernel.request(&message(XFRM_MSG_DELPOLICY, 0, &parts)).map(|_| ())
+    }
+}
+
+/// Adds the policies for the IPv6 addresses of an overlay if other programs have some, and deletes them otherwise.
+///
+/// # Errors
+/// The kernel's error.
+pub fn correct(overlay: &Overlay) -> io::Result<()> {
+    let group = group(&overlay.interface);
+    let own = overlay.addresses.iter().map(|own| own.addr()).filter(IpAddr::is_ipv6);
+    let own = own.flat_map(|own| [IN, OUT].map(|direction| Policy::new(own, direction, group)));
+    let own: Vec<_> = own.collect();
+    // This is called twice a second.
+    if own.is_empty() { Ok(()) } else { replace(group, own) }
+}
+
+/// Deletes the policies of an interface.
+///
+/// # Errors
+/// The kernel's error.
+pub fn remove(interface: &str) -> io::Result<()> {
+    replace(group(interface), Vec::new())
+}
+
+fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
+    if !is_in_use() {
+        return Ok(());
+    }
+    let kernel = Netlink::ipsec()?;
+    let all = kernel.request(&message(XFRM_MSG_GETPOLICY, libc::NLM_F_DUMP, &[&[0; 64]]))?;
+    let all = all.iter().map(|policy| Policy::read(policy)).collect::<io::Result<Vec<_>>>()?;
+    let (ours, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.is_of(group));
+    if !others.iter().any(Policy::is_ipv6) {
+        wanted.clear();
+    }
+    wanted.iter().filter(|it| !ours.contains(it)).try_for_each(|new| new.add(&kernel))?;
+    ours.iter().filter(|it| !wanted.contains(it)).try_for_each(|old| old.delete(&kernel))
+}
+
+/// Returns true if the kernel has its part for policies. Opening a socket would load it on a machine without IPsec.
+fn is_in_use() -> bool {
+    let protocol = libc::NETLINK_XFRM.to_string();
+    let sockets = fs::read_to_string("/proc/thread-self/net/netlink").unwrap_or_default();
+    // The kernel's own socket is in the list.
+    sockets.lines().any(|socket| socket.split_whitespace().nth(1) == Some(&protocol))
+}

@@ -1,0 +1,141 @@
+//! The routing rule that puts the overlay before the routes of any VPN.
+//!
+//! A VPN brings rules that stand before the main routing table, and its routes can contain overlay addresses. So the
+//! routes to single overlay addresses also stand in a table of their own, which the kernel looks at first. It has no
+//! other route, and packets to all other addresses go on to the next rule.
+//!
+//! ```text
+//! 0:      from all lookup local
+//! 5000:   from all lookup 25234157 proto 108     # routes through hush0 alone
+//! 5270:   from all lookup 52                     # Tailscale
+//! 32766:  from all lookup main
+//! ```
+
+use std::io;
+
+use crate::overlay::group;
+use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, value};
+
+/// The protocol number of the rules (`FRA_PROTOCOL`), which no other program has.
+const PROTOCOL: u8 = 108;
+/// The highest priority number of a rule. The rules of Tailscale begin at 5210.
+const PRIORITY: u32 = 5000;
+
+// Missing in the `libc` crate.
+const FRA_PRIORITY: u16 = 6;
+const FRA_TABLE: u16 = 15;
+const FRA_PROTOCOL: u16 = 21;
+const FR_ACT_TO_TBL: u8 = 1;
+
+/// Length of a rule's header.
+const HEADER: usize = 12;
+
+/// Returns the number of the routing table for an interface of hushwire.
+pub fn table(interface: &str) -> u32 {
+    // Operators number their own tables below 256.
+    1 << 24 | group(interface)
+}
+
+/// One routing rule, as the kernel describes it.
+struct Rule(Vec<u8>);
+
+impl Rule {
+    fn attributes(&self) -> &[u8] {
+        self.0.get(HEADER..).unwrap_or_default()
+    }
+
+    /// Returns its priority number. The kernel leaves out 0.
+    fn priority(&self) -> u32 {
+        number(self.attributes(), FRA_PRIORITY).unwrap_or_default()
+    }
+
+    fn table(&self) -> Option<u32> {
+        number(self.attributes(), FRA_TABLE)
+    }
+
+    /// Returns true if a hushwire made the rule.
+    fn is_hushwires(&self) -> bool {
+        value(self.attributes(), FRA_PROTOCOL) == Some(&[PROTOCOL])
+    }
+
+    fn delete(&self, kernel: &Netlink) -> io::Result<()> {
+        match kernel.request(&message(libc::RTM_DELRULE, 0, &[&self.0])) {
+            // Another program has deleted it in the meantime.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            deleted => deleted.map(|_| ()),
+        }
+    }
+}
+
+/// Returns the rules of an address family in the order in which the kernel follows them. Returns `None` if the kernel
+/// has no rules, or not this family.
+fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
+    let list = message(libc::RTM_GETRULE, libc::NLM_F_DUMP, &[&[family], &[0; HEADER - 1]]);
+    match kernel.request(&list) {
+        Err(error) => match error.raw_os_error() {
+            Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT) => Ok(None),
+            _ => Err(error),
+        },
+        Ok(rules) => Ok(Some(rules.into_iter().map(Rule).collect())),
+    }
+}
+
+/// Puts the rule for an interface before those of all other programs. Returns true if this changed anything, and `None`
+/// if the kernel has no rules, or not this address family.
+///
+/// A rule that is added without a number gets the place before all others, as those of `wg-quick` do. So this must be
+/// called again when rules have changed.
+///
+/// # Errors
+/// The kernel's error.
+pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Option<bool>> {
+    let Some(rules) = rules(kernel, family)? else { return Ok(None) };
+    let table = table(interface);
+    let (ours, others): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.is_hushwires());
+    // Number 0 is for the machine's own addresses.
+    let first = others.iter().map(|rule| rule.priority()).filter(|priority| *priority > 0).min();
+    let wanted = first.map_or(PRIORITY, |first| PRIORITY.min(first - 1));
+    let ours = ours.into_iter().filter(|rule| rule.table() == Some(table));
+    let (right, former): (Vec<_>, Vec<_>) = ours.partition(|rule| rule.priority() == wanted);
+    if right.is_empty() {
+        let header = [family, 0, 0, 0, 0, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0];
+        let new = [
+            attribute(FRA_PRIORITY, &wanted.to_ne_bytes()),
+            attribute(FRA_TABLE, &table.to_ne_bytes()),
+            attribute(FRA_PROTOCOL, &[PROTOCOL]),
+        ];
+        let flags = libc::NLM_F_CREATE | libc::NLM_F_EXCL;
+        kernel.request(&message(libc::RTM_NEWRULE, flags, &[&header, &new.concat()]))?;
+    }
+    // Delete the former rule last, so that a packet always finds one.
+    former.iter().try_for_each(|rule| rule.delete(kernel))?;
+    Ok(Some(right.is_empty() || !former.is_empty()))
+}
+
+/// Deletes the rules for an interface, or with `None` all that lead to no route any more.
+///
+/// # Errors
+/// The kernel's error.
+pub fn remove(kernel: &Netlink, interface: Option<&str>) -> io::Result<()> {
+    for family in [libc::AF_INET as u8, libc::AF_INET6 as u8] {
+        for rule in rules(kernel, family)?.unwrap_or_default().iter().filter(|it| it.is_hushwires())
+        {
+            let is_meant = match interface {
+                Some(interface) => rule.table() == Some(table(interface)),
+                None => !has_routes(kernel, rule.table().unwrap_or_default())?,
+            };
+            if is_meant {
+                rule.delete(kernel)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if a routing table has a route of any family.
+fn has_routes(kernel: &Netlink, table: u32) -> io::Result<bool> {
+    let table = attribute(libc::RTA_TABLE, &table.to_ne_bytes());
+    let list = message(libc::RTM_GETROUTE, libc::NLM_F_DUMP, &[&[0; 12], &table]);
+    let routes = kernel.request(&list)?;
+    Ok(routes.iter().any(|route| bytes_at::<12>(route, 0).is_ok()))
+}

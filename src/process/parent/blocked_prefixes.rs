@@ -1,0 +1,130 @@
+//! The prefixes that stay closed beside the tunnel, although no machine in the configuration has them.
+//!
+//! Alertmanagers tell each other about members. So each of them also talks to a machine that was removed from the file
+//! here, or that is not in it yet.
+
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+use tracing::{info, warn};
+
+use super::state_dir::last_known_good::Kept;
+use super::state_dir::removed::Removed;
+use crate::config::Config;
+use crate::overlay::routing::foreign;
+use crate::process::join;
+use crate::sys::netlink::ChangeMonitor;
+
+/// Keeps track of these prefixes while other interfaces come and go.
+pub(super) struct Closed {
+    removed: Removed,
+    /// The names that the overlay interface has had. A reload to another name keeps the old interface for a moment.
+    interfaces: Vec<String>,
+    /// The networks of the overlay.
+    networks: Vec<IpNet>,
+    /// The networks among them that stay open, each with the reason.
+    open: Vec<String>,
+    /// `None` if the kernel sends no notifications: then each look counts.
+    changes: Option<ChangeMonitor>,
+}
+
+impl Closed {
+    pub(super) fn new(kept: &Kept) -> Self {
+        let changes = ChangeMonitor::subscribe();
+        let changes = changes.inspect_err(|error| warn!(%error, "no notifications about routes"));
+        Self {
+            removed: Removed::read(kept),
+            interfaces: Vec::new(),
+            networks: Vec::new(),
+            open: Vec::new(),
+            changes: changes.ok(),
+        }
+    }
+
+    /// Returns the prefixes that are closed with another configuration.
+    pub(super) fn declare(&mut self, config: &Config) -> BTreeSet<IpNet> {
+        if !self.interfaces.contains(&config.interface.name) {
+            self.interfaces.push(config.interface.name.clone());
+        }
+        self.removed.update(config);
+        self.close(config)
+    }
+
+    /// Returns the addresses of removed machines.
+    pub(super) fn removed(&self) -> &Removed {
+        &self.removed
+    }
+
+    /// Returns the reasons why networks of the overlay stay open.
+    pub(super) fn open(&self) -> &[String] {
+        &self.open
+    }
+
+    /// Returns to a configuration and its removed machines, after another one was refused.
+    pub(super) fn restore(&mut self, config: &Config, removed: Removed) -> BTreeSet<IpNet> {
+        self.removed = removed;
+        self.close(config)
+    }
+
+    fn close(&mut self, config: &Config) -> BTreeSet<IpNet> {
+        self.networks.clone_from(&config.network);
+        self.save();
+        self.present()
+    }
+
+    /// Returns the closed prefixes if an address or a route of the machine has changed.
+    pub(super) fn look(&mut self) -> Option<BTreeSet<IpNet>> {
+        let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
+        has_changed.then(|| self.present())
+    }
+
+    fn present(&mut self) -> BTreeSet<IpNet> {
+        let Self { removed, interfaces, networks, open, .. } = self;
+        let released = removed.release(|address| foreign::have_route(address, interfaces));
+        let (closed, reasons) = split(networks, interfaces);
+        *open = reasons;
+        if !released.is_empty() {
+            info!(addresses = %join(&released), "another interface has a route to addresses of removed machines: open");
+            self.save();
+        }
+        let removed = self.removed.addresses().iter().map(|address| IpNet::from(*address));
+        closed.into_iter().chain(removed).collect()
+    }
+
+    fn save(&mut self) {
+        if let Err(error) = self.removed.write() {
+            let path = self.removed.path().display();
+            warn!(%error, "cannot write {path}: after a restart, gossip to removed machines may leave in clear");
+        }
+    }
+}
+
+/// Returns the networks that are closed, and the reasons why others are not.
+fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<String>) {
+    let (mut closed, mut open) = (Vec::new(), Vec::new());
+    for network in networks {
+        match foreign::owner(network, interfaces) {
+            None => closed.push(*network),
+            Some((address, name)) => open.push(format!(
+                "{network} is not closed beside the tunnel, because {name} has {address}; choose a network for the \
+                 overlay that no interface has"
+            )),
+        }
+    }
+    (closed, open)
+}
+
+/// Returns the reasons why networks of the overlay are not closed. `interfaces` has the names of the overlay interface.
+pub fn open_networks(config: &Config, interfaces: &[String]) -> Vec<String> {
+    split(&config.network, interfaces).1
+}
+
+/// Returns the prefixes that are closed while hushwire does not run. Writes nothing.
+pub fn closed_without_hushwire(config: &Config, kept: &Kept) -> BTreeSet<IpNet> {
+    let mut removed = Removed::read(kept);
+    removed.update(config);
+    let interface = std::slice::from_ref(&config.interface.name);
+    removed.release(|address| foreign::have_route(address, interface));
+    let removed = removed.addresses().iter().map(|address| IpNet::from(*address));
+    split(&config.network, interface).0.into_iter().chain(removed).collect()
+}

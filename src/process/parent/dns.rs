@@ -1,0 +1,70 @@
+//! Starts the processes that find the addresses of peers' names, because the worker may start none.
+//!
+//! The worker reads their output. It comes from the network, so the parent reads no byte of it.
+
+use std::io;
+use std::os::fd::AsFd;
+
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::active::Serving;
+use crate::config::{Config, Host, PeerEndpoint};
+use crate::process::channel::{NameOf, ToWorker};
+use crate::process::resolver::{self, Question};
+
+/// The most processes at once. The worker asks for fewer.
+const MOST: usize = 64;
+
+/// The running processes.
+#[derive(Default)]
+pub(super) struct Names {
+    /// Each with the time at which it is killed.
+    running: Vec<(Question, Instant)>,
+    /// The process id of the worker that has asked last.
+    worker: u32,
+}
+
+impl Names {
+    /// Starts a process for the name of a peer, and gives its output to the worker.
+    pub(super) fn resolve(&mut self, serving: &Serving, name: NameOf) {
+        let Some(worker) = &serving.worker else { return };
+        if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
+            // Nobody reads the answers to the last worker any more.
+            let now = Instant::now();
+            self.running.iter_mut().for_each(|(_, end)| *end = now);
+        }
+        let output = self.start(&serving.config, name);
+        let output = output.inspect_err(|error| warn!(%error, "cannot resolve the name of a peer"));
+        let output = output.ok();
+        let fds: Vec<_> = output.iter().map(AsFd::as_fd).collect();
+        worker.send(&ToWorker::Resolving(name), &fds);
+    }
+
+    fn start(&mut self, config: &Config, name: NameOf) -> io::Result<io::PipeReader> {
+        self.end_late();
+        let endpoint =
+            config.peers.get(name.peer).and_then(|peer| peer.endpoints.get(name.endpoint));
+        let Some(PeerEndpoint { host: Host::Name(name), .. }) = endpoint else {
+            return Err(io::Error::other("it has none"));
+        };
+        let now = Instant::now();
+        // Those that were killed may not have ended yet.
+        if self.running.iter().filter(|(_, end)| *end > now).count() >= MOST {
+            return Err(io::Error::other("too many name servers do not answer"));
+        }
+        let (answer, output) = io::pipe()?;
+        self.running.push((Question::start(name, output)?, now + resolver::LIMIT));
+        Ok(answer)
+    }
+
+    /// Kills the processes that take too long, and forgets those that have ended.
+    pub(super) fn end_late(&mut self) {
+        self.running.retain_mut(|(question, end)| {
+            if *end <= Instant::now() {
+                question.kill();
+            }
+            !question.has_ended()
+        });
+    }
+}

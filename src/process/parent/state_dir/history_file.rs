@@ -1,0 +1,71 @@
+//! The file with the record of earlier outages, beside the last configuration that worked.
+//!
+//! The worker writes it, but may not open it. The parent adds the time at which hushwire ends, and reads nothing.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use tracing::info;
+
+use super::last_known_good::Kept;
+use crate::health::history::slots::{LIFE, REPLACED, STOPPED, write};
+use crate::process::clock::unix_time;
+
+/// The record of one configuration file.
+pub(crate) struct Record {
+    path: PathBuf,
+    /// `None` before the first worker.
+    file: Option<File>,
+}
+
+impl Record {
+    pub(crate) fn beside(kept: &Kept) -> Self {
+        Self { path: kept.path().with_extension("record"), file: None }
+    }
+
+    /// Returns the file for the next worker. Where none can be made, as in a container without a volume, it is in memory,
+    /// and lasts as long as this process.
+    pub(crate) fn open(&mut self) -> Option<&File> {
+        let is_first = self.file.is_none();
+        match open(&self.path) {
+            Ok(file) => self.file = Some(file),
+            Err(error) if is_first => {
+                let path = self.path.display();
+                info!(%error, "no record of outages in {path}: a restart will forget them");
+                self.file = memfd_create("record", MemfdFlags::CLOEXEC).ok().map(File::from);
+            }
+            Err(_) => {}
+        }
+        if !is_first {
+            self.write(REPLACED);
+        }
+        self.file.as_ref()
+    }
+
+    /// Writes that hushwire ends.
+    pub(crate) fn end(&self) {
+        self.write(STOPPED);
+    }
+
+    fn write(&self, life: &str) {
+        if let Some(file) = &self.file {
+            // Without it, the last sign of life of the worker counts.
+            let _ = write(file, LIFE, &format!("{life} {}", unix_time() as u64));
+        }
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
+    }
+    let flags = libc::O_NONBLOCK | libc::O_NOFOLLOW;
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false).mode(0o644).custom_flags(flags);
+    let file = options.open(path)?;
+    let is_file = file.metadata()?.is_file();
+    if is_file { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
+}

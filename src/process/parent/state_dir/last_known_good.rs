@@ -1,0 +1,80 @@
+//! A copy of the last configuration that worked, for a start with a faulty file.
+//!
+//! Otherwise, one faulty file on all machines would end the cluster at their next reboot.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use crate::config::strict;
+use crate::sys::file;
+
+/// The directory of the copy without systemd, which passes its own.
+const DIRECTORY: &str = "/var/lib/hushwire";
+
+/// The copy of a configuration file.
+#[derive(Clone, Debug)]
+pub struct Kept(PathBuf);
+
+impl Kept {
+    /// Returns the copy that belongs to a configuration file. `directory` is `$STATE_DIRECTORY`.
+    pub fn of(config: &Path, directory: Option<&Path>) -> Self {
+        let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+        let name = config.to_string_lossy().trim_start_matches('/').replace('/', "-");
+        Self(directory.unwrap_or(Path::new(DIRECTORY)).join(name))
+    }
+
+    /// Returns the path of the copy.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Returns the last configuration that worked, if there is one.
+    pub fn read(&self) -> Option<String> {
+        let text = file::read(&self.0, file::MOST).ok()?;
+        str::from_utf8(&text).ok().map(strict::reveal)
+    }
+
+    /// Replaces the copy by a configuration that works.
+    ///
+    /// # Errors
+    /// The configuration was not copied. An older copy is gone then, unless its directory cannot be written to.
+    pub fn write(&self, text: &str) -> io::Result<()> {
+        if self.read().as_deref() == Some(text) {
+            return Ok(());
+        }
+        let text = &strict::hide(text);
+        replace(&self.0, text).or_else(|error| {
+            // On a full disk, there is still the space of the older copy. That must not stay: it may have the key of a
+            // machine that was removed.
+            overwrite(&self.0, text.as_bytes()).map_err(|_| {
+                let _ = fs::remove_file(&self.0);
+                error
+            })
+        })
+    }
+}
+
+/// Writes a file of the state directory, which is never incomplete.
+///
+/// # Errors
+/// Fails if the directory cannot be written to, or the disk is full. The file is as before.
+pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
+    // The file contains no secret, and the boot unit reads it as another user.
+    file::replace(path, text.as_bytes(), 0o644)
+}
+
+/// Writes over the bytes of a file, which takes no space if the new text is not longer.
+fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
+    let file = fs::File::options().write(true).open(path)?;
+    let Some((first, rest)) = text.split_first() else { return file.set_len(0) };
+    // With this byte, the file is no TOML: if the machine fails now, nothing reads half of a configuration.
+    file.write_all_at(b"\0", 0)?;
+    file.sync_data()?;
+    file.write_all_at(rest, 1)?;
+    file.set_len(text.len() as u64)?;
+    file.sync_data()?;
+    file.write_all_at(&[*first], 0)?;
+    file.sync_all()
+}

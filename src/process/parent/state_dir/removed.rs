@@ -1,0 +1,177 @@
+//! The overlay addresses of removed machines, in a file beside the last configuration that worked.
+//!
+//! Alertmanager remembers a member for hours, and goes on sending to it. Nothing for these addresses may leave in
+//! clear, also after a restart of the machine.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use ipnet::IpNet;
+
+use super::last_known_good::{self, Kept};
+use crate::config::{self, Config};
+use crate::sys::file;
+
+/// The oldest addresses beyond this number are opened.
+const MOST: usize = 1000;
+/// No list is longer, in bytes.
+const SIZE_MAX: usize = 64 << 10;
+const HEADER: &str = "\
+# Overlay addresses that no machine in the configuration has any more. The firewall drops packets for them,
+# because Alertmanager remembers a removed member for hours. To use such an address for something else, delete
+# its line, then run `hushwire reload`.
+";
+
+/// The list of one configuration file.
+#[derive(Clone, Debug)]
+pub struct Removed {
+    path: PathBuf,
+    /// The oldest first.
+    addresses: Vec<IpAddr>,
+    /// The overlay addresses of the last configuration.
+    earlier: Vec<IpNet>,
+    /// True if the file has the list. Then the file counts, which an operator may change.
+    is_written: bool,
+}
+
+impl Removed {
+    /// Reads the list, and the last configuration that worked: a machine may be removed while hushwire is stopped.
+    pub(crate) fn read(kept: &Kept) -> Self {
+        let parse = |text: String| config::parse_for_all(&text, kept.path());
+        let last = kept.read().and_then(|text| parse(text).ok());
+        Self {
+            path: Self::path_beside(kept),
+            addresses: Vec::new(),
+            earlier: last.iter().flat_map(Config::single_addresses).collect(),
+            is_written: true,
+        }
+    }
+
+    /// Returns the path of the list that belongs to a configuration file.
+    pub fn path_beside(kept: &Kept) -> PathBuf {
+        kept.path().with_extension("removed")
+    }
+
+    /// Returns the addresses in the file.
+    pub fn listed(kept: &Kept) -> Vec<IpNet> {
+        read(&Self::path_beside(kept)).into_iter().map(IpNet::from).collect()
+    }
+
+    /// Returns the path of the list.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the addresses.
+    pub(crate) fn addresses(&self) -> &[IpAddr] {
+        &self.addresses
+    }
+
+    /// Adds the addresses that only the last configuration has, and deletes those that the new one has again.
+    pub(crate) fn update(&mut self, config: &Config) {
+        if self.is_written {
+            self.addresses = read(&self.path);
+        }
+        let present: Vec<_> = config.peers.iter().flat_map(|peer| &peer.allowed_ips).collect();
+        let is_present = |address: IpAddr| {
+            present.iter().any(|net| net.contains(&address))
+                || config.interface.address.iter().any(|own| own.addr() == address)
+        };
+        let new = std::mem::replace(&mut self.earlier, config.single_addresses().collect());
+        self.addresses.extend(new.iter().map(IpNet::addr));
+        let mut known = BTreeSet::new();
+        self.addresses.retain(|address| !is_present(*address) && known.insert(*address));
+        self.addresses.drain(..self.addresses.len().saturating_sub(MOST));
+    }
+
+    /// Deletes the addresses that others have. Returns them.
+    pub(crate) fn release(&mut self, is_of_others: impl Fn(IpAddr) -> bool) -> Vec<IpAddr> {
+        self.addresses.extract_if(.., |address| is_of_others(*address)).collect()
+    }
+
+    /// Writes the list, unless the file has it.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be written to. The list then counts until the process ends.
+    pub(crate) fn write(&mut self) -> io::Result<()> {
+        self.is_written = read(&self.path) == self.addresses;
+        if !self.is_written {
+            let lines = self.addresses.iter().map(|address| format!("{address}\n"));
+            last_known_good::replace(
+                &self.path,
+                &(HEADER.to_owned() + &lines.collect::<String>()),
+            )?;
+            self.is_written = true;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the addresses in a list. Other lines are comments.
+fn read(path: &Path) -> Vec<IpAddr> {
+    // A missing list is empty.
+    let bytes = file::read(path, SIZE_MAX).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    text.lines().filter_map(|line| line.trim().parse().ok()).take(MOST).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::tunnel::PrivateKey;
+
+    /// Returns the configuration with these machines.
+    fn file(machines: &[u8]) -> String {
+        let block = |machine: &u8| {
+            let key = PrivateKey::from_random([*machine; 32]).public_key();
+            format!("[[peer]]\npublic_key = \"{key}\"\nallowed_ips = [\"10.99.0.{machine}\"]\n")
+        };
+        machines.iter().map(block).collect()
+    }
+
+    fn parse(machines: &[u8]) -> Config {
+        config::parse_for_all(&file(machines), Path::new("t.toml")).unwrap()
+    }
+
+    /// Returns the last byte of each address after another configuration.
+    fn after(removed: &mut Removed, machines: &[u8]) -> Vec<u8> {
+        removed.update(&parse(machines));
+        let last = |address: &IpAddr| address.to_string().rsplit('.').next()?.parse().ok();
+        removed.addresses().iter().filter_map(last).collect()
+    }
+
+    #[test]
+    fn address_stays_in_the_list_until_a_file_has_it_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let kept = Kept::of(Path::new("t.toml"), Some(directory.path()));
+        kept.write(&file(&[1, 2, 3])).unwrap();
+        // The machine was removed while hushwire was stopped.
+        let mut removed = Removed::read(&kept);
+        assert_eq!(after(&mut removed, &[1, 2]), [3]);
+        removed.write().unwrap();
+        kept.write(&file(&[1, 2])).unwrap();
+        let mut removed = Removed::read(&kept);
+        assert_eq!(after(&mut removed, &[1]), [3, 2]);
+        removed.write().unwrap();
+        assert_eq!(after(&mut removed, &[1, 3]), [2]);
+        removed.write().unwrap();
+        // An operator deletes the list.
+        fs::remove_file(removed.path()).unwrap();
+        assert_eq!(after(&mut removed, &[1]), [3]);
+    }
+
+    #[test]
+    fn list_counts_although_it_cannot_be_written() {
+        let kept = Kept::of(Path::new("t.toml"), Some(Path::new("/dev/null")));
+        let mut removed = Removed::read(&kept);
+        assert!(after(&mut removed, &[1, 2]).is_empty());
+        for _ in 0..2 {
+            assert_eq!(after(&mut removed, &[1]), [2]);
+            assert!(removed.write().is_err());
+        }
+    }
+}

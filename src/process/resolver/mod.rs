@@ -1,0 +1,120 @@
+//! Finds the addresses of a name as every other program on the machine does, by `getent ahosts`.
+//!
+//! The C library's resolver knows several name servers, mDNS and the other sources of nsswitch.conf(5). The packaged
+//! program is static and has none of that. A name server can also answer late or never, or with a datagram that attacks the
+//! resolver. So each question has a process of its own, which has no key and no capability.
+
+mod dns;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use crate::sys::end_with_starter;
+
+/// The longest time for an answer. The C library asks three silent name servers for 5 s each before it asks again.
+pub const LIMIT: Duration = Duration::from_secs(20);
+/// The most bytes of an answer that are read.
+pub const MOST: u64 = 16 << 10;
+/// The status of `getent` for a name without an address. It is the same if no name server answers.
+const NOT_FOUND: i32 = 2;
+
+/// A process that finds the addresses of one name. It is killed when this is dropped, without waiting for its end.
+#[derive(Debug)]
+pub struct Question(Child);
+
+impl Question {
+    /// Starts `hushwire resolve-endpoint`, which writes the addresses to `output`.
+    ///
+    /// # Errors
+    /// Fails if the process cannot be started.
+    pub fn start(name: &str, output: impl Into<Stdio>) -> io::Result<Self> {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("hushwire").args(["resolve-endpoint", "--", name]);
+        command.stdin(Stdio::null()).stdout(output).stderr(Stdio::null());
+        end_with_starter(&mut command).spawn().map(Self)
+    }
+
+    /// Returns true if the process has ended.
+    pub fn has_ended(&mut self) -> bool {
+        !matches!(self.0.try_wait(), Ok(None))
+    }
+
+    /// Kills the process, and `getent` with it.
+    pub fn kill(&mut self) {
+        // It may have ended.
+        let _ = self.0.kill();
+    }
+}
+
+impl Drop for Question {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Returns the addresses in the output of `hushwire resolve-endpoint`, in order of preference.
+pub fn addresses(output: &[u8], port: u16) -> Vec<SocketAddr> {
+    let text = String::from_utf8_lossy(output);
+    // The last line may be cut.
+    let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let first_words = lines.filter_map(|line| line.split_whitespace().next());
+    let mut seen = BTreeSet::new();
+    first_words.filter_map(|word| address(word, port)).filter(|it| seen.insert(*it)).collect()
+}
+
+/// Parses an address. A link-local one has the number of its interface, such as `fe80::1%2`.
+fn address(text: &str, port: u16) -> Option<SocketAddr> {
+    match text.parse::<IpAddr>() {
+        Ok(address) => Some(SocketAddr::new(address.to_canonical(), port)),
+        Err(_) => format!("[{text}]:{port}").parse().ok(),
+    }
+}
+
+/// Prints the addresses of a name to standard output, by `getent` or, where there is none, by this program's own C library.
+///
+/// Returns false if there are none.
+pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
+    let mut getent = Command::new("getent");
+    getent.args(["ahosts", name]).stderr(Stdio::null());
+    match end_with_starter(&mut getent).status() {
+        Ok(status) if status.success() => return Ok(true),
+        Ok(status) if status.code() == Some(NOT_FOUND) => return Ok(false),
+        // Other C libraries have a `getent` without `ahosts`.
+        _ => {}
+    }
+    let found = (name, 0).to_socket_addrs().map(Vec::from_iter).unwrap_or_default();
+    // An address without its port, but with the number of its interface.
+    let text = |address: &SocketAddr| {
+        let text = address.to_string();
+        let address = text.rsplit_once(':').map_or("", |(address, _)| address);
+        address.trim_matches(['[', ']']).to_owned()
+    };
+    let mut found: Vec<_> = found.iter().map(text).collect();
+    if found.is_empty() {
+        found = dns::addresses(name).iter().map(IpAddr::to_string).collect();
+    }
+    for address in &found {
+        writeln!(out, "{address}")?;
+    }
+    Ok(!found.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_address_of_the_output_is_returned_once_and_in_order() {
+        let output =
+            b"2001:db8::2     STREAM machine2\n2001:db8::2     DGRAM  \nfe80::1%2 STREAM \n\
+                       ::ffff:192.0.2.3 RAW\n192.0.2.2 STREAM\nnonsense\n\n192.0.2.2\n192.0.2.1";
+        let expected = ["[2001:db8::2]:7", "[fe80::1%2]:7", "192.0.2.3:7", "192.0.2.2:7"]
+            .map(|it| it.parse().unwrap());
+        assert_eq!(addresses(output, 7), expected);
+        assert_eq!(addresses(b"", 7), []);
+    }
+}

@@ -1,0 +1,125 @@
+//! Notices the end of the container that shares its network namespace with hushwire.
+//!
+//! Docker then removes the interfaces, and gives the next container another namespace. hushwire keeps the old
+//! one alive and is alone in it. A network card that was unplugged returns to the same namespace, so its loss
+//! does not count.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::time::Duration;
+
+use tokio::io::unix::AsyncFd;
+use tokio::time::{Instant, timeout_at};
+use tracing::{error, info, warn};
+
+use crate::sys::netlink::{Link, LinkMonitor};
+use crate::sys::readable;
+
+/// Time from the loss of the last interface to the end of hushwire. Docker needs half a second to restart the
+/// container. It starts hushwire only once, and that fails if the container is not running yet.
+const DELAY: Duration = Duration::from_secs(2);
+
+/// The interfaces through which datagrams can leave.
+pub(super) struct Interfaces {
+    /// `None` if the kernel sends no notifications.
+    monitor: Option<AsyncFd<LinkMonitor>>,
+    known: BTreeMap<u32, Link>,
+    /// The last interface after its removal, and when hushwire ends unless there is another one by then.
+    lost: Option<(String, Instant)>,
+}
+
+impl Interfaces {
+    /// Subscribes to notifications. Must run inside a tokio runtime.
+    pub(super) fn watch() -> Self {
+        let monitor = LinkMonitor::subscribe().and_then(readable);
+        let monitor =
+            monitor.inspect_err(|error| warn!(%error, "no notifications about interfaces")).ok();
+        Self { monitor, known: BTreeMap::new(), lost: None }
+    }
+
+    /// Waits until the container has ended, and returns the name of its last interface.
+    ///
+    /// Dropping the future loses no notification.
+    pub(super) async fn container_end(&mut self) -> String {
+        while let Some(monitor) = &self.monitor {
+            let ready = match &self.lost {
+                None => monitor.readable().await,
+                Some((name, until)) => match timeout_at(*until, monitor.readable()).await {
+                    Ok(ready) => ready,
+                    Err(_) => return name.clone(),
+                },
+            };
+            let links = ready.and_then(|mut ready| {
+                let links = monitor.get_ref().read();
+                ready.clear_ready();
+                links
+            });
+            match links {
+                Ok(links) => links.into_iter().for_each(|link| self.update(link)),
+                Err(error) => {
+                    warn!(%error, "no more notifications about interfaces");
+                    self.monitor = None;
+                }
+            }
+        }
+        pending().await
+    }
+
+    fn update(&mut self, link: Link) {
+        if link.name == "lo" || link.kind.as_deref() == Some("tun") {
+            return;
+        }
+        if link.is_gone {
+            let Some(gone) = self.known.remove(&link.index) else { return };
+            if self.known.is_empty() && gone.kind.is_some() {
+                error!(interface = gone.name, "the last interface of the underlay was removed");
+                self.lost = Some((gone.name, Instant::now() + DELAY));
+            }
+            return;
+        }
+        if self.lost.take().is_some() {
+            info!("the underlay has an interface again");
+        }
+        self.known.insert(link.index, link);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn link(index: u32, kind: Option<&str>) -> Link {
+        let name = format!("if{index}");
+        Link { index, name, kind: kind.map(str::to_owned), is_gone: false }
+    }
+
+    fn interfaces(known: Vec<Link>) -> Interfaces {
+        let mut interfaces = Interfaces { monitor: None, known: BTreeMap::new(), lost: None };
+        for link in known {
+            interfaces.update(link);
+        }
+        interfaces
+    }
+
+    fn has_ended_without(interfaces: &mut Interfaces, index: u32) -> bool {
+        interfaces.update(Link { is_gone: true, ..link(index, None) });
+        interfaces.lost.is_some()
+    }
+
+    #[test]
+    fn container_has_ended_when_its_last_interface_is_gone() {
+        let veth = |index| link(index, Some("veth"));
+        let mut container = interfaces(vec![link(2, Some("tun")), veth(14), veth(16)]);
+        assert!(!has_ended_without(&mut container, 14));
+        assert!(has_ended_without(&mut container, 16));
+        container.update(veth(18));
+        assert!(container.lost.is_none(), "the container is back");
+    }
+
+    #[test]
+    fn removed_network_card_does_not_count() {
+        let mut machine = interfaces(vec![link(2, None), link(3, Some("bridge"))]);
+        assert!(!has_ended_without(&mut machine, 3));
+        assert!(!has_ended_without(&mut machine, 2));
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds the addresses of the endpoints whose host is a name, and again when a peer does not answer.
+//!
+//! Each name has a task, so that one that takes long holds up no other. The last addresses stay in use while the name server
+//! is unreachable. The device gets all addresses of a peer, and tries them in turn.
+
+use std::collections::HashSet;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe::Receiver;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep_until, timeout};
+use tracing::{debug, warn};
+
+use crate::config::{self, Config, Host, PeerEndpoint, Protocol};
+use crate::process::channel::{FromWorker, Link, NameOf};
+use crate::process::resolver;
+use crate::tunnel::PublicKey;
+
+/// Time between the first two questions for a name. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause. After a power cut, the name server can be the last machine that starts.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// The most names that are resolved at once. Each takes a process.
+const AT_ONCE: usize = 32;
+
+/// The addresses of one name.
+#[derive(Debug)]
+pub(crate) struct Resolved {
+    pub(crate) peer: PublicKey,
+    name: NameOf,
+    /// At least one, in order of preference (RFC 6724, sorted by the system's resolver).
+    pub(crate) addresses: Vec<SocketAddr>,
+}
+
+/// The names of the endpoints in the configuration.
+pub(crate) struct Names(Vec<Name>);
+
+struct Name {
+    peer: PublicKey,
+    at: NameOf,
+    addresses: Vec<SocketAddr>,
+    /// Requests another question.
+    again: Arc<Notify>,
+    /// Takes the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
+    outputs: UnboundedSender<Option<OwnedFd>>,
+    task: AbortHandle,
+}
+
+impl Drop for Name {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Names {
+    /// Starts to resolve the names of a configuration. Their addresses go to `answers`.
+    pub(crate) fn new(
+        config: &Config,
+        link: &Arc<Link>,
+        answers: &UnboundedSender<Resolved>,
+    ) -> Self {
+        let permits = Arc::new(Semaphore::new(AT_ONCE));
+        let mut names = Vec::new();
+        for (index, peer) in config.peers.iter().enumerate() {
+            for (endpoint, PeerEndpoint { host, port, .. }) in peer.endpoints.iter().enumerate() {
+                let Host::Name(host) = host else { continue };
+                let (outputs, output) = unbounded_channel();
+                let (at, port) = (NameOf { peer: index, endpoint }, *port);
+                let asker =
+                    Asker { at, port, link: link.clone(), permits: permits.clone(), output };
+                let again = Arc::new(Notify::new());
+                let (peer, addresses) = (peer.public_key, Vec::new());
+                let task = keep(asker, host.clone(), peer, again.clone(), answers.clone());
+                let task = tokio::spawn(task).abort_handle();
+                names.push(Name { peer, at, addresses, again, outputs, task });
+            }
+        }
+        Self(names)
+    }
+
+    /// Resolves the names of a peer again, if it has some: they may have other addresses.
+    pub(crate) fn resolve_again(&self, peer: &PublicKey) {
+        self.0.iter().filter(|name| name.peer == *peer).for_each(|name| name.again.notify_one());
+    }
+
+    /// Resolves the names of a peer no more.
+    pub(crate) fn forget(&mut self, peer: &PublicKey) {
+        self.0.retain(|name| name.peer != *peer);
+    }
+
+    /// Takes the output of `hushwire resolve-endpoint` for a name.
+    pub(crate) fn read(&self, at: NameOf, output: Option<OwnedFd>) {
+        if let Some(name) = self.0.iter().find(|name| name.at == at) {
+            // Fails only when the worker is ending.
+            let _ = name.outputs.send(output);
+        }
+    }
+
+    /// Stores the addresses of a name. Returns true if they have changed.
+    pub(crate) fn update(&mut self, resolved: &Resolved) -> bool {
+        let name = self.0.iter_mut().find(|name| name.at == resolved.name);
+        name.is_some_and(|name| {
+            let before = std::mem::replace(&mut name.addresses, resolved.addresses.clone());
+            before != resolved.addresses
+        })
+    }
+
+    /// Returns the known addresses of a peer for a protocol, in the order of the configuration.
+    pub(crate) fn addresses(&self, peer: &config::Peer, protocol: Protocol) -> Vec<SocketAddr> {
+        let of_peer = || self.0.iter().filter(|name| name.peer == peer.public_key);
+        let mut all = Vec::new();
+        for (index, endpoint) in peer.endpoints.iter().enumerate() {
+            let names = of_peer().filter(|name| name.at.endpoint == index);
+            let found =
+                endpoint.address().into_iter().chain(names.flat_map(|it| it.addresses.clone()));
+            all.extend(found.filter(|_| endpoint.protocol == protocol));
+        }
+        let mut seen = HashSet::new();
+        all.retain(|address| seen.insert(*address));
+        all
+    }
+}
+
+/// Resolves a name until it has an address, and again on request.
+async fn keep(
+    mut asker: Asker,
+    host: String,
+    peer: PublicKey,
+    again: Arc<Notify>,
+    answers: UnboundedSender<Resolved>,
+) {
+    let (mut pause, mut is_reported) = (FIRST_PAUSE, false);
+    loop {
+        let began = Instant::now();
+        let addresses = asker.ask().await;
+        let is_found = matches!(&addresses, Ok(addresses) if !addresses.is_empty());
+        match addresses {
+            Ok(addresses) if is_found => {
+                is_reported = false;
+                // Fails only when the worker is ending.
+                let _ = answers.send(Resolved { peer, name: asker.at, addresses });
+            }
+            Ok(_) if !std::mem::replace(&mut is_reported, true) => {
+                warn!(
+                    name = host,
+                    "endpoint not resolved: it has no address, or no name server answers; trying again"
+                );
+            }
+            Ok(_) => {}
+            Err(error) => debug!(name = host, %error, "cannot ask for the addresses of a name"),
+        }
+        let has_changed = tokio::select! {
+            () = again.notified() => true,
+            () = sleep_until(began + pause), if !is_found => false,
+        };
+        if is_found || has_changed {
+            pause = FIRST_PAUSE;
+            // Other programs can change routes all the time.
+            sleep_until(began + pause).await;
+        } else {
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+/// Asks the parent for the addresses of one name.
+struct Asker {
+    at: NameOf,
+    port: u16,
+    link: Arc<Link>,
+    permits: Arc<Semaphore>,
+    output: UnboundedReceiver<Option<OwnedFd>>,
+}
+
+impl Asker {
+    /// Returns the addresses of the name; none if there is no answer in time.
+    async fn ask(&mut self) -> io::Result<Vec<SocketAddr>> {
+        let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
+        self.link.send(&FromWorker::Resolve(self.at), &[])?;
+        let mut bytes = Vec::new();
+        let read = async {
+            let Some(Some(output)) = self.output.recv().await else {
+                return Err(io::Error::other("the process could not be started"));
+            };
+            let output = Receiver::from_owned_fd(output)?;
+            output.take(resolver::MOST).read_to_end(&mut bytes).await
+        };
+        // Addresses that have arrived by then count.
+        if let Ok(Err(error)) = timeout(resolver::LIMIT, read).await {
+            return Err(error);
+        }
+        Ok(resolver::addresses(&bytes, self.port))
+    }
+}

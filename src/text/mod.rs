@@ -1,0 +1,4 @@
+//! Text for people: line wrapping, durations and timestamps.
+
+pub mod time;
+pub mod wrap;
