@@ -48,7 +48,7 @@
 //! # A reload
 //!
 //! 1. `cli/commands/reload.rs`, `run`: checks the file, and asks the running hushwire
-//! 2. `process/worker/mod.rs`, `answer`: passes the request on to the parent
+//! 2. `process/worker/mod.rs`, `handle_control`: passes the request on to the parent
 //! 3. `process/parent/start.rs`, `reload`: reads the file, and starts a worker with it
 //! 4. `process/worker/mod.rs`, `start`: reads the keys, and finds its `[[peer]]` block
 //! 5. `process/parent/change.rs`, `serve`: changes to the new configuration, or leaves all as it was
@@ -59,20 +59,20 @@
 //!
 //! A first start, a crash and an upgrade go the same way from step 3 or 4 on.
 //!
-//! # A question to the other machines
+//! # A query to the other machines
 //!
-//! 1. `process/worker/query/cluster.rs`, `look`: a client wants to know what all machines see
+//! 1. `process/worker/monitor.rs`, `query_cluster`: a client wants to know what all machines see
 //! 2. `tunnel/device/queries.rs`, `ask`: sends each peer a question through the tunnel
 //! 3. `tunnel/device/queries.rs`, `receive_echo`: the peer takes it out of the tunnel
-//! 4. `process/worker/query/cluster.rs`, `answer_peer`: answers with what it sees
-//! 5. `process/worker/query/cluster.rs`, `handle_answer`: about a silent machine, asks this peer as well
-//! 6. `process/worker/query/cluster.rs`, `end`: sends the client what is known, after half a second at the latest
+//! 4. `process/worker/monitor.rs`, `respond`: responds with what it sees
+//! 5. `process/worker/query.rs`, `collect`: asks a silent machine through a peer that reaches it
+//! 6. `process/worker/mod.rs`, `reply_later`: sends the client the responses of half a second at most
 //!
 //! # A container restart, with the network driver
 //!
 //! 1. `container/driver/server.rs`, `serve`: Docker says that the container has ended
 //! 2. `container/driver/handler/mod.rs`, `handle`: decides what that means
-//! 3. `process/worker/mod.rs`, `answer_docker`: asks the parent
+//! 3. `process/worker/servers.rs`, `handle_docker`: asks the parent
 //! 4. `process/parent/active.rs`, `set_container`: the interface has no place now
 //! 5. `overlay/reconciler.rs`, `apply`: removes it
 //! 6. Docker says that the container starts: again steps 1 to 5, and `apply` makes the interface in its namespace

@@ -92,6 +92,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the name of a peer, or its public key if it has none.
+    pub(crate) fn peer_label(&self, key: &PublicKey) -> String {
+        let peer = self.peers.iter().find(|peer| peer.public_key == *key);
+        peer.and_then(|peer| peer.name.clone()).unwrap_or_else(|| key.to_string())
+    }
+
     /// Returns the configuration of one machine from that for all: the peer of its own `[[peer]]` block, counted from 0,
     /// has the defaults for `[interface]`. None is a machine without a block.
     #[must_use]

@@ -26,7 +26,7 @@ const PEER: usize = 34;
 
 /// A question to another machine.
 ///
-/// A new kind is another variant here, and another arm in `Worker::answer_peer`.
+/// A new kind is another variant here, and another arm in `Monitor::respond`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Question {

@@ -160,6 +160,13 @@ impl Link {
         fd_passing::send(self.0.get_ref(), &serde_json::to_vec(message)?, fds)
     }
 
+    /// Sends a message to the parent, and ignores errors: the worker's loop notices if the parent has exited.
+    pub(super) fn notify(&self, message: &FromWorker) {
+        if let Err(error) = self.send(message, &[]) {
+            tracing::debug!(%error, "cannot send a message to the parent");
+        }
+    }
+
     /// Waits for the next message and its descriptors; `None` if the other end is closed.
     ///
     /// Dropping the future loses no message.

@@ -17,10 +17,10 @@ use crate::sys::readable;
 
 /// Time from the loss of the last interface to the end of hushwire. Docker needs half a second to restart the
 /// container. It starts hushwire only once, and that fails if the container is not running yet.
-const DELAY: Duration = Duration::from_secs(2);
+const EXIT_DELAY: Duration = Duration::from_secs(2);
 
-/// The interfaces through which datagrams can leave.
-pub(super) struct Interfaces {
+/// Watches the interfaces through which datagrams can leave.
+pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications.
     monitor: Option<AsyncFd<LinkMonitor>>,
     known: BTreeMap<u32, Link>,
@@ -28,7 +28,7 @@ pub(super) struct Interfaces {
     lost: Option<(String, Instant)>,
 }
 
-impl Interfaces {
+impl NetnsWatcher {
     /// Subscribes to notifications. Must run inside a tokio runtime.
     pub(super) fn watch() -> Self {
         let monitor = LinkMonitor::subscribe().and_then(readable);
@@ -40,7 +40,7 @@ impl Interfaces {
     /// Waits until the container has ended, and returns the name of its last interface.
     ///
     /// Dropping the future loses no notification.
-    pub(super) async fn container_end(&mut self) -> String {
+    pub(super) async fn orphaned(&mut self) -> String {
         while let Some(monitor) = &self.monitor {
             let ready = match &self.lost {
                 None => monitor.readable().await,
@@ -73,7 +73,7 @@ impl Interfaces {
             let Some(gone) = self.known.remove(&link.index) else { return };
             if self.known.is_empty() && gone.kind.is_some() {
                 error!(interface = gone.name, "the last interface of the underlay was removed");
-                self.lost = Some((gone.name, Instant::now() + DELAY));
+                self.lost = Some((gone.name, Instant::now() + EXIT_DELAY));
             }
             return;
         }
@@ -93,15 +93,15 @@ mod tests {
         Link { index, name, kind: kind.map(str::to_owned), is_gone: false }
     }
 
-    fn interfaces(known: Vec<Link>) -> Interfaces {
-        let mut interfaces = Interfaces { monitor: None, known: BTreeMap::new(), lost: None };
+    fn interfaces(known: Vec<Link>) -> NetnsWatcher {
+        let mut interfaces = NetnsWatcher { monitor: None, known: BTreeMap::new(), lost: None };
         for link in known {
             interfaces.update(link);
         }
         interfaces
     }
 
-    fn has_ended_without(interfaces: &mut Interfaces, index: u32) -> bool {
+    fn has_ended_without(interfaces: &mut NetnsWatcher, index: u32) -> bool {
         interfaces.update(Link { is_gone: true, ..link(index, None) });
         interfaces.lost.is_some()
     }

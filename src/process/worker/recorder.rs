@@ -5,13 +5,10 @@ use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::UNIX_EPOCH;
 
-use super::Worker;
 use crate::health::history::outage_log::{Book, Lost};
 use crate::health::history::outages::{PAUSED, Record};
 use crate::process::clock::unix_time;
-use crate::tunnel::{Health, PublicKey, Trouble};
 
 /// Messages that wait for the disk. Later ones are dropped: the next one has all of the present state.
 const QUEUE: usize = 16;
@@ -47,7 +44,7 @@ impl Recorder {
         Ok(Self { thread: send, shared, last: unix_time() as u64 })
     }
 
-    fn look(&mut self, lost: Vec<Lost>) {
+    pub(super) fn look(&mut self, lost: Vec<Lost>) {
         let now = unix_time() as u64;
         let last = std::mem::replace(&mut self.last, now);
         if now > last + PAUSE {
@@ -77,28 +74,5 @@ fn keep(file: File, messages: &Receiver<Message>, shared: &Mutex<Option<Record>>
             Message::Pause(from, to) => book.add_pause(from, to, PAUSED),
         }
         share(&mut book);
-    }
-}
-
-impl Worker {
-    /// Records the peers with which no gossip passes at this moment.
-    pub(super) fn record(&mut self, health: &[(PublicKey, Health)]) {
-        let wall = self.clock.wall();
-        let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default();
-        let lost = health.iter().filter_map(|(key, health)| {
-            let blocks =
-                |it: &Trouble| it.is_host_firewall() || matches!(it, Trouble::DisallowedSource(_));
-            let since = match (health.down_since, health.trouble) {
-                (Some(since), _) => Some(unix(since).as_secs()),
-                (None, Some(trouble)) if blocks(&trouble) => None,
-                _ => return None,
-            };
-            let reason = health.trouble.unwrap_or(Trouble::Silent).label();
-            Some(Lost { key: *key, name: self.name(key), since, reason })
-        });
-        let lost = lost.collect();
-        if let Some(recorder) = &mut self.recorder {
-            recorder.look(lost);
-        }
     }
 }

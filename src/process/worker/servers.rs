@@ -1,56 +1,99 @@
-//! The servers of the worker: the control socket, Prometheus and Docker. Each has one listening socket.
+//! The servers of the worker: the control socket, Prometheus and Docker, and their clients that wait for the parent.
+//!
+//! Only one request waits for the parent at a time, because the next response can depend on it.
 
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
+use std::sync::Arc;
+use std::time::Duration;
 
+use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 
-use crate::container::driver;
+use crate::config::Config;
+use crate::container::driver::{self, Driver, Endpoint, Step};
 use crate::control::metrics;
-use crate::control::uapi::{Call, Listener};
-use crate::process::channel::Socket;
+use crate::control::uapi::{Call, Listener, ReloadOutcome, Reply};
+use crate::process::channel::{FromWorker, Link, Socket};
+
+/// Requests of each kind that may wait for the worker.
+const MAX_QUEUED: usize = 16;
+/// Time to send the outcome of a reload to a client.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(super) struct Servers {
-    calls: mpsc::Sender<Call>,
-    docker: Option<mpsc::Sender<driver::Call>>,
-    /// The server of the control socket.
-    control: Option<AbortHandle>,
-    /// While this is there, the server of Docker accepts connections.
-    accepting: Option<oneshot::Sender<()>>,
+    parent: Arc<Link>,
+    control_sender: mpsc::Sender<Call>,
+    control_requests: mpsc::Receiver<Call>,
+    control_server: Option<AbortHandle>,
+    /// `None` once another worker takes over.
+    docker_sender: Option<mpsc::Sender<driver::Call>>,
+    docker_requests: mpsc::Receiver<driver::Call>,
+    /// Docker's server accepts connections until this is dropped.
+    docker_server: Option<oneshot::Sender<()>>,
+    driver: Driver,
+    pending: Option<Pending>,
+    /// Clients that wait for the outcome of a reload, each with the signal that it was sent.
+    reloads: Vec<(oneshot::Sender<Reply>, oneshot::Receiver<()>)>,
+}
+
+/// The request of a client.
+pub(super) enum Incoming {
+    /// From the control socket or Prometheus.
+    Control(Call),
+    Docker(driver::Call),
+}
+
+/// A request that waits for the parent.
+enum Pending {
+    /// The status includes the counters of the firewall, which only the parent can read.
+    Status(oneshot::Sender<Reply>),
+    /// Docker moves the interface. The JSON is the response if the parent agrees.
+    Docker(oneshot::Sender<Result<Value, String>>, Value),
 }
 
 impl Servers {
-    /// Returns no server yet. Their clients' requests will go to these channels.
-    pub(super) fn new(calls: mpsc::Sender<Call>, docker: mpsc::Sender<driver::Call>) -> Self {
-        Self { calls, docker: Some(docker), control: None, accepting: None }
+    pub(super) fn new(parent: Arc<Link>) -> Self {
+        let (control_sender, control_requests) = mpsc::channel(MAX_QUEUED);
+        let (docker_sender, docker_requests) = mpsc::channel(MAX_QUEUED);
+        Self {
+            parent,
+            control_sender,
+            control_requests,
+            control_server: None,
+            docker_sender: Some(docker_sender),
+            docker_requests,
+            docker_server: None,
+            driver: Driver::default(),
+            pending: None,
+            reloads: Vec::new(),
+        }
     }
 
-    /// Serves a listening socket, instead of the earlier one for the same purpose.
-    ///
-    /// # Errors
-    /// The runtime cannot wait for the socket.
+    /// Serves a listening socket, in place of the earlier one for the same purpose.
     pub(super) fn serve(&mut self, purpose: Socket, socket: OwnedFd) -> io::Result<()> {
         match purpose {
             Socket::Control => {
                 let listener = Listener::new(UnixListener::from(socket))?;
-                let server = tokio::spawn(listener.serve(self.calls.clone()));
-                if let Some(earlier) = self.control.replace(server.abort_handle()) {
+                let server = tokio::spawn(listener.serve(self.control_sender.clone()));
+                if let Some(earlier) = self.control_server.replace(server.abort_handle()) {
                     earlier.abort();
                 }
             }
             Socket::Metrics => {
                 let listener = TcpListener::from_std(socket.into())?;
-                tokio::spawn(metrics::serve(listener, self.calls.clone()));
+                tokio::spawn(metrics::serve(listener, self.control_sender.clone()));
             }
             Socket::Docker => {
-                let Some(calls) = self.docker.clone() else { return Ok(()) };
+                let Some(sender) = self.docker_sender.clone() else { return Ok(()) };
                 let server = driver::Server::new(UnixListener::from(socket))?;
-                let (accepting, is_ending) = oneshot::channel();
-                tokio::spawn(server.serve(calls, is_ending));
-                self.accepting = Some(accepting);
+                let (guard, shutdown) = oneshot::channel();
+                tokio::spawn(server.serve(sender, shutdown));
+                self.docker_server = Some(guard);
             }
             Socket::Tun
             | Socket::Udp4
@@ -62,8 +105,91 @@ impl Servers {
         Ok(())
     }
 
-    /// Accepts no more questions of Docker. The channel closes after the last open one.
-    pub(super) fn end_docker(&mut self) {
-        (self.accepting, self.docker) = (None, None);
+    /// Waits for the next request; `None` after the last one that follows [`Self::shut_down`]. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Incoming> {
+        if self.pending.is_some() {
+            return std::future::pending().await;
+        }
+        let is_serving = self.docker_sender.is_some();
+        tokio::select! {
+            call = self.docker_requests.recv() => call.map(Incoming::Docker),
+            Some(call) = self.control_requests.recv(), if is_serving => Some(Incoming::Control(call)),
+        }
+    }
+
+    /// Leaves new requests to the next worker.
+    ///
+    /// Those that Docker has already sent are still handled: it would retry them without their body.
+    pub(super) fn shut_down(&mut self) {
+        (self.docker_server, self.docker_sender) = (None, None);
+    }
+
+    /// Asks the parent for the counters that a client's status needs.
+    pub(super) fn begin_status(&mut self, client: oneshot::Sender<Reply>) {
+        self.ask_parent(&FromWorker::Count, Pending::Status(client));
+    }
+
+    /// Returns the client that waits for the status.
+    pub(super) fn take_status_client(&mut self) -> Option<oneshot::Sender<Reply>> {
+        match self.pending.take() {
+            Some(Pending::Status(client)) => Some(client),
+            _ => None,
+        }
+    }
+
+    /// Asks the parent to reload.
+    pub(super) fn begin_reload(
+        &mut self,
+        client: oneshot::Sender<Reply>,
+        sent: oneshot::Receiver<()>,
+    ) {
+        self.reloads.push((client, sent));
+        self.parent.notify(&FromWorker::Reload);
+    }
+
+    /// Sends the outcome of a reload to the clients that have requested it.
+    pub(super) async fn finish_reloads(&mut self, outcome: &ReloadOutcome) {
+        let sent = self.reloads.drain(..).filter_map(|(client, sent)| {
+            client.send(Reply::Reload(outcome.clone())).is_ok().then_some(sent)
+        });
+        let sent: Vec<_> = sent.collect();
+        let all_sent = async {
+            for sent in sent {
+                let _ = sent.await;
+            }
+        };
+        let _ = timeout(REPLY_TIMEOUT, all_sent).await;
+    }
+
+    /// Responds to Docker, or first asks the parent to move the interface. `attached` is the container that has it.
+    pub(super) fn handle_docker(
+        &mut self,
+        driver::Call { request, reply }: driver::Call,
+        config: &Config,
+        attached: Option<&Endpoint>,
+    ) {
+        let (container, response) = match self.driver.handle(request, config, attached) {
+            Ok(Step::Attach(container, response)) => (Some(container), response),
+            Ok(Step::Detach(response)) => (None, response),
+            Ok(Step::Answer(response)) => return drop(reply.send(Ok(response))),
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        self.ask_parent(&FromWorker::Docker(container), Pending::Docker(reply, response));
+    }
+
+    /// Responds to Docker after the parent has moved the interface, or failed to.
+    pub(super) fn finish_docker(&mut self, result: Result<(), String>) {
+        if let Some(Pending::Docker(reply, response)) = self.pending.take() {
+            let _ = reply.send(result.map(|()| response));
+        }
+    }
+
+    fn ask_parent(&mut self, message: &FromWorker, request: Pending) {
+        match self.parent.send(message, &[]) {
+            // The parent has not read for a long time. Dropping the request sends its client an error.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            // If the parent has exited, the request stays open until this process exits too. Then the client retries.
+            _ => self.pending = Some(request),
+        }
     }
 }

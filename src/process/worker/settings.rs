@@ -8,117 +8,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
 
 use ipnet::IpNet;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 use zeroize::Zeroizing;
 
-use super::Worker;
-use super::underlay::source_port::SourcePort;
-use crate::config::Peer;
+use crate::config::{Config, Peer};
 use crate::control::uapi::{
     AllowedIpChange, Change, Errno, PeerChange, Request, parse_request, render_set,
 };
-use crate::process::clock::Clock;
-use crate::sys::udp::Udp;
-use crate::tunnel::{Device, PeerSnapshot, PublicKey, Snapshot};
+use crate::tunnel::{PeerSnapshot, PublicKey, Snapshot};
 
-/// The first port that takes no capability.
-const FIRST_FREE_PORT: u16 = 1024;
-
-impl Worker {
-    /// Applies the changes of `wg set`: all, or none.
-    pub(super) async fn set(&mut self, request: Vec<Change>) -> Result<(), Errno> {
-        let mut device = self.packets.snapshot().await.map_err(|_| Errno::Io)?;
-        let mut request = request;
-        let keys = device.peers.iter_mut().map(|peer| &mut peer.public_key);
-        keys.chain(request.iter_mut().filter_map(key)).for_each(|key| *key = self.first_key(key));
-        let (port, fwmark) = (self.port, self.config.interface.fwmark);
-        let plan = plan(request, port, fwmark, &device, &self.settings.removed);
-        let mut changes = plan.map_err(|instead| {
-            let file = self.config.path.display();
-            match instead {
-                Instead::Write(lines) => warn!(
-                    "`wg set` was refused: write this into {file}, then `hushwire reload`:\n{lines}"
-                ),
-                Instead::Reload => warn!(
-                    "`wg set` was refused: {file} has this peer, and `hushwire reload` brings it back"
-                ),
-            }
-            Errno::NotPermitted
-        })?;
-        for change in &mut changes {
-            if let Change::ListenPort(port) = change {
-                *port = self.set_port(*port).await.map_err(|error| {
-                    warn!(%error, "`wg set` was refused");
-                    Errno::PortInUse
-                })?;
-            }
-        }
-        for change in &changes {
-            match change {
-                Change::RemovePeer(key) => self.remove_peer(key),
-                // A name may have other addresses, which would replace this one.
-                Change::Peer(PeerChange { public_key, endpoint: Some(_), .. }) => {
-                    self.names.forget(public_key);
-                    self.streams.forget(public_key);
-                }
-                _ => {}
-            }
-        }
-        let applied = changes.clone();
-        let apply = |device: &mut Device, now| {
-            applied.into_iter().for_each(|change| change.apply(device, now));
-        };
-        self.packets.with(apply).await.map_err(|_| Errno::Io)?;
-        if !changes.is_empty() {
-            info!("changed by `wg set`, until the next reload or restart");
-            self.settings.add(changes);
-        }
-        Ok(())
-    }
-
-    /// Applies the changes that an earlier worker has accepted.
-    pub(super) async fn restore_settings(&mut self) {
-        for change in self.settings.changes.clone() {
-            // `set` logs the reason, such as a port that another program has by now.
-            let _ = self.set(vec![change]).await;
-        }
-    }
-
-    /// Receives on another port, and returns it; 0 is any free one.
-    async fn set_port(&mut self, port: u16) -> io::Result<u16> {
-        let udp = match port == self.udp.port() {
-            // The parent has these sockets open, too, so nobody can open them again.
-            true => self.udp.clone(),
-            false => Arc::new(Udp::bind(port, 0)?),
-        };
-        let port = udp.port();
-        self.config.interface.listen_port = port;
-        self.port = port;
-        if let Some(source_port) = &mut self.source_port {
-            *source_port = SourcePort::new(udp.clone(), Clock::now());
-        }
-        self.packets.set_udp(Some(udp)).await.map(|_| port).map_err(io::Error::other)
-    }
-
-    /// Returns the key by which the device knows a peer that may have two.
-    fn first_key(&self, key: &PublicKey) -> PublicKey {
-        let peer = self.config.peers.iter().find(|peer| peer.has_key(key));
-        peer.map_or(*key, |peer| peer.public_key)
-    }
-
-    fn remove_peer(&mut self, key: &PublicKey) {
-        self.names.forget(key);
-        self.streams.forget(key);
-        self.health.remove(key);
-        let removed = self.config.peers.extract_if(.., |peer| peer.public_key == *key);
-        self.settings.removed.extend(removed);
-    }
-}
+/// The lowest port that needs no capability.
+const MIN_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// The memory file with the changes.
 pub(super) struct Settings {
@@ -143,8 +46,50 @@ impl Settings {
         settings
     }
 
+    /// Returns the stored changes.
+    pub(super) fn changes(&self) -> Vec<Change> {
+        self.changes.clone()
+    }
+
+    /// Returns the changes of a request that have an effect, or logs why it is refused. `port` is the one in use.
+    pub(super) fn validate(
+        &self,
+        mut request: Vec<Change>,
+        config: &Config,
+        port: u16,
+        mut device: Snapshot,
+    ) -> Result<Vec<Change>, Errno> {
+        let requested = request.iter_mut().filter_map(|change| match change {
+            Change::RemovePeer(key) => Some(key),
+            Change::Peer(peer) => Some(&mut peer.public_key),
+            _ => None,
+        });
+        // During a key rotation, the device knows a peer by the first of its two keys.
+        for key in device.peers.iter_mut().map(|peer| &mut peer.public_key).chain(requested) {
+            let peer = config.peers.iter().find(|peer| peer.has_key(key));
+            *key = peer.map_or(*key, |peer| peer.public_key);
+        }
+        plan(request, port, config.interface.fwmark, &device, &self.removed).map_err(|instead| {
+            let file = config.path.display();
+            match instead {
+                Instead::Write(lines) => warn!(
+                    "`wg set` was refused: write this into {file}, then `hushwire reload`:\n{lines}"
+                ),
+                Instead::Reload => warn!(
+                    "`wg set` was refused: {file} has this peer, and `hushwire reload` brings it back"
+                ),
+            }
+            Errno::NotPermitted
+        })
+    }
+
+    /// Removes a peer from the configuration in use, and remembers that the file has it.
+    pub(super) fn remove_peer(&mut self, config: &mut Config, key: &PublicKey) {
+        self.removed.extend(config.peers.extract_if(.., |peer| peer.public_key == *key));
+    }
+
     /// Stores more changes.
-    fn add(&mut self, changes: Vec<Change>) {
+    pub(super) fn add(&mut self, changes: Vec<Change>) {
         changes.into_iter().for_each(|change| merge(&mut self.changes, change));
         let text = render_set(&self.changes);
         // The request ends with an empty line. More of them overwrite what is left of a longer one.
@@ -157,15 +102,6 @@ impl Settings {
 
     fn length(&self) -> usize {
         self.file.metadata().map_or(0, |file| file.len().try_into().unwrap_or_default())
-    }
-}
-
-/// Returns the key of the peer that a change is about.
-fn key(change: &mut Change) -> Option<&mut PublicKey> {
-    match change {
-        Change::RemovePeer(key) => Some(key),
-        Change::Peer(peer) => Some(&mut peer.public_key),
-        _ => None,
     }
 }
 
@@ -219,7 +155,9 @@ fn plan(
             }
             Change::ListenPort(port) if port == port_in_use => {}
             // Only the parent can set the mark of a socket.
-            Change::ListenPort(port) if (1..FIRST_FREE_PORT).contains(&port) || fwmark != 0 => {
+            Change::ListenPort(port)
+                if (1..MIN_UNPRIVILEGED_PORT).contains(&port) || fwmark != 0 =>
+            {
                 return Err(Instead::Write(format!("[interface]\nlisten_port = {port}")));
             }
             Change::ListenPort(_) => changes.push(change),

@@ -1,6 +1,6 @@
-//! Finds the addresses of the endpoints whose host is a name, and again when a peer does not answer.
+//! Resolves the host names of endpoints, and again when a peer does not respond.
 //!
-//! Each name has a task, so that one that takes long holds up no other. The last addresses stay in use while the name server
+//! Each name has a task, so that a slow lookup delays no other. The last addresses stay in use while the name server
 //! is unreachable. The device gets all addresses of a peer, and tries them in turn.
 
 use std::collections::HashSet;
@@ -23,30 +23,33 @@ use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::resolver;
 use crate::tunnel::PublicKey;
 
-/// Time between the first two questions for a name. It doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause. After a power cut, the name server can be the last machine that starts.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// Time between the first two lookups of a name. It doubles each time.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+/// The longest backoff. After a power cut, the name server can be the last machine that starts.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The most names that are resolved at once. Each takes a process.
-const AT_ONCE: usize = 32;
+const MAX_CONCURRENT: usize = 32;
 
 /// The addresses of one name.
 #[derive(Debug)]
-pub(crate) struct Resolved {
-    pub(crate) peer: PublicKey,
+pub(in crate::process::worker) struct Resolved {
+    pub(super) peer: PublicKey,
     name: NameOf,
     /// At least one, in order of preference (RFC 6724, sorted by the system's resolver).
-    pub(crate) addresses: Vec<SocketAddr>,
+    pub(super) addresses: Vec<SocketAddr>,
 }
 
-/// The names of the endpoints in the configuration.
-pub(crate) struct Names(Vec<Name>);
+/// The host names of the endpoints in the configuration.
+pub(super) struct Dns {
+    names: Vec<Name>,
+    results: UnboundedReceiver<Resolved>,
+}
 
 struct Name {
     peer: PublicKey,
     at: NameOf,
     addresses: Vec<SocketAddr>,
-    /// Requests another question.
+    /// Requests another lookup.
     again: Arc<Notify>,
     /// Takes the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
     outputs: UnboundedSender<Option<OwnedFd>>,
@@ -59,53 +62,63 @@ impl Drop for Name {
     }
 }
 
-impl Names {
-    /// Starts to resolve the names of a configuration. Their addresses go to `answers`.
-    pub(crate) fn new(
-        config: &Config,
-        link: &Arc<Link>,
-        answers: &UnboundedSender<Resolved>,
-    ) -> Self {
-        let permits = Arc::new(Semaphore::new(AT_ONCE));
+impl Dns {
+    /// Starts to resolve the names of a configuration.
+    pub(super) fn start(config: &Config, link: &Arc<Link>) -> Self {
+        let (sender, results) = unbounded_channel();
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
         let mut names = Vec::new();
         for (index, peer) in config.peers.iter().enumerate() {
             for (endpoint, PeerEndpoint { host, port, .. }) in peer.endpoints.iter().enumerate() {
                 let Host::Name(host) = host else { continue };
                 let (outputs, output) = unbounded_channel();
                 let (at, port) = (NameOf { peer: index, endpoint }, *port);
-                let asker =
-                    Asker { at, port, link: link.clone(), permits: permits.clone(), output };
+                let lookup =
+                    Lookup { at, port, link: link.clone(), permits: permits.clone(), output };
                 let again = Arc::new(Notify::new());
                 let (peer, addresses) = (peer.public_key, Vec::new());
-                let task = keep(asker, host.clone(), peer, again.clone(), answers.clone());
+                let task = keep_resolved(lookup, host.clone(), peer, again.clone(), sender.clone());
                 let task = tokio::spawn(task).abort_handle();
                 names.push(Name { peer, at, addresses, again, outputs, task });
             }
         }
-        Self(names)
+        Self { names, results }
     }
 
     /// Resolves the names of a peer again, if it has some: they may have other addresses.
-    pub(crate) fn resolve_again(&self, peer: &PublicKey) {
-        self.0.iter().filter(|name| name.peer == *peer).for_each(|name| name.again.notify_one());
+    pub(super) fn resolve_again(&self, peer: &PublicKey) {
+        self.names
+            .iter()
+            .filter(|name| name.peer == *peer)
+            .for_each(|name| name.again.notify_one());
     }
 
-    /// Resolves the names of a peer no more.
-    pub(crate) fn forget(&mut self, peer: &PublicKey) {
-        self.0.retain(|name| name.peer != *peer);
+    /// Stops resolving the names of a peer.
+    pub(super) fn forget(&mut self, peer: &PublicKey) {
+        self.names.retain(|name| name.peer != *peer);
     }
 
     /// Takes the output of `hushwire resolve-endpoint` for a name.
-    pub(crate) fn read(&self, at: NameOf, output: Option<OwnedFd>) {
-        if let Some(name) = self.0.iter().find(|name| name.at == at) {
+    pub(super) fn receive_output(&self, at: NameOf, output: Option<OwnedFd>) {
+        if let Some(name) = self.names.iter().find(|name| name.at == at) {
             // Fails only when the worker is ending.
             let _ = name.outputs.send(output);
         }
     }
 
+    /// Waits until a name has other addresses than before. Cancel safe.
+    pub(super) async fn next_change(&mut self) -> Resolved {
+        while let Some(resolved) = self.results.recv().await {
+            if self.update(&resolved) {
+                return resolved;
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Stores the addresses of a name. Returns true if they have changed.
-    pub(crate) fn update(&mut self, resolved: &Resolved) -> bool {
-        let name = self.0.iter_mut().find(|name| name.at == resolved.name);
+    fn update(&mut self, resolved: &Resolved) -> bool {
+        let name = self.names.iter_mut().find(|name| name.at == resolved.name);
         name.is_some_and(|name| {
             let before = std::mem::replace(&mut name.addresses, resolved.addresses.clone());
             before != resolved.addresses
@@ -113,8 +126,8 @@ impl Names {
     }
 
     /// Returns the known addresses of a peer for a protocol, in the order of the configuration.
-    pub(crate) fn addresses(&self, peer: &config::Peer, protocol: Protocol) -> Vec<SocketAddr> {
-        let of_peer = || self.0.iter().filter(|name| name.peer == peer.public_key);
+    pub(super) fn addresses(&self, peer: &config::Peer, protocol: Protocol) -> Vec<SocketAddr> {
+        let of_peer = || self.names.iter().filter(|name| name.peer == peer.public_key);
         let mut all = Vec::new();
         for (index, endpoint) in peer.endpoints.iter().enumerate() {
             let names = of_peer().filter(|name| name.at.endpoint == index);
@@ -129,23 +142,23 @@ impl Names {
 }
 
 /// Resolves a name until it has an address, and again on request.
-async fn keep(
-    mut asker: Asker,
+async fn keep_resolved(
+    mut lookup: Lookup,
     host: String,
     peer: PublicKey,
     again: Arc<Notify>,
-    answers: UnboundedSender<Resolved>,
+    results: UnboundedSender<Resolved>,
 ) {
-    let (mut pause, mut is_reported) = (FIRST_PAUSE, false);
+    let (mut backoff, mut is_reported) = (MIN_BACKOFF, false);
     loop {
         let began = Instant::now();
-        let addresses = asker.ask().await;
+        let addresses = lookup.run().await;
         let is_found = matches!(&addresses, Ok(addresses) if !addresses.is_empty());
         match addresses {
             Ok(addresses) if is_found => {
                 is_reported = false;
                 // Fails only when the worker is ending.
-                let _ = answers.send(Resolved { peer, name: asker.at, addresses });
+                let _ = results.send(Resolved { peer, name: lookup.at, addresses });
             }
             Ok(_) if !std::mem::replace(&mut is_reported, true) => {
                 warn!(
@@ -154,24 +167,24 @@ async fn keep(
                 );
             }
             Ok(_) => {}
-            Err(error) => debug!(name = host, %error, "cannot ask for the addresses of a name"),
+            Err(error) => debug!(name = host, %error, "cannot resolve a host name"),
         }
         let has_changed = tokio::select! {
             () = again.notified() => true,
-            () = sleep_until(began + pause), if !is_found => false,
+            () = sleep_until(began + backoff), if !is_found => false,
         };
         if is_found || has_changed {
-            pause = FIRST_PAUSE;
+            backoff = MIN_BACKOFF;
             // Other programs can change routes all the time.
-            sleep_until(began + pause).await;
+            sleep_until(began + backoff).await;
         } else {
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 }
 
 /// Asks the parent for the addresses of one name.
-struct Asker {
+struct Lookup {
     at: NameOf,
     port: u16,
     link: Arc<Link>,
@@ -179,9 +192,9 @@ struct Asker {
     output: UnboundedReceiver<Option<OwnedFd>>,
 }
 
-impl Asker {
-    /// Returns the addresses of the name; none if there is no answer in time.
-    async fn ask(&mut self) -> io::Result<Vec<SocketAddr>> {
+impl Lookup {
+    /// Returns the addresses of the name; none after a timeout.
+    async fn run(&mut self) -> io::Result<Vec<SocketAddr>> {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         self.link.send(&FromWorker::Resolve(self.at), &[])?;
         let mut bytes = Vec::new();

@@ -1,7 +1,7 @@
 //! The last endpoint of each peer, in a memory file that outlives the worker.
 //!
 //! Without it, a new worker could not reach a peer behind NAT until that one sends a packet. Workers can use the file
-//! at the same time, and can be killed at any moment. So each peer has its own place in it, which never moves.
+//! at the same time, and can be killed at any moment. So each peer has its own slot in it, which never moves.
 
 use std::fs::File;
 use std::io;
@@ -13,19 +13,19 @@ use tracing::debug;
 use crate::tunnel::PublicKey;
 
 /// Bytes for each peer: its key, its endpoint, and line feeds. The longest endpoint has an IPv6 zone.
-const PLACE: usize = 128;
+const SLOT_LEN: usize = 128;
 
 /// The file with the last endpoints.
-pub(crate) struct Endpoints(File);
+pub(crate) struct EndpointCache(File);
 
-impl Endpoints {
+impl EndpointCache {
     pub(crate) fn new(file: File) -> Self {
         Self(file)
     }
 
     /// Returns the last endpoint of each peer that has one.
     pub(crate) fn read(&self) -> Vec<(PublicKey, SocketAddr)> {
-        let text = content(&self.0).unwrap_or_default();
+        let text = read_memfd(&self.0).unwrap_or_default();
         let line = |line: &str| {
             let (key, endpoint) = line.split_once(' ')?;
             Some((key.parse().ok()?, endpoint.parse().ok()?))
@@ -34,17 +34,17 @@ impl Endpoints {
     }
 
     /// Stores the endpoint of a peer.
-    pub(crate) fn write(&self, peer: PublicKey, endpoint: SocketAddr) {
+    pub(super) fn write(&self, peer: PublicKey, endpoint: SocketAddr) {
         let mut all = self.read();
         match all.iter_mut().find(|(key, _)| *key == peer) {
             Some((_, present)) => *present = endpoint,
             None => all.push((peer, endpoint)),
         }
-        let place = |(key, at): &(PublicKey, SocketAddr)| {
+        let slot = |(key, at): &(PublicKey, SocketAddr)| {
             let line = format!("{key} {at}");
-            format!("{line:\n<PLACE$}")
+            format!("{line:\n<SLOT_LEN$}")
         };
-        let text: String = all.iter().map(place).collect();
+        let text: String = all.iter().map(slot).collect();
         if let Err(error) = self.0.write_all_at(text.as_bytes(), 0) {
             debug!(%error, "cannot store the endpoint of a peer");
         }
@@ -52,7 +52,7 @@ impl Endpoints {
 }
 
 /// Returns the text of a memory file. The processes that have it open share its position, which stays as it is.
-pub(crate) fn content(file: &File) -> io::Result<String> {
+pub(crate) fn read_memfd(file: &File) -> io::Result<String> {
     let length = file.metadata()?.len().try_into().map_err(io::Error::other)?;
     let mut bytes = vec![0; length];
     file.read_exact_at(&mut bytes, 0)?;
@@ -81,7 +81,7 @@ mod tests {
     fn write_neither_empties_the_file_nor_moves_its_position() {
         let mut file = file();
         fcntl_add_seals(&file, SealFlags::SHRINK).unwrap();
-        let endpoints = Endpoints::new(file.try_clone().unwrap());
+        let endpoints = EndpointCache::new(file.try_clone().unwrap());
         let at = |port| SocketAddr::from(([192, 0, 2, 1], port));
         for (number, port) in [(1, 51820), (2, 51820), (1, 7), (2, 51820)] {
             file.seek(SeekFrom::Start(3)).unwrap();
@@ -97,7 +97,7 @@ mod tests {
     fn file_of_version_0_2_is_read_and_written() {
         let (mut file, at) = (file(), "[fe80::1%2]:51820".parse().unwrap());
         write!(file, "{} 192.0.2.1:51820\n{} {at}\n", peer(1), peer(2)).unwrap();
-        let endpoints = Endpoints::new(file);
+        let endpoints = EndpointCache::new(file);
         endpoints.write(peer(1), at);
         assert_eq!(endpoints.read(), [(peer(1), at), (peer(2), at)]);
     }

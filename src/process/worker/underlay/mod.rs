@@ -1,7 +1,236 @@
-//! The worker's side of the underlay: endpoints, DNS, source ports, uplinks and the TCP fallback.
+//! The worker's side of the underlay: endpoints, DNS, source ports, uplinks, the path MTU and the TCP fallback.
+//!
+//! It supplies the device with sockets and addresses. The device chooses among them.
 
-pub(super) mod dns;
-pub(super) mod endpoint_cache;
-pub(super) mod source_port;
-pub(super) mod tcp_transport;
-pub(super) mod uplinks;
+mod dns;
+mod endpoint_cache;
+mod source_port;
+mod tcp_transport;
+mod uplinks;
+
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use tracing::{debug, info};
+
+use crate::config::{Config, Mtu, Protocol};
+use crate::overlay::routing::foreign;
+use crate::packets::{Ended, Handle};
+use crate::process::channel::{FromWorker, Link, NameOf};
+use crate::process::clock::Clock;
+use crate::process::join;
+use crate::sys::netlink::ChangeMonitor;
+use crate::sys::udp::{Paths, Udp};
+use crate::tunnel::{Device, PublicKey};
+use dns::{Dns, Resolved};
+pub(super) use endpoint_cache::{EndpointCache, read_memfd};
+use source_port::{Next, SourcePort};
+use tcp_transport::TcpTransport;
+use uplinks::Uplinks;
+
+/// Bytes that WireGuard adds to a packet over IPv4: IPv4 20, UDP 8, message header 16, tag 16.
+const OVERHEAD_IPV4: u32 = 60;
+/// The same over IPv6, whose header has 40 bytes.
+const OVERHEAD_IPV6: u32 = 80;
+/// The largest datagram that hushwire chooses to send. A machine can have jumbo frames while a switch on the path drops
+/// them silently, and gossip gains nothing from more.
+const MAX_DATAGRAM: u32 = 1500;
+
+pub(super) struct Underlay {
+    parent: Arc<Link>,
+    packets: Arc<Handle>,
+    dns: Dns,
+    tcp: TcpTransport,
+    endpoint_cache: EndpointCache,
+    uplinks: Uplinks,
+    /// The sockets with the configured port.
+    udp: Arc<Udp>,
+    /// The UDP port in use.
+    port: u16,
+    /// `None` if peers may connect to the configured port.
+    source_port: Option<SourcePort>,
+    paths: Paths,
+    /// The MTU that was set last; 0 before the first.
+    mtu: u16,
+    /// `None` if the kernel sends no notifications: then each poll assumes a change.
+    changes: Option<ChangeMonitor>,
+    /// True if another interface has a network; `None` until it is needed after a change.
+    has_other_interface: Option<bool>,
+}
+
+impl Underlay {
+    /// Starts to resolve host names, and to connect to TCP endpoints.
+    pub(super) fn start(
+        config: &Config,
+        parent: Arc<Link>,
+        packets: Arc<Handle>,
+        udp: Arc<Udp>,
+        paths: Paths,
+        endpoint_cache: EndpointCache,
+    ) -> Self {
+        let dns = Dns::start(config, &parent);
+        let mut tcp = TcpTransport::new(parent.clone(), packets.commands());
+        for peer in &config.peers {
+            tcp.set_addresses(peer.public_key, dns.addresses(peer, Protocol::Tcp));
+        }
+        let source_port = SourcePort::is_needed(config);
+        Self {
+            parent,
+            packets,
+            dns,
+            tcp,
+            endpoint_cache,
+            uplinks: Uplinks::new(config.interface.fwmark),
+            source_port: source_port.then(|| SourcePort::new(udp.clone(), Clock::now())),
+            udp,
+            port: config.interface.listen_port,
+            paths,
+            mtu: 0,
+            changes: ChangeMonitor::subscribe().ok(),
+            has_other_interface: None,
+        }
+    }
+
+    /// Returns the UDP port in use.
+    pub(super) fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Follows changes of the machine's interfaces and routes. `down` are the peers that are down.
+    pub(super) async fn poll(&mut self, config: &Config, down: &[PublicKey]) -> Result<(), Ended> {
+        let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
+        if has_changed {
+            self.has_other_interface = None;
+            // The name server may be reachable now.
+            down.iter().for_each(|peer| self.dns.resolve_again(peer));
+        }
+        let has_network = || foreign::have_network(std::slice::from_ref(&config.interface.name));
+        let is_online =
+            down.is_empty() || *self.has_other_interface.get_or_insert_with(has_network);
+        let update = move |device: &mut Device, _| {
+            device.set_online(is_online);
+            device.endpoints()
+        };
+        for peer in self.uplinks.moved(self.packets.with(update).await?, has_changed) {
+            let label = config.peer_label(&peer);
+            info!(peer = label, "the route to the peer leaves by another interface");
+            // This tells the peer our new address.
+            self.packets.with(move |device, now| device.change_source(now, &peer)).await?;
+        }
+        Ok(())
+    }
+
+    /// Tries another source port if the machine has been isolated for a while.
+    pub(super) async fn rotate_source_port(&mut self, is_isolated: bool) {
+        match self.source_port.as_mut().and_then(|port| port.next(Clock::now(), is_isolated)) {
+            Some(Next::Configured(udp)) => self.set_source_port(udp).await,
+            Some(Next::Ephemeral) => self.parent.notify(&FromWorker::ChangePort),
+            None => {}
+        }
+    }
+
+    /// Sends datagrams from other sockets. Handshakes begin at once.
+    pub(super) async fn set_source_port(&mut self, udp: Arc<Udp>) {
+        self.port = udp.port();
+        debug!("sending from UDP port {}", self.port);
+        // The worker's loop notices if the packet loop has ended.
+        let _ = self.packets.set_udp(Some(udp)).await;
+    }
+
+    /// Listens on another port, and returns it; 0 is any free one.
+    pub(super) async fn set_listen_port(&mut self, port: u16) -> io::Result<u16> {
+        let udp = match port == self.udp.port() {
+            // The parent holds these sockets too, so the port cannot be bound again.
+            true => self.udp.clone(),
+            false => Arc::new(Udp::bind(port, 0)?),
+        };
+        self.port = udp.port();
+        if let Some(source_port) = &mut self.source_port {
+            *source_port = SourcePort::new(udp.clone(), Clock::now());
+        }
+        self.packets.set_udp(Some(udp)).await.map_err(io::Error::other)?;
+        Ok(self.port)
+    }
+
+    /// Stores the endpoint of a new session for the next worker.
+    pub(super) fn remember_endpoint(&self, peer: PublicKey, endpoint: SocketAddr) {
+        self.endpoint_cache.write(peer, endpoint);
+    }
+
+    /// Stops resolving the host names of a peer, and connecting to it by TCP.
+    pub(super) fn forget_endpoints(&mut self, peer: &PublicKey) {
+        self.dns.forget(peer);
+        self.tcp.forget(peer);
+    }
+
+    /// Resolves the host names of a peer again.
+    pub(super) fn resolve_again(&self, peer: &PublicKey) {
+        self.dns.resolve_again(peer);
+    }
+
+    /// Takes the output of a resolver process that the parent has started.
+    pub(super) fn receive_resolver_output(&self, name: NameOf, output: Option<OwnedFd>) {
+        self.dns.receive_output(name, output);
+    }
+
+    /// Waits until a host name has new addresses. Cancel safe.
+    pub(super) async fn next_resolved(&mut self) -> Resolved {
+        self.dns.next_change().await
+    }
+
+    /// Gives the device and the TCP fallback the new addresses of a peer.
+    pub(super) async fn update_endpoints(&mut self, config: &Config, resolved: Resolved) {
+        let key = resolved.peer;
+        let Some(peer) = config.peers.iter().find(|peer| peer.public_key == key) else { return };
+        let addresses = join(&resolved.addresses);
+        info!(peer = config.peer_label(&key), %addresses, "endpoint resolved");
+        self.tcp.set_addresses(key, self.dns.addresses(peer, Protocol::Tcp));
+        let endpoints = self.dns.addresses(peer, Protocol::Udp);
+        let set = move |device: &mut Device, now| device.set_endpoints(now, &key, endpoints);
+        let _ = self.packets.with(set).await;
+        self.update_mtu(config).await;
+    }
+
+    /// Accepts TCP connections of peers on a listening socket.
+    pub(super) fn listen_tcp(&self, socket: OwnedFd) -> io::Result<()> {
+        self.tcp.listen(socket)
+    }
+
+    /// Takes a TCP socket that the parent has opened; `None` if that failed.
+    pub(super) fn receive_tcp_socket(&self, dialer: usize, socket: Option<OwnedFd>) {
+        self.tcp.receive_socket(dialer, socket);
+    }
+
+    /// Sets the configured MTU, or else that of the narrowest path to a peer.
+    pub(super) async fn update_mtu(&mut self, config: &Config) {
+        let mtu = match config.interface.mtu {
+            Mtu::Fixed(mtu) => Some(mtu),
+            Mtu::Auto => self.path_mtu(config),
+        };
+        if let Some(mtu) = mtu.filter(|mtu| *mtu != self.mtu) {
+            self.mtu = mtu;
+            let _ = self.packets.with(move |device, _| device.set_mtu(mtu)).await;
+            self.parent.notify(&FromWorker::Mtu(mtu));
+        }
+    }
+
+    /// Returns the size of the largest packet that all paths to the peers carry.
+    ///
+    /// Alertmanager's largest gossip datagram is an IPv4 packet of 1433 bytes, and a path of 1500 over IPv4
+    /// carries 1440.
+    fn path_mtu(&self, config: &Config) -> Option<u16> {
+        let endpoints = config.peers.iter().flat_map(|it| self.dns.addresses(it, Protocol::Udp));
+        let carried = endpoints.filter_map(|endpoint| {
+            let overhead = if endpoint.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 };
+            // An endpoint may have no route at the moment.
+            let path = self.paths.mtu(endpoint).ok()?.min(MAX_DATAGRAM);
+            Some(path.saturating_sub(overhead))
+        });
+        let has_ipv6 = config.interface.address.iter().any(|own| own.addr().is_ipv6());
+        // On a path with a smaller MTU, routers fragment the datagrams, which are sent without DF.
+        let min = if has_ipv6 { Mtu::MIN_IPV6 } else { Mtu::MIN_IPV4 };
+        u16::try_from(carried.min()?).ok().map(|mtu| mtu.max(min))
+    }
+}

@@ -1,7 +1,7 @@
-//! Tries other source ports while a machine that nobody can call hears no peer.
+//! Rotates the source port while a machine without an endpoint reaches no peer.
 //!
-//! A router with address translation keeps the way of each flow while packets use it. If the machine has moved to another
-//! provider meanwhile, that way is dead, and our own datagrams keep it alive. Another source port begins another flow.
+//! A NAT router keeps the mapping of each flow while packets use it. After a change of provider that mapping is stale,
+//! and our own datagrams keep it alive. Another source port begins another flow.
 //!
 //! Some firewalls let only the configured port out. So every second try is that one.
 
@@ -12,10 +12,10 @@ use crate::config::Config;
 use crate::sys::udp::Udp;
 
 /// The time without a peer after which another port is tried.
-const SILENCE: Duration = Duration::from_secs(20);
+const ROTATE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The source port of a machine that nobody can call.
-pub(crate) struct SourcePort {
+/// The source port of a machine without an endpoint.
+pub(super) struct SourcePort {
     /// The sockets with the configured port.
     configured: Arc<Udp>,
     /// The last time at which a peer was up, the machine had no network, or the port was changed.
@@ -24,36 +24,36 @@ pub(crate) struct SourcePort {
 }
 
 /// The port to try next.
-pub(crate) enum Next {
+pub(super) enum Next {
     Configured(Arc<Udp>),
     /// A free port, with sockets that the parent opens.
-    Other,
+    Ephemeral,
 }
 
 impl SourcePort {
-    /// Returns true if all connections begin on this machine. Otherwise, a peer may call the configured port.
-    pub(crate) fn needed(config: &Config) -> bool {
+    /// Returns true if all connections begin on this machine. Otherwise, a peer may connect to the configured port.
+    pub(super) fn is_needed(config: &Config) -> bool {
         !config.interface.has_endpoint
             && config.peers.iter().any(|peer| peer.udp_endpoints().next().is_some())
     }
 
     /// `configured` are the sockets in use.
-    pub(crate) fn new(configured: Arc<Udp>, now: Instant) -> Self {
+    pub(super) fn new(configured: Arc<Udp>, now: Instant) -> Self {
         Self { configured, since: now, is_configured: true }
     }
 
-    /// Returns the port to try if no peer was up for a while. `is_alone` is false while one is up, or without a network.
-    pub(crate) fn next(&mut self, now: Instant, is_alone: bool) -> Option<Next> {
-        if !is_alone {
+    /// Returns the port to try if no peer was up for a while. `is_isolated` is false while one is up, or without a network.
+    pub(super) fn next(&mut self, now: Instant, is_isolated: bool) -> Option<Next> {
+        if !is_isolated {
             self.since = now;
         }
-        if now < self.since + SILENCE {
+        if now < self.since + ROTATE_INTERVAL {
             return None;
         }
         self.since = now;
         self.is_configured = !self.is_configured;
         let configured = || Next::Configured(self.configured.clone());
-        Some(if self.is_configured { configured() } else { Next::Other })
+        Some(if self.is_configured { configured() } else { Next::Ephemeral })
     }
 }
 

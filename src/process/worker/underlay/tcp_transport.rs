@@ -25,74 +25,80 @@ use crate::sys::tcp;
 use crate::tunnel::PublicKey;
 
 /// Time before the first connection. The first handshake by UDP comes before it.
-const START: Duration = Duration::from_millis(100);
+const START_DELAY: Duration = Duration::from_millis(100);
 /// Time between two connections. A restarted peer is heard again before Alertmanager misses it.
-const PAUSE: Duration = Duration::from_millis(500);
-/// The longest pause, while another program has the port of the peer.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+/// The longest backoff, while another program has the port of the peer.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Time for a connection to one address.
-const CONNECT: Duration = Duration::from_secs(2);
-/// The most connections of one source that have not proven to be a peer's.
-const PER_SOURCE: usize = 8;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most unauthenticated connections of one source.
+const MAX_PER_SOURCE: usize = 8;
 
 /// The connections that this machine opens and accepts.
-pub(crate) struct Streams {
+pub(super) struct TcpTransport {
     link: Arc<Link>,
     packets: Commands,
-    calls: HashMap<PublicKey, Calls>,
-    /// The number of the last [`Calls`].
+    dialers: HashMap<PublicKey, DialerTask>,
+    /// The number of the last [`DialerTask`].
     last: usize,
-    strangers: Strangers,
+    unauthenticated: Unauthenticated,
 }
 
-/// The connections to one peer.
-struct Calls {
+/// The task that dials one peer.
+struct DialerTask {
     number: usize,
     addresses: watch::Sender<Vec<SocketAddr>>,
     /// Takes sockets that the parent has opened.
     sockets: UnboundedSender<Option<OwnedFd>>,
-    task: AbortHandle,
+    handle: AbortHandle,
 }
 
-impl Drop for Calls {
+impl Drop for DialerTask {
     fn drop(&mut self) {
-        self.task.abort();
+        self.handle.abort();
     }
 }
 
-impl Streams {
-    pub(crate) fn new(link: Arc<Link>, packets: Commands) -> Self {
-        Self { link, packets, calls: HashMap::new(), last: 0, strangers: Strangers::default() }
+impl TcpTransport {
+    pub(super) fn new(link: Arc<Link>, packets: Commands) -> Self {
+        Self {
+            link,
+            packets,
+            dialers: HashMap::new(),
+            last: 0,
+            unauthenticated: Unauthenticated::default(),
+        }
     }
 
     /// Sets the addresses of a peer for TCP, and connects to them in turn.
-    pub(crate) fn set(&mut self, peer: PublicKey, addresses: Vec<SocketAddr>) {
+    pub(super) fn set_addresses(&mut self, peer: PublicKey, addresses: Vec<SocketAddr>) {
         if addresses.is_empty() {
             return;
         }
-        if let Some(calls) = self.calls.get(&peer) {
-            return drop(calls.addresses.send(addresses));
+        if let Some(task) = self.dialers.get(&peer) {
+            return drop(task.addresses.send(addresses));
         }
         let (sender, addresses) = watch::channel(addresses);
         let (sockets, opened) = unbounded_channel();
         self.last += 1;
         let number = self.last;
-        let caller = Caller { number, peer, link: self.link.clone(), opened };
-        let task = tokio::spawn(caller.keep_connected(addresses, self.packets.clone()));
-        let task = task.abort_handle();
-        self.calls.insert(peer, Calls { number, addresses: sender, sockets, task });
+        let dialer = Dialer { number, peer, link: self.link.clone(), opened };
+        let task = tokio::spawn(dialer.keep_connected(addresses, self.packets.clone()));
+        let handle = task.abort_handle();
+        self.dialers.insert(peer, DialerTask { number, addresses: sender, sockets, handle });
     }
 
-    /// Connects to a peer no more.
-    pub(crate) fn forget(&mut self, peer: &PublicKey) {
-        self.calls.remove(peer);
+    /// Stops connecting to a peer.
+    pub(super) fn forget(&mut self, peer: &PublicKey) {
+        self.dialers.remove(peer);
     }
 
     /// Takes a socket that the parent has opened; `None` if that failed.
-    pub(crate) fn opened(&self, number: usize, socket: Option<OwnedFd>) {
-        if let Some(calls) = self.calls.values().find(|calls| calls.number == number) {
+    pub(super) fn receive_socket(&self, number: usize, socket: Option<OwnedFd>) {
+        if let Some(task) = self.dialers.values().find(|task| task.number == number) {
             // Fails only when the worker is ending.
-            let _ = calls.sockets.send(socket);
+            let _ = task.sockets.send(socket);
         }
     }
 
@@ -100,35 +106,36 @@ impl Streams {
     ///
     /// # Errors
     /// The runtime cannot wait for the socket.
-    pub(crate) fn serve(&self, socket: OwnedFd) -> io::Result<()> {
+    pub(super) fn listen(&self, socket: OwnedFd) -> io::Result<()> {
         let listener = TcpListener::from_std(socket.into())?;
-        let (strangers, packets) = (self.strangers.clone(), self.packets.clone());
+        let (unauthenticated, packets) = (self.unauthenticated.clone(), self.packets.clone());
         tokio::spawn(async move {
-            let accept = |context: &mut Context<'_>| strangers.accept(&listener, context);
-            let answer = |(socket, from, stranger)| answer(packets.clone(), socket, from, stranger);
-            listener::serve(accept, std::future::pending(), answer).await;
+            let accept = |context: &mut Context<'_>| unauthenticated.accept(&listener, context);
+            let handle =
+                |(socket, from, permit)| authenticate(packets.clone(), socket, from, permit);
+            listener::serve(accept, std::future::pending(), handle).await;
         });
         Ok(())
     }
 }
 
 /// Opens connections to one peer.
-struct Caller {
+struct Dialer {
     number: usize,
     peer: PublicKey,
     link: Arc<Link>,
     opened: UnboundedReceiver<Option<OwnedFd>>,
 }
 
-impl Caller {
+impl Dialer {
     /// Keeps a connection open, unless the peer has opened one. Ends with the packet loop.
     async fn keep_connected(
         mut self,
         addresses: watch::Receiver<Vec<SocketAddr>>,
         packets: Commands,
     ) {
-        let (mut pause, mut tries) = (PAUSE, 0);
-        sleep(about(START)).await;
+        let (mut backoff, mut tries) = (MIN_BACKOFF, 0);
+        sleep(jitter(START_DELAY)).await;
         while let Ok(is_connected) = tcp_transport::is_connected(&packets, self.peer).await {
             let address = {
                 let addresses = addresses.borrow();
@@ -136,17 +143,17 @@ impl Caller {
             };
             if let Some(address) = address.filter(|_| !is_connected) {
                 tries += 1;
-                pause = match timeout(CONNECT, self.connect(address)).await {
+                backoff = match timeout(CONNECT_TIMEOUT, self.connect(address)).await {
                     Ok(Ok(socket)) => match self.carry(&packets, socket, address).await {
-                        Ok(true) => PAUSE,
+                        Ok(true) => MIN_BACKOFF,
                         // Another program listens there.
-                        Ok(false) => (pause * 2).min(LONGEST_PAUSE),
+                        Ok(false) => (backoff * 2).min(MAX_BACKOFF),
                         Err(Ended) => return,
                     },
-                    _ => PAUSE,
+                    _ => MIN_BACKOFF,
                 };
             }
-            sleep(about(pause)).await;
+            sleep(jitter(backoff)).await;
         }
     }
 
@@ -159,7 +166,7 @@ impl Caller {
         Ok(tcp_transport::call(packets, self.peer, socket, address).await?.carry().await)
     }
 
-    /// Connects to an address, with a socket of the parent: a firewall mark takes a right.
+    /// Connects to an address, with a socket of the parent: setting a firewall mark needs a capability.
     async fn connect(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
         // A late one may be of the other family.
         while self.opened.try_recv().is_ok() {}
@@ -173,60 +180,60 @@ impl Caller {
     }
 }
 
-/// Returns this time or up to half of it more or less, so that two machines do not call each other in step.
-fn about(time: Duration) -> Duration {
+/// Returns this time or up to half of it more or less, so that two machines do not dial each other in step.
+fn jitter(time: Duration) -> Duration {
     time.mul_f64(0.5 + fastrand::f64())
 }
 
-async fn answer(packets: Commands, socket: TcpStream, from: SocketAddr, stranger: Stranger) {
+async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, permit: Permit) {
     if tcp::prepare(socket.as_fd()).is_err() {
         return;
     }
     if let Ok(Some(accepted)) = tcp_transport::answer(&packets, socket, from).await {
-        drop(stranger);
-        // A task of its own: that of the listener gives way to newer strangers.
+        drop(permit);
+        // A task of its own: that of the listener is evicted by newer unauthenticated connections.
         tokio::spawn(accepted.carry());
     }
 }
 
-/// The number of connections by source that have not proven to be a peer's.
+/// The number of unauthenticated connections, by source.
 #[derive(Clone, Default)]
-struct Strangers(Arc<Mutex<HashMap<IpAddr, usize>>>);
+struct Unauthenticated(Arc<Mutex<HashMap<IpAddr, usize>>>);
 
 /// Counts a connection while it lives.
-struct Stranger(Strangers, IpAddr);
+struct Permit(Unauthenticated, IpAddr);
 
-impl Strangers {
+impl Unauthenticated {
     /// Accepts the next connection, and closes those of a source that has too many: the others need the room.
     fn accept(
         &self,
         listener: &TcpListener,
         context: &mut Context<'_>,
-    ) -> Poll<io::Result<(TcpStream, SocketAddr, Stranger)>> {
+    ) -> Poll<io::Result<(TcpStream, SocketAddr, Permit)>> {
         loop {
             let (socket, from) = ready!(listener.poll_accept(context))?;
             let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-            if let Some(stranger) = self.admit(from.ip()) {
-                return Poll::Ready(Ok((socket, from, stranger)));
+            if let Some(permit) = self.admit(from.ip()) {
+                return Poll::Ready(Ok((socket, from, permit)));
             }
         }
     }
 
-    fn admit(&self, from: IpAddr) -> Option<Stranger> {
+    fn admit(&self, from: IpAddr) -> Option<Permit> {
         let source = source(from);
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = counts.entry(source).or_default();
-        if *count >= PER_SOURCE {
+        if *count >= MAX_PER_SOURCE {
             return None;
         }
         *count += 1;
-        Some(Stranger(self.clone(), source))
+        Some(Permit(self.clone(), source))
     }
 }
 
-impl Drop for Stranger {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let Self(Strangers(counts), source) = self;
+        let Self(Unauthenticated(counts), source) = self;
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count) = counts.get_mut(source) {
             *count -= 1;
@@ -251,15 +258,16 @@ mod tests {
 
     #[test]
     fn one_source_leaves_room_for_others() {
-        let strangers = Strangers::default();
-        let flood =
-            |at: &str| (0..100).filter_map(|_| strangers.admit(at.parse().unwrap())).collect();
+        let unauthenticated = Unauthenticated::default();
+        let flood = |at: &str| {
+            (0..100).filter_map(|_| unauthenticated.admit(at.parse().unwrap())).collect()
+        };
         let first: Vec<_> = flood("192.0.2.1");
-        assert_eq!(first.len(), PER_SOURCE);
+        assert_eq!(first.len(), MAX_PER_SOURCE);
         let second: Vec<_> = flood("2001:db8::1");
-        assert!(strangers.admit("2001:db8::2".parse().unwrap()).is_none());
-        assert_eq!(second.len(), PER_SOURCE);
+        assert!(unauthenticated.admit("2001:db8::2".parse().unwrap()).is_none());
+        assert_eq!(second.len(), MAX_PER_SOURCE);
         drop((first, second));
-        assert!(strangers.0.lock().unwrap().is_empty());
+        assert!(unauthenticated.0.lock().unwrap().is_empty());
     }
 }

@@ -1,8 +1,8 @@
-//! Notices that the way to a peer has moved to another interface, such as with the default route.
+//! Notices that the route to a peer has moved to another interface, such as with the default route.
 //!
-//! hushwire answers from the address that the peer has reached. At another uplink, that address leads nowhere, while the
-//! peer still sends to it. A route that always leaves by another interface is no change: a floating address works that
-//! way.
+//! hushwire replies from the address that the peer has reached. At another uplink, that address leads nowhere, while the
+//! peer still sends to it. A route that always leaves by another interface is no change: a floating address works like
+//! that.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use crate::sys::netlink::{Netlink, attribute, message, number, octets};
 use crate::tunnel::{Endpoint, PublicKey};
 
 /// The interfaces by which datagrams to the peers leave.
-pub(crate) struct Uplinks {
+pub(super) struct Uplinks {
     /// `None` if the kernel cannot be asked.
     kernel: Option<Netlink>,
     fwmark: u32,
@@ -21,7 +21,7 @@ pub(crate) struct Uplinks {
 
 impl Uplinks {
     /// `fwmark` is the firewall mark of the UDP sockets, which routes can depend on.
-    pub(crate) fn new(fwmark: u32) -> Self {
+    pub(super) fn new(fwmark: u32) -> Self {
         Self { kernel: Netlink::route().ok(), fwmark, seen: HashMap::new() }
     }
 
@@ -29,7 +29,7 @@ impl Uplinks {
     /// the peer was heard.
     ///
     /// `has_changed` is false if the machine has the same routes as at the last call.
-    pub(crate) fn moved(
+    pub(super) fn moved(
         &mut self,
         endpoints: Vec<(PublicKey, Endpoint)>,
         has_changed: bool,
@@ -61,8 +61,8 @@ impl Uplinks {
         let (to, from) = (octets(to), octets(from));
         let (to, from) = (attribute(libc::RTA_DST, &to), attribute(libc::RTA_SRC, &from));
         let mark = attribute(libc::RTA_MARK, &self.fwmark.to_ne_bytes());
-        let question = message(libc::RTM_GETROUTE, 0, &[&header, &to, &from, &mark]);
-        let route = self.kernel.as_ref()?.request(&question).ok()?.concat();
+        let request = message(libc::RTM_GETROUTE, 0, &[&header, &to, &from, &mark]);
+        let route = self.kernel.as_ref()?.request(&request).ok()?.concat();
         number(route.get(12..)?, libc::RTA_OIF)
     }
 }

@@ -1,0 +1,313 @@
+//! Watches the health of the peers: probes it, logs its changes, records outages, and exchanges it with other machines.
+//!
+//! It only observes. Nothing here changes where a packet goes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::query::{Query, QueryRunner, RELAY_PAUSE};
+use super::recorder::Recorder;
+use crate::config::Config;
+use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
+use crate::health::history::outage_log::Lost;
+use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
+use crate::health::wire::{self, Question};
+use crate::packets::{Ended, Handle};
+use crate::process::channel::State;
+use crate::process::clock::{Clock, unix_time};
+use crate::tunnel::{Device, Health, PublicKey, Trouble};
+
+/// The most unknown keys to log a warning about: anyone can generate keys.
+const MAX_UNKNOWN_KEYS: usize = 100;
+/// The size of a response with outages, which fits into one packet at every MTU.
+const MAX_OUTAGES_LEN: usize = 1000;
+
+pub(super) struct Monitor {
+    packets: Arc<Handle>,
+    /// The health of each peer at the last poll.
+    health: BTreeMap<PublicKey, Health>,
+    /// False while the machine has no route to any peer.
+    has_route: bool,
+    /// Unknown keys about which a warning was logged.
+    unknown_keys: BTreeSet<PublicKey>,
+    /// `None` if there is no file for it.
+    outage_log: Option<Recorder>,
+    queries: QueryRunner,
+    /// The last view of the cluster, and when it expires. `status` and `doctor` often run one after the other.
+    cluster: Arc<Mutex<Option<(Instant, Cluster)>>>,
+}
+
+impl Monitor {
+    pub(super) fn new(packets: Arc<Handle>, outage_log: Option<Recorder>) -> Self {
+        Self {
+            queries: QueryRunner::new(packets.clone()),
+            packets,
+            health: BTreeMap::new(),
+            has_route: true,
+            unknown_keys: BTreeSet::new(),
+            outage_log,
+            cluster: Arc::default(),
+        }
+    }
+
+    /// Reads the health of the peers, logs its changes, and records outages.
+    pub(super) async fn poll(
+        &mut self,
+        config: &Config,
+        state: &State,
+        clock: &Clock,
+    ) -> Result<(), Ended> {
+        let State { attached, missing, astray: misrouted, .. } = state;
+        let (attached, missing, misrouted) = (*attached, missing.clone(), misrouted.clone());
+        let poll = move |device: &mut Device, now| {
+            device.test_way_in(now, |peer, own| {
+                attached
+                    && missing.iter().all(|missing| missing.addr() != own)
+                    && !misrouted.contains(&peer)
+            });
+            device.health(now)
+        };
+        let health = self.packets.with(poll).await?;
+        let has_no_route = |(_, health): &(_, Health)| health.trouble == Some(Trouble::NoRoute);
+        let has_route = health.is_empty() || !health.iter().all(has_no_route);
+        if std::mem::replace(&mut self.has_route, has_route) && !has_route {
+            warn!("this machine has no route to any peer: waiting for its network");
+        }
+        let before = std::mem::replace(&mut self.health, health.iter().copied().collect());
+        for (key, now) in health {
+            self.log_change(&config.peer_label(&key), before.get(&key), now);
+        }
+        self.record_outages(config, clock);
+        Ok(())
+    }
+
+    /// Logs that a peer has come up, gone down, or has another problem than before.
+    fn log_change(&self, peer: &str, before: Option<&Health>, now: Health) {
+        let is_up = now.down_since.is_none();
+        if is_up && before.is_none_or(|before| before.down_since.is_some()) {
+            info!(peer, "peer up");
+        }
+        let kind = |health: &Health| health.trouble.as_ref().map(discriminant);
+        if let Some(trouble) = now.trouble
+            && self.has_route
+            && before.and_then(kind) != kind(&now)
+        {
+            let state = if is_up { "up" } else { "down" };
+            warn!(peer, "peer {state}: {trouble}; `hushwire doctor` finds the cause");
+        }
+    }
+
+    fn record_outages(&mut self, config: &Config, clock: &Clock) {
+        let wall = clock.wall();
+        let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default();
+        let lost = self.health.iter().filter_map(|(key, health)| {
+            let blocks =
+                |it: &Trouble| it.is_host_firewall() || matches!(it, Trouble::DisallowedSource(_));
+            let since = match (health.down_since, health.trouble) {
+                (Some(since), _) => Some(unix(since).as_secs()),
+                (None, Some(trouble)) if blocks(&trouble) => None,
+                _ => return None,
+            };
+            let reason = health.trouble.unwrap_or(Trouble::Silent).label();
+            let peer = config.peers.iter().find(|peer| peer.public_key == *key);
+            Some(Lost { key: *key, name: peer.and_then(|it| it.name.clone()), since, reason })
+        });
+        let lost = lost.collect();
+        if let Some(log) = &mut self.outage_log {
+            log.look(lost);
+        }
+    }
+
+    /// Tests whether a firewall on this machine lets gossip into the tunnel.
+    pub(super) async fn probe_egress(&self, config: &Config) -> Result<(), Ended> {
+        let members = config.peers.iter().filter(|peer| config.gossips_with(peer));
+        let address = |peer| Some((config.address_of(peer)?, config.gossip_port()).into());
+        let members = members.filter_map(|peer| Some((peer.public_key, address(peer)?)));
+        let members: Vec<_> = members.collect();
+        self.packets.test_way_out(&config.interface.name, &members).await
+    }
+
+    /// Logs a handshake with an unknown key, once for each key.
+    pub(super) fn log_unknown_key(&mut self, key: PublicKey, from: SocketAddr) {
+        if self.unknown_keys.len() < MAX_UNKNOWN_KEYS && self.unknown_keys.insert(key) {
+            warn!(%key, %from, "a machine that is not in the configuration wants to connect: add its [[peer]] block, or stop it");
+        }
+    }
+
+    /// Forgets a peer that was removed.
+    pub(super) fn remove_peer(&mut self, key: &PublicKey) {
+        self.health.remove(key);
+    }
+
+    /// Returns the peers that were down at the last poll.
+    pub(super) fn peers_down(&self) -> impl Iterator<Item = &PublicKey> {
+        self.health.iter().filter(|(_, health)| health.down_since.is_some()).map(|(key, _)| key)
+    }
+
+    pub(super) fn peers_up(&self) -> usize {
+        self.health.len() - self.peers_down().count()
+    }
+
+    /// Returns true if no peer is up, although this machine has a route to one.
+    pub(super) fn is_isolated(&self) -> bool {
+        self.has_route && !self.health.is_empty() && self.peers_up() == 0
+    }
+
+    /// Returns a future that collects the view of each machine, in the order of the configuration.
+    pub(super) async fn query_cluster(
+        &self,
+        config: &Config,
+        state: &State,
+    ) -> Result<impl Future<Output = Result<Cluster, Ended>> + use<>, Ended> {
+        let machine = |name: &Option<String>, key: PublicKey, report| Machine {
+            name: name.clone(),
+            public_key: key.to_string(),
+            through: None,
+            report,
+        };
+        let peers = config.peers.iter().map(|peer| machine(&peer.name, peer.public_key, None));
+        let mut machines: Vec<_> = peers.collect();
+        if let Some(key) = self.own_key(config).await? {
+            let own = machine(&config.interface.machine, key, Some(self.report(state).await?));
+            machines.insert(config.interface.block.unwrap_or_default().min(machines.len()), own);
+        }
+        let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
+        let query = Query {
+            request: Question::Report,
+            max_len: wire::room(machines.len()),
+            decode: Box::new(move |response| wire::read_report(response, &keys)),
+            reaches: |report: &Report, key| {
+                let key = key.to_string();
+                report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
+            },
+        };
+        let (queries, cache) = (self.queries.clone(), self.cluster.clone());
+        Ok(async move {
+            // Holding the lock makes concurrent clients share one query.
+            let mut cache = cache.lock().await;
+            if let Some((_, cluster)) = cache.as_ref().filter(|(until, _)| Instant::now() < *until)
+            {
+                return Ok(cluster.clone());
+            }
+            let mut responses = queries.run(query).await?;
+            for machine in &mut machines {
+                let key = machine.public_key.parse().ok();
+                if let Some(response) = key.and_then(|key| responses.remove(&key)) {
+                    machine.through = response.relay.map(|relay| relay.to_string());
+                    machine.report = Some(response.value);
+                }
+            }
+            let cluster = Cluster { machines };
+            *cache = Some((Instant::now() + RELAY_PAUSE, cluster.clone()));
+            Ok(cluster)
+        })
+    }
+
+    /// Returns a future that collects each machine's outages between two Unix times, this machine first.
+    pub(super) async fn query_outages(
+        &self,
+        config: &Config,
+        from: u64,
+        to: u64,
+    ) -> Result<impl Future<Output = Result<Vec<MachineRecord>, Ended>> + use<>, Ended> {
+        let own = self.own_key(config).await?.map(|public_key| MachineRecord {
+            name: config.interface.machine.clone(),
+            public_key,
+            record: self.outages(from, to),
+        });
+        let peers = config.peers.iter().map(|peer| MachineRecord {
+            name: peer.name.clone(),
+            public_key: peer.public_key,
+            record: None,
+        });
+        let mut machines: Vec<_> = own.into_iter().chain(peers).collect();
+        let keys: Vec<_> = machines.iter().map(|machine| machine.public_key).collect();
+        let now = unix_time() as u64;
+        let range = (now.saturating_sub(from), now.saturating_sub(to));
+        let query = Query {
+            request: Question::Outages(range.0, range.1),
+            max_len: MAX_OUTAGES_LEN,
+            decode: Box::new(move |response| {
+                let (requested, record) = read_record(response, &keys, unix_time() as u64)?;
+                (requested == range).then_some(record)
+            }),
+            reaches: |record: &Record, key| {
+                !record.outages.iter().any(|it| it.peer == Some(*key) && it.to.is_none())
+            },
+        };
+        let queries = self.queries.clone();
+        Ok(async move {
+            let mut responses = queries.run(query).await?;
+            for machine in &mut machines {
+                if let Some(response) = responses.remove(&machine.public_key) {
+                    machine.record = Some(response.value);
+                }
+            }
+            Ok(machines)
+        })
+    }
+
+    /// Passes a peer's response to the running query.
+    pub(super) fn receive_response(
+        &self,
+        peer: PublicKey,
+        origin: Option<PublicKey>,
+        text: Vec<u8>,
+    ) {
+        self.queries.receive(peer, origin, text);
+    }
+
+    /// Returns the response to a peer's request; `None` for an unknown request, or if nothing fits into `max_len`.
+    pub(super) async fn respond(
+        &self,
+        state: &State,
+        request: &[u8],
+        max_len: usize,
+    ) -> Option<Vec<u8>> {
+        match Question::read(request)? {
+            Question::Report => wire::write_report(&self.report(state).await.ok()?, max_len),
+            Question::Outages(from, to) => {
+                let now = unix_time() as u64;
+                let record = self.outages(now.saturating_sub(from), now.saturating_sub(to))?;
+                write_record(&record, (from, to), now, max_len)
+            }
+        }
+    }
+
+    fn outages(&self, from: u64, to: u64) -> Option<Record> {
+        self.outage_log.as_ref()?.between(from, to)
+    }
+
+    /// Returns the key by which other machines know this one. During a key rotation, that is the first of two.
+    async fn own_key(&self, config: &Config) -> Result<Option<PublicKey>, Ended> {
+        match config.interface.public_key {
+            Some(key) => Ok(Some(key)),
+            None => Ok(self.packets.snapshot().await?.private_key.map(|key| key.public_key())),
+        }
+    }
+
+    /// Returns the view of this machine.
+    async fn report(&self, state: &State) -> Result<Report, Ended> {
+        let read = |device: &mut Device, now| (now, device.health(now), device.gossip_port_state());
+        let (now, health, gossip_port) = self.packets.with(read).await?;
+        let peers = health.into_iter().map(|(key, health)| PeerReport {
+            public_key: key.to_string(),
+            down_for: health.down_since.map(|since| (now - since).as_secs_f64()),
+            trouble: health.trouble,
+        });
+        Ok(Report {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            configuration: state.configuration.hash,
+            attached: state.attached,
+            gossip_port,
+            peers: peers.collect(),
+        })
+    }
+}

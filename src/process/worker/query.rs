@@ -1,0 +1,156 @@
+//! Sends one request to all peers through the tunnel, and collects their responses.
+//!
+//! A machine that is down here, or does not respond in time, is asked through a peer that reaches it. Queries run one
+//! at a time, so a response has the type of the running query. Responses are only displayed, and change no state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, mpsc};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::health::wire::Question;
+use crate::packets::{Ended, Handle};
+use crate::tunnel::{Device, PublicKey};
+
+/// Time for direct responses, and then again for relayed ones.
+const ROUND_TIMEOUT: Duration = Duration::from_millis(250);
+/// Time for a query, including its wait for earlier ones. Clients of the control socket wait for 2 s.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1600);
+/// The pause after a query: a peer responds to 16 requests a second.
+const PAUSE: Duration = Duration::from_millis(70);
+/// The pause after a query that used a relay: a peer relays one request a second to each machine.
+pub(super) const RELAY_PAUSE: Duration = Duration::from_secs(1);
+/// Responses that may wait for the running query. Later ones are dropped.
+const MAX_QUEUED: usize = 1024;
+
+/// A request whose responses are of type `T`.
+pub(super) struct Query<T> {
+    pub(super) request: Question,
+    /// The size of the longest response, in bytes.
+    pub(super) max_len: usize,
+    pub(super) decode: Decoder<T>,
+    /// Returns true if the sender of a response can relay the request to a machine.
+    pub(super) reaches: fn(&T, &PublicKey) -> bool,
+}
+
+/// Decodes a response; `None` if it is invalid, or belongs to an earlier request.
+type Decoder<T> = Box<dyn Fn(&[u8]) -> Option<T> + Send + Sync>;
+
+/// The response of one machine.
+pub(super) struct Response<T> {
+    pub(super) value: T,
+    /// The peer that relayed it; `None` if it came directly.
+    pub(super) relay: Option<PublicKey>,
+}
+
+/// The responses by machine. A machine that has not responded is missing.
+type Responses<T> = BTreeMap<PublicKey, Response<T>>;
+
+/// Runs queries, in the order of their arrival.
+#[derive(Clone)]
+pub(super) struct QueryRunner {
+    received: mpsc::Sender<(PublicKey, Response<Vec<u8>>)>,
+    fanout: Arc<Mutex<Fanout>>,
+}
+
+impl QueryRunner {
+    pub(super) fn new(packets: Arc<Handle>) -> Self {
+        let (sender, received) = mpsc::channel(MAX_QUEUED);
+        let fanout = Fanout { packets, received, has_relayed: false, next_start: Instant::now() };
+        Self { received: sender, fanout: Arc::new(Mutex::new(fanout)) }
+    }
+
+    /// Passes a response to the running query. `origin` is its author, if the peer has only relayed it.
+    pub(super) fn receive(&self, peer: PublicKey, origin: Option<PublicKey>, value: Vec<u8>) {
+        let response = Response { value, relay: origin.map(|_| peer) };
+        let _ = self.received.try_send((origin.unwrap_or(peer), response));
+    }
+
+    /// Returns the responses that arrive in time.
+    pub(super) async fn run<T>(&self, query: Query<T>) -> Result<Responses<T>, Ended> {
+        let latest_start = Instant::now() + QUERY_TIMEOUT - 2 * ROUND_TIMEOUT;
+        let Ok(mut fanout) = timeout_at(latest_start, self.fanout.lock()).await else {
+            return Ok(Responses::new());
+        };
+        sleep_until(fanout.next_start.min(latest_start)).await;
+        let responses = fanout.collect(&query).await;
+        let pause = if std::mem::take(&mut fanout.has_relayed) { RELAY_PAUSE } else { PAUSE };
+        fanout.next_start = Instant::now() + pause;
+        responses
+    }
+}
+
+/// What the running query has to itself.
+struct Fanout {
+    packets: Arc<Handle>,
+    received: mpsc::Receiver<(PublicKey, Response<Vec<u8>>)>,
+    has_relayed: bool,
+    next_start: Instant,
+}
+
+impl Fanout {
+    async fn collect<T>(&mut self, query: &Query<T>) -> Result<Responses<T>, Ended> {
+        // Late responses to earlier queries.
+        while self.received.try_recv().is_ok() {}
+        let (mut pending, mut needs_relay) = (BTreeSet::new(), BTreeSet::new());
+        for (peer, health) in self.packets.with(|device, now| device.health(now)).await? {
+            if health.down_since.is_some() {
+                needs_relay.insert(peer);
+            } else {
+                self.send(query, peer, None).await?;
+                pending.insert(peer);
+            }
+        }
+        let mut responses = Responses::new();
+        for _round in 0..2 {
+            let deadline = Instant::now() + ROUND_TIMEOUT;
+            loop {
+                for machine in needs_relay.clone() {
+                    let Some(relay) = query.relay(&responses, &machine) else { continue };
+                    self.send(query, relay, Some(machine)).await?;
+                    needs_relay.remove(&machine);
+                    pending.insert(machine);
+                }
+                if pending.is_empty() {
+                    return Ok(responses);
+                }
+                let received = timeout_at(deadline, self.received.recv()).await;
+                let Ok(Some((machine, Response { value, relay }))) = received else { break };
+                if let Some(value) = (query.decode)(&value)
+                    && pending.remove(&machine)
+                {
+                    needs_relay.remove(&machine);
+                    responses.insert(machine, Response { value, relay });
+                }
+            }
+            // A peer with another configuration file can be up, and still drop our requests.
+            needs_relay.extend(&pending);
+        }
+        Ok(responses)
+    }
+
+    /// Sends the request to a peer, or through it to `target`.
+    async fn send<T>(
+        &mut self,
+        query: &Query<T>,
+        peer: PublicKey,
+        target: Option<PublicKey>,
+    ) -> Result<(), Ended> {
+        self.has_relayed |= target.is_some();
+        let (request, max_len) = (query.request.write(), query.max_len);
+        let send = move |device: &mut Device, now| {
+            device.ask(now, &peer, target.as_ref(), &request, max_len);
+        };
+        self.packets.with(send).await
+    }
+}
+
+impl<T> Query<T> {
+    /// Returns a peer that has responded directly, and reaches the machine.
+    fn relay(&self, responses: &Responses<T>, machine: &PublicKey) -> Option<PublicKey> {
+        let mut direct = responses.iter().filter(|(_, response)| response.relay.is_none());
+        direct.find(|(_, response)| (self.reaches)(&response.value, machine)).map(|(peer, _)| *peer)
+    }
+}

@@ -1,4 +1,0 @@
-//! Queries to the peers on behalf of clients of the control socket.
-
-pub(super) mod cluster;
-pub(super) mod history;
