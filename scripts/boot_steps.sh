@@ -242,7 +242,7 @@ host_firewall() {
 # Connects from here, as Alertmanager does once a minute.
 firewall_is_named() {
   target/image/hushwire doctor --config "$BOOT/peer/hushwire.toml" || true
-  target/image/hushwire status | grep 'its own firewall' && on hushwire status | grep 'a firewall on this machine'
+  target/image/hushwire status | grep 'a firewall on' && on hushwire status | grep 'a firewall on this machine'
 }
 
 reload_and_restart() {

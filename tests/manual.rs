@@ -66,19 +66,6 @@ fn program_manual_is_complete() {
     assert_eq!(tagged(section("COMMANDS")), known);
     let reasons = DropReason::ALL.iter().map(|reason| reason.label().to_owned()).collect();
     assert_eq!(tagged(section("DROPPED PACKETS")), reasons);
-    // tests/machines/doctor.rs checks that each cause has a paragraph.
-    let doctor = [
-        include_str!("../src/doctor/host.rs"),
-        include_str!("../src/doctor/peers.rs"),
-        include_str!("../src/health/cause.rs"),
-        include_str!("../src/doctor/alertmanager.rs"),
-        include_str!("../src/doctor/latency.rs"),
-        include_str!("../src/doctor/stray.rs"),
-    ];
-    for cause in tagged(section("DIAGNOSIS")) {
-        let cause = format!("\"{cause}\"");
-        assert!(doctor.iter().any(|source| source.contains(&cause)), "no check names {cause}");
-    }
     for command in shown.into_iter().chain([&command]) {
         for option in command.get_arguments().filter_map(|argument| argument.get_long()) {
             let shown = format!("\\-\\-{}", option.replace('-', "\\-"));

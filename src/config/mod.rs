@@ -52,6 +52,7 @@ pub use load::{
 pub use netns::Netns;
 pub use revoked::Revoked;
 pub use service::ServiceUser;
+pub(crate) use text::hash;
 pub use text::plain;
 pub use values::Rule;
 

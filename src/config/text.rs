@@ -47,6 +47,14 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     visible.into()
 }
 
+/// Returns a hash of a configuration, which is the same on every machine and in every version (FNV-1a).
+///
+/// It has 48 bits, because Prometheus stores it as a floating-point number.
+pub(crate) fn hash(text: &str) -> u64 {
+    let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, hash) & 0xffff_ffff_ffff
+}
+
 /// Returns a value with the ASCII characters that it seems to have, and without quotes inside of the quotes.
 pub(super) fn plain_value(value: &str) -> String {
     let value: String = value.chars().map(ascii).collect();

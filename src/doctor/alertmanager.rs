@@ -1,275 +1,312 @@
-//! Checks of Alertmanager on this machine: where its gossip port is open, and what its API says of the cluster.
+//! Checks of the Alertmanager on this machine: where its gossip port is open, and what its API says about the cluster.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
-use super::{Finding, Place, Seen, latency, stray};
-use crate::alertmanager::api::{Api, Cluster, Member, ask};
+use super::facts::Facts;
+use super::finding::{Check, THIS_MACHINE};
+use super::members::LocalMember;
+use super::netns::OverlayNetns;
+use super::peers::PeerResult;
+use super::{latency, parallel, stray};
+use crate::alertmanager::api::{Api, Cluster, ask};
 use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::listeners::{self, Listener};
-use crate::health::status::{PeerStatus, Status};
-use crate::{config, overlay};
+use crate::alertmanager::memberlist::Member;
+use crate::config::Config;
+use crate::control::uapi::fetch_label;
+use crate::health::cause::{Cause, Context};
+use crate::health::status::Status;
+use crate::overlay;
 
-/// The port of Alertmanager's API, unless its program is known.
+/// The port of Alertmanager's API, unless its process is visible.
 const API_PORT: u16 = 9093;
-/// Time for the page of an Alertmanager that has just started.
-const START_TIME: Duration = Duration::from_secs(1);
+/// The time that an Alertmanager which has just started gets to open its API.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The state of Alertmanager, as far as this machine knows it.
-pub(super) struct View {
+/// The state of Alertmanager, as far as this machine can see it.
+pub(super) struct LocalAlertmanager<'a> {
+    config: &'a Config,
+    /// The overlay addresses of this machine.
     overlay: Vec<IpAddr>,
     /// The address on which it must listen.
     own: SocketAddr,
-    /// All sockets with a gossip port that other machines can reach, in each namespace of hushwire.
+    /// The sockets with a gossip port that other machines can reach, in each namespace of hushwire.
     gossip: Vec<Listener>,
-    /// The overlay addresses of the peers, and their names.
-    peers: Vec<(IpAddr, String)>,
-    /// The reply of its API, or what that does instead.
+    /// The response of its API, or what that does instead.
     api: Result<Api, String>,
-    /// The failure if its probes are too short for a distant peer.
-    distance: Option<Finding>,
     /// The failure if the launcher runs it alone, or in a migration.
-    launch: Option<Finding>,
-    /// The proposal of `strict`, or the failure if that misses its user.
-    strict: Option<Finding>,
+    launch: Option<Check>,
 }
 
-/// Looks at Alertmanager. Returns `None` if none can be expected to work: without the overlay interface, for a bare
-/// device, or if the configuration says that this machine has none.
-///
-/// # Errors
-/// This process may not enter the namespace of the interface.
-pub(super) fn look(seen: &Seen, status: &Status, place: &Place) -> Option<io::Result<View>> {
-    status.configuration.as_ref().filter(|_| status.interface.attached)?;
-    let config = seen.config.as_ref().filter(|it| it.interface.has_alertmanager)?;
-    let port = config.gossip_port();
-    let own = SocketAddr::new(config.own_address()?, port);
-    let overlay: Vec<_> = status.interface.address.iter().map(|it| it.addr()).collect();
-    let is_in_overlay = |it: &Listener| overlay.contains(&it.address.ip());
-    let find = || {
-        let all = listeners::all();
-        let gossip = all.iter().find(|it| it.address.port() == port && is_in_overlay(it));
-        let program = gossip.and_then(|it| it.program.as_ref());
-        let may_be_api = |it: &&Listener| match program {
-            Some(_) => it.program.as_ref() == program,
-            None => it.address.port() == API_PORT,
-        };
-        // Its page can have the same port as its gossip, at another address.
-        let is_gossip = |it: &Listener| it.address.port() == port && !it.address.ip().is_loopback();
-        let pages = all.iter().filter(|it| it.is_tcp && !is_gossip(it)).filter(may_be_api);
-        let mut api = Err("does not answer".to_owned());
-        for page in pages {
-            match ask(page.address) {
-                Ok(reply) => {
-                    api = Ok(reply);
-                    break;
-                }
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                    api = Err(error.to_string());
-                }
-                Err(_) => {}
+impl<'a> LocalAlertmanager<'a> {
+    /// Inspects Alertmanager. Returns `None` if none can be expected to work: without the overlay interface, for a bare
+    /// device, or if the configuration says that this machine has none.
+    ///
+    /// # Errors
+    /// This process may not enter the namespace of the interface.
+    pub(super) fn inspect(
+        facts: &'a Facts,
+        status: &Status,
+        netns: &OverlayNetns,
+    ) -> Option<io::Result<Self>> {
+        status.configuration.as_ref().filter(|_| status.interface.attached)?;
+        let config = facts.config.as_ref().filter(|it| it.interface.has_alertmanager)?;
+        let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+        let overlay: Vec<_> = status.interface.address.iter().map(|it| it.addr()).collect();
+        let is_in_overlay = |it: &Listener| overlay.contains(&it.address.ip());
+        let inside = netns.inside(|| {
+            let mut all = listeners::all();
+            let mut api = query_api(&all, &overlay, own.port());
+            if api.is_err() && all.iter().any(is_in_overlay) {
+                // Alertmanager opens its API last.
+                thread::sleep(START_TIMEOUT);
+                all = listeners::all();
+                api = query_api(&all, &overlay, own.port());
             }
-        }
-        (all, api)
-    };
-    let inside = place.inside(|| {
-        let mut found = find();
-        if found.1.is_err() && found.0.iter().any(is_in_overlay) {
-            // Alertmanager opens its page last.
-            thread::sleep(START_TIME);
-            found = find();
-        }
-        let (all, api) = found;
-        let gossip = all.iter().find(|it| it.address == own);
-        let distance = gossip.and_then(|it| latency::check(seen, status, it.program.as_ref()));
-        let pid = gossip.and_then(|it| it.program.as_ref()?.pid.parse().ok());
-        let strict = stray::check_strict(seen, config, place, pid.map(|pid| Process { pid }));
-        (all, api, distance, strict, check_launch())
-    });
-    Some(inside.map(|(mut gossip, api, distance, strict, launch)| {
-        if matches!(place, Place::Other(_)) {
-            // Here, the overlay address is not that of the interface.
-            gossip.extend(listeners::all().into_iter().filter(|it| !is_in_overlay(it)));
-        }
-        let ports = &config.gossip.ports;
-        // Another hushwire, for another cluster, keeps its addresses closed as well.
-        let others =
-            overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
-        let is_open = |it: &Listener| {
-            let ip = it.address.ip();
-            !ip.is_loopback() && !others.iter().any(|(other, _)| *other == ip)
-        };
-        gossip
-            .retain(|it| ports.contains(&it.address.port()) && (is_in_overlay(it) || is_open(it)));
-        let name = |peer: &config::Peer| peer.name.clone().unwrap_or_else(|| "a peer".to_owned());
-        let peers = config.peers.iter();
-        let peers = peers.filter_map(|peer| Some((config.address_of(peer)?, name(peer)))).collect();
-        View { overlay: overlay.clone(), own, gossip, peers, api, distance, launch, strict }
-    }))
-}
+            (all, api, check_launch())
+        });
+        Some(inside.map(|(mut gossip, api, launch)| {
+            if matches!(netns, OverlayNetns::Other(_)) {
+                // In this namespace, the overlay address is not that of the interface.
+                gossip.extend(listeners::all().into_iter().filter(|it| !is_in_overlay(it)));
+            }
+            // Another hushwire, for another cluster, protects its addresses as well.
+            let protected =
+                overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
+            gossip.retain(|it| {
+                let ip = it.address.ip();
+                let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
+                config.gossip.ports.contains(&it.address.port()) && (is_in_overlay(it) || is_open)
+            });
+            Self { config, overlay: overlay.clone(), own, gossip, api, launch }
+        }))
+    }
 
-/// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
-pub(super) fn check_launch() -> Option<Finding> {
-    let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
-    here.filter_map(|process| process.launch_mode()).find_map(|mode| match mode.as_str() {
-        "alone" => Some(Finding::failed(
-            "it runs alone, with its gossip port closed; its log has the reason, in the line that begins with \"hushwire:\"",
-            "Running alone",
-        )),
-        "listen" | "advertise" => Some(Finding::failed(
-            &format!(
-                "it runs with --migrate {mode}, so its gossip port accepts plaintext on all addresses; once all members \
-                 have taken this step, take the next one"
-            ),
-            "Migration",
-        )),
-        _ => None,
-    })
-}
-
-/// Returns how to give Alertmanager the flags of the overlay. Adding them would fail on a repeated flag.
-fn fix_for_flags() -> String {
-    let general =
-        "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
-    attach::explain().unwrap_or_else(|| general.to_owned())
-}
-
-impl View {
     /// Returns the gossip addresses of the members that its API lists, unless it is the only one.
     pub(super) fn members(&self) -> Vec<SocketAddr> {
         let members = self.api.iter().map(|api| &api.cluster.peers).filter(|all| all.len() > 1);
         members.flatten().filter_map(|member| member.address.parse().ok()).collect()
     }
 
-    /// Returns the gossip address that it tells the other members.
-    pub(super) fn advertised(&self) -> Option<SocketAddr> {
-        let Cluster { name, peers } = &self.api.as_ref().ok()?.cluster;
-        peers.iter().find(|member| member.name == *name)?.address.parse().ok()
+    /// Returns all checks. The members of the `healthy` peers must be in the cluster.
+    ///
+    /// If this member is among the `strays`, it moves from there into the failure that has its cause and fix.
+    pub(super) fn check(
+        &self,
+        facts: &Facts,
+        status: &Status,
+        netns: &OverlayNetns,
+        healthy: &[PeerResult<'_>],
+        strays: &mut Vec<SocketAddr>,
+    ) -> Vec<Check> {
+        let mut checks = self.check_alone(facts, netns, healthy, !strays.is_empty());
+        if let Some(own) = self.advertised().filter(|it| strays.contains(it))
+            && let Some(failure) = checks.iter_mut().find(|it| it.is_failure())
+        {
+            failure.message += &format!(", so {}", stray::failure(facts, status, own).message);
+            strays.retain(|address| *address != own);
+        }
+        checks
     }
 
-    /// Returns the findings. `good` are the peers without a failure, whose members must be in the cluster.
-    pub(super) fn judge(&self, good: &[&PeerStatus], has_strays: bool) -> Vec<Finding> {
-        if let Some(launch) = self.launch.clone().filter(|_| !self.is_listening()) {
-            return vec![launch];
-        }
+    fn check_alone(
+        &self,
+        facts: &Facts,
+        netns: &OverlayNetns,
+        healthy: &[PeerResult<'_>],
+        has_strays: bool,
+    ) -> Vec<Check> {
         let version = self.api.as_ref().ok().map(|api| api.version.version.as_str());
-        let hole = version.filter(|version| has_hole(version));
-        let mut findings = vec![self.judge_port(hole)];
+        let vulnerable = version.filter(|version| is_vulnerable(version));
+        let port = self.check_port(vulnerable);
         if !self.is_listening() {
             // The other checks would fail for the same reason.
-            return findings;
+            return vec![self.launch.clone().unwrap_or(port)];
         }
-        findings.extend(self.distance.clone());
+        let is_exposed = port.cause == Some(Cause::OpenPort);
+        let mut checks = vec![port];
+        checks.extend(latency::check(facts, netns, healthy, self.process()));
         let api = match &self.api {
             Ok(api) => api,
             Err(reason) => {
-                let text = format!("members and version not checked: its API {reason}");
-                findings.push(Finding::not_checked(text));
-                return findings;
+                checks.push(Check::skipped(format!(
+                    "members and version not checked: its API {reason}"
+                )));
+                return checks;
             }
         };
-        findings.extend(match self.advertised() {
-            Some(address) if !self.overlay.contains(&address.ip()) => Some(Finding::failed(
-                &format!(
-                    "it advertises {address}, which peers cannot reach; start it without \
-                     --cluster.advertise-address"
-                ),
-                "Advertised address",
-            )),
+        match self.advertised() {
+            Some(address) if !self.overlay.contains(&address.ip()) => {
+                checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
+            }
             // A stray member would count as missing, too.
-            _ => (!has_strays).then(|| self.judge_members(&api.cluster.peers, good)),
-        });
-        findings.extend(self.strict.clone().filter(|it| !has_strays || it.manual.is_some()));
-        // The first finding names the hole if it is open to others.
-        if findings.iter().all(|it| it.manual != Some("Open port")) {
-            let hole = hole.map(|_| ": only peers can use CVE-2026-14362, which 0.34 repairs");
-            let version = &api.version.version;
-            findings.push(Finding::good(format!("version {version}{}", hole.unwrap_or_default())));
+            _ if has_strays => {}
+            _ => checks.extend(self.check_members(facts, netns, &api.cluster, healthy)),
         }
-        findings
+        let strict = stray::check_strict(facts, self.config, netns, self.process());
+        checks.extend(strict.filter(|it| !has_strays || it.is_failure()));
+        // The failure for an open port already names the vulnerability.
+        if !is_exposed {
+            let note = vulnerable.map(|_| ": only peers can use CVE-2026-14362, which 0.34 fixes");
+            let version = &api.version.version;
+            checks.push(Check::passed(format!("version {version}{}", note.unwrap_or_default())));
+        }
+        checks
+    }
+
+    /// Checks where the gossip port is open. `vulnerable` is the version of Alertmanager, if it has a known vulnerability.
+    fn check_port(&self, vulnerable: Option<&str>) -> Check {
+        let own = self.own;
+        let Some(other) = self.gossip.iter().find(|it| !self.is_in_overlay(it)) else {
+            if self.is_listening() {
+                return Check::passed(format!(
+                    "it listens on {own}, and nowhere outside the overlay"
+                ));
+            }
+            return Check::failed_here(Cause::NoAlertmanager, &own.to_string())
+                .with_fix(attach_fix());
+        };
+        let program = other.program.as_ref().map_or("a program", |program| &program.name);
+        let ip = other.address.ip();
+        if let Some(peer) =
+            self.config.peers.iter().find(|it| self.config.address_of(it) == Some(ip))
+        {
+            // Without this, two machines with swapped keys would look like an open port.
+            let context = Context {
+                machine: THIS_MACHINE,
+                peer: peer.name.as_deref().unwrap_or("a peer"),
+                detail: &format!("{program} listens on {ip}"),
+            };
+            let fix = format!("{}. Else {}", Cause::PeerAddress.fix(context), attach_fix());
+            return Check::failed(Cause::PeerAddress, context).with_fix(fix);
+        }
+        let port = other.address.port();
+        let mut detail = format!(
+            "{program} listens on {}, so that others than peers can join the cluster",
+            other.address
+        );
+        if let Some(version) = vulnerable.filter(|_| port == own.port()) {
+            detail += &format!(" and crash version {version} of Alertmanager (CVE-2026-14362)");
+        }
+        let failure = Check::failed_here(Cause::OpenPort, &detail);
+        match self.is_listening() {
+            // The program of another port has a cluster of its own.
+            _ if port != own.port() => failure
+                .with_fix(format!("let it listen on {} alone", SocketAddr::new(own.ip(), port))),
+            true => failure,
+            false => failure.with_fix(attach_fix()),
+        }
+    }
+
+    fn check_members(
+        &self,
+        facts: &Facts,
+        netns: &OverlayNetns,
+        cluster: &Cluster,
+        healthy: &[PeerResult<'_>],
+    ) -> Vec<Check> {
+        let listed = cluster.peers.iter().filter_map(|member| member.address.parse().ok());
+        let listed: Vec<IpAddr> = listed.map(|address: SocketAddr| address.ip()).collect();
+        let (mut present, mut missing) = (Vec::new(), Vec::new());
+        for PeerResult { peer, .. } in healthy {
+            if peer.allowed_ips.iter().any(|prefix| listed.iter().any(|it| prefix.contains(it))) {
+                present.push(peer.label());
+            } else if let Some(ip) = facts.overlay_address(peer) {
+                let address = SocketAddr::new(ip, self.own.port());
+                missing.push(Member { name: peer.label().to_owned(), address });
+            }
+        }
+        if missing.is_empty() {
+            let message = format!("its cluster has every healthy peer: {}", present.join(", "));
+            return Vec::from_iter((!present.is_empty()).then(|| Check::passed(message)));
+        }
+        let flags = self.process().map(|it| it.flags());
+        // From another container, its command line is out of sight, but its gossip is not.
+        let label = match &flags {
+            Some(flags) => flags.value("--cluster.label"),
+            None => fetch_label(&facts.interface),
+        };
+        let peer_flags = flags.map(|it| it.peers());
+        let local = LocalMember {
+            address: self.own,
+            label: label.as_deref().unwrap_or_default(),
+            peer_flags: peer_flags.as_deref(),
+            cluster,
+        };
+        let explain = || parallel::map(&missing, |member| local.explain_missing(member));
+        let unchecked = |error| vec![Check::skipped(format!("members not checked: {error}"))];
+        netns.inside(explain).unwrap_or_else(unchecked)
+    }
+
+    /// Returns the gossip address that it tells the other members.
+    fn advertised(&self) -> Option<SocketAddr> {
+        let Cluster { name, peers, .. } = &self.api.as_ref().ok()?.cluster;
+        peers.iter().find(|member| member.name == *name)?.address.parse().ok()
+    }
+
+    /// Returns the process that has the gossip port in the overlay, if it is visible.
+    fn process(&self) -> Option<Process> {
+        let listener = self.gossip.iter().find(|it| it.address == self.own)?;
+        Some(Process { pid: listener.program.as_ref()?.pid.parse().ok()? })
     }
 
     /// Returns true if Alertmanager has its port in the overlay.
     fn is_listening(&self) -> bool {
-        let has_port = |it: &&Listener| it.address.port() == self.own.port();
-        self.gossip.iter().filter(has_port).any(|it| self.is_in_overlay(it))
+        self.gossip.iter().any(|it| it.address.port() == self.own.port() && self.is_in_overlay(it))
     }
 
     fn is_in_overlay(&self, listener: &Listener) -> bool {
         self.overlay.contains(&listener.address.ip())
     }
+}
 
-    /// Checks where the gossip port is open. `hole` is the version of Alertmanager, if it has a known hole.
-    fn judge_port(&self, hole: Option<&str>) -> Finding {
-        let own = self.own;
-        let Some(other) = self.gossip.iter().find(|it| !self.is_in_overlay(it)) else {
-            return match self.is_listening() {
-                false => {
-                    let is_alone = self.api.as_ref().is_ok_and(|api| api.cluster.peers.is_empty());
-                    let alone = if is_alone { "runs alone, and " } else { "" };
-                    Finding::failed(
-                        &format!("it {alone}does not listen on {own}; {}", fix_for_flags()),
-                        "Gossip port",
-                    )
-                }
-                true => Finding::good(format!("it listens on {own}, which only peers can reach")),
-            };
-        };
-        let program = other.program.as_ref().map_or("a program", |program| &program.name);
-        if let Some((address, name)) = self.peers.iter().find(|(it, _)| *it == other.address.ip()) {
-            // Without this, two machines with exchanged keys would look like an open port.
-            let text = format!(
-                "{program} listens on {address}, the address of {name}; if this is {name}, it has the private key of \
-                 another machine: give each its own. Else {}",
-                fix_for_flags()
-            );
-            return Finding::failed(&text, "Gossip port");
-        }
-        let port = other.address.port();
-        let hole = hole.filter(|_| port == own.port()).map(|version| {
-            format!(" and crash version {version} of Alertmanager (CVE-2026-14362)")
-        });
-        let cure = match self.is_listening() {
-            // The program of another port has a cluster of its own.
-            _ if port != own.port() => {
-                format!("let it listen on {} alone", SocketAddr::new(own.ip(), port))
-            }
-            true => format!("stop {program} if nothing needs it, or close this port to others"),
-            false => fix_for_flags(),
-        };
-        let text = format!(
-            "{program} listens on {}, so that others than peers can join the cluster{}; {cure}",
-            other.address,
-            hole.unwrap_or_default()
-        );
-        Finding::failed(&text, "Open port")
-    }
+/// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
+pub(super) fn check_launch() -> Option<Check> {
+    let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
+    here.filter_map(|process| process.launch_mode()).find_map(|mode| match mode.as_str() {
+        "alone" => Some(Check::failed_here(Cause::RunningAlone, "")),
+        "listen" | "advertise" => Some(Check::failed_here(Cause::Migration, &mode)),
+        _ => None,
+    })
+}
 
-    fn judge_members(&self, members: &[Member], good: &[&PeerStatus]) -> Finding {
-        let addresses = members.iter().filter_map(|member| member.address.parse().ok());
-        let addresses: Vec<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
-        let is_member = |peer: &PeerStatus| {
-            peer.allowed_ips.iter().any(|prefix| addresses.iter().any(|it| prefix.contains(it)))
-        };
-        let missing = good.iter().filter(|peer| !is_member(peer)).map(|peer| peer.label());
-        let missing: Vec<_> = missing.collect();
-        if missing.is_empty() {
-            return Finding::good("its cluster has every peer that can be reached".into());
+/// Queries the API of the program that has the gossip port. The error completes "its API …".
+fn query_api(all: &[Listener], overlay: &[IpAddr], port: u16) -> Result<Api, String> {
+    let gossip =
+        all.iter().find(|it| it.address.port() == port && overlay.contains(&it.address.ip()));
+    let program = gossip.and_then(|it| it.program.as_ref());
+    let may_be_api = |it: &&Listener| match program {
+        Some(_) => it.program.as_ref() == program,
+        None => it.address.port() == API_PORT,
+    };
+    // The API can have the same port as the gossip, at another address.
+    let is_gossip = |it: &Listener| it.address.port() == port && !it.address.ip().is_loopback();
+    let mut reason = "does not answer".to_owned();
+    for listener in all.iter().filter(|it| it.is_tcp && !is_gossip(it)).filter(may_be_api) {
+        match ask(listener.address) {
+            Ok(api) => return Ok(api),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => reason = error.to_string(),
+            Err(_) => {}
         }
-        let text = format!(
-            "its cluster lacks {}; start both Alertmanagers through `hushwire attach` or `hushwire exec`, with the same cluster label",
-            missing.join(" and ")
-        );
-        Finding::failed(&text, "Missing member")
     }
+    Err(reason)
+}
+
+/// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.
+fn attach_fix() -> String {
+    let general =
+        "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
+    attach::explain().unwrap_or_else(|| general.to_owned())
 }
 
 /// Returns true for releases in which anybody who reaches the gossip port can exhaust the memory (CVE-2026-14362).
-/// Release 0.34 has the repaired gossip library, and 0.35 went back to the former one.
-fn has_hole(version: &str) -> bool {
+///
+/// Release 0.34 has the fixed gossip library, and 0.35 went back to the former one.
+fn is_vulnerable(version: &str) -> bool {
     release(version).is_some_and(|it| it < (0, 34) || it == (0, 35))
 }
 

@@ -1,130 +1,125 @@
-//! What the machines of the cluster have reported, with the present state of this one, and the causes that follow.
+//! The cluster as this machine sees it: the reports of all machines, and the diagnoses that follow from them.
 
 use std::collections::BTreeMap;
 
-use super::peers::Examined;
-use super::{Finding, Outcome, Seen, host_firewall};
-use crate::health::cause;
-use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
-use crate::health::correlate::{self, Cause, Kind, witness};
+use super::facts::Facts;
+use super::finding::{Check, Subject};
+use super::host_firewall::{self, Direction};
+use crate::health::cause::{Cause, Rank};
+use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
+use crate::health::correlate::{self, Diagnosis, witness};
 use crate::health::status::{PeerStatus, Status};
 
-/// The heading for this machine.
-pub(super) const HERE: &str = "this machine";
-
-pub(super) struct Known {
+pub(super) struct ClusterView {
     cluster: Cluster,
-    /// The place of this machine in the cluster.
+    /// The index of this machine in the cluster.
     own: usize,
-    /// The places of its peers, by their keys in the status.
+    /// The indices of its peers, by their keys in the status.
     peers: BTreeMap<String, usize>,
-    causes: Vec<Cause>,
+    diagnoses: Vec<Diagnosis>,
 }
 
-impl Known {
-    pub(super) fn new(seen: &Seen, status: &Status) -> Self {
-        let (cluster, own, peers) = with_present_state(seen, status);
-        let causes = correlate::causes(&cluster);
-        Self { cluster, own, peers, causes }
+impl ClusterView {
+    pub(super) fn new(facts: &Facts, status: &Status) -> Self {
+        let (cluster, own, peers) = with_own_report(facts, status);
+        let diagnoses = correlate::diagnose(&cluster);
+        Self { cluster, own, peers, diagnoses }
     }
 
-    /// Returns true if another machine hears the peer.
+    /// Returns true if a third machine receives from the peer.
     pub(super) fn is_running(&self, peer: &PeerStatus) -> bool {
-        self.place(peer).is_some_and(|place| witness(&self.cluster, &[place], self.own).is_some())
+        self.index(peer).is_some_and(|it| witness(&self.cluster, &[it], self.own).is_some())
     }
 
-    /// Returns true if the peer has answered what it sees.
-    pub(super) fn has_report(&self, peer: &PeerStatus) -> bool {
-        let machine = self.place(peer).and_then(|place| self.cluster.machines.get(place));
-        machine.is_some_and(|machine| machine.report.is_some())
+    /// Returns the report of a peer, if it came straight through its tunnel.
+    pub(super) fn direct_report(&self, peer: &PeerStatus) -> Option<&Report> {
+        self.machine(peer).filter(|it| it.through.is_none())?.report.as_ref()
     }
 
-    /// Returns true if the reports tell why no gossip passes between this machine and a peer.
-    pub(super) fn has_cause(&self, peer: &PeerStatus) -> bool {
-        let is_between = |place| self.causes.iter().any(|it| it.is_between(self.own, place));
-        self.place(peer).is_some_and(is_between)
+    /// Returns true if anything is known to keep gossip from passing between this machine and a peer.
+    pub(super) fn has_diagnosis(&self, peer: &PeerStatus) -> bool {
+        self.diagnoses_of(peer).next().is_some()
     }
 
-    /// Adds what this machine has found out about its peers.
-    pub(super) fn add(&mut self, peers: &[PeerStatus], examined: &[Examined]) {
-        for (peer, found) in peers.iter().zip(examined) {
-            let Some(place) = self.place(peer) else { continue };
-            if found.is_explained {
-                let firewall = Cause::new(Kind::FirewallIn, &[place]);
-                let has_report = self.has_report(peer);
-                let is_guess = |it: &Cause| it.kind.is_silence() || *it == firewall && !has_report;
-                self.causes.retain(|it| !is_guess(it) || !it.is_between(self.own, place));
-            }
-            let is_up = |it: &Cause| it.kind != Kind::NoInterface || it.at != [place];
-            match found.gossip_port {
-                GossipPort::Dropped => {
-                    correlate::add(&mut self.causes, Cause::new(Kind::FirewallIn, &[place]));
-                }
-                // hushwire refuses connections while its interface is away.
-                GossipPort::Closed if self.causes.iter().all(is_up) => {
-                    correlate::add(&mut self.causes, Cause::new(Kind::NoAlertmanager, &[place]));
-                }
-                GossipPort::Closed | GossipPort::Open | GossipPort::Unknown => {}
-            }
-        }
-        for (peer, found) in peers.iter().zip(examined) {
-            if !peer.up
-                && found.findings.is_empty()
-                && !self.has_cause(peer)
-                && let Some(place) = self.place(peer)
-            {
-                self.causes.push(Cause::new(Kind::NoAnswer, &[place, self.own]));
-            }
+    /// Returns true if the tunnel to a peer is silent without a reason, and no third machine misses the peer as well.
+    pub(super) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
+        let Some(machine) = self.machine(peer) else { return false };
+        let mut others = self.cluster.machines.iter().enumerate().filter(|(it, _)| *it != self.own);
+        let misses_it =
+            |it: &Machine| it.view_of(machine).is_some() && it.hears(machine) == Some(false);
+        self.diagnoses_of(peer).any(|it| it.kind.is_silence())
+            && !others.any(|(_, it)| misses_it(it))
+    }
+
+    /// Removes the diagnoses of a peer that only describe symptoms, because a check has found their cause.
+    pub(super) fn drop_symptoms(&mut self, peer: &PeerStatus) {
+        let Some(index) = self.index(peer) else { return };
+        self.diagnoses
+            .retain(|it| it.kind.rank() > Rank::Symptom || !it.is_between(self.own, index));
+    }
+
+    /// Adds a cause that a check has found at a peer, unless the reports already have one that explains as much.
+    pub(super) fn add(&mut self, peer: &PeerStatus, cause: Cause) {
+        let Some(index) = self.index(peer) else { return };
+        // What this machine lacks, such as an Alertmanager, does not explain a reply of the peer.
+        let explains =
+            |it: &Diagnosis| it.kind.rank() >= cause.rank() && it.kind != Cause::NoAlertmanager;
+        if !self.diagnoses_of(peer).any(explains) {
+            let diagnosis = Diagnosis::new(cause, &[index]).affecting(self.own);
+            correlate::merge(&mut self.diagnoses, diagnosis);
         }
     }
 
-    /// Returns a finding for each cause, under the machine at which it is corrected.
-    pub(super) fn findings(&self, seen: &Seen, status: &Status) -> Vec<Finding> {
-        // The checks of this machine have the reason.
-        let is_new = |it: &&Cause| {
-            it.at != [self.own] || !matches!(it.kind, Kind::NoInterface | Kind::NoAlertmanager)
-        };
-        let finding = |cause: &Cause| {
-            let (cure, manual) = cause::cure(&self.cluster, cause);
-            let machine = cause.at.first().filter(|place| **place != self.own);
-            let machine = machine.and_then(|place| self.cluster.machines.get(*place));
-            let rule =
-                |is_in| host_firewall::cure(seen, status, machine.map(Machine::label), is_in);
-            let cure = match cause.kind {
-                Kind::FirewallIn => rule(true),
-                Kind::FirewallOut => rule(false),
-                _ => cure,
+    /// Returns a failure for each diagnosis, under the machine that needs the fix.
+    pub(super) fn checks(&self, facts: &Facts, status: &Status) -> Vec<Check> {
+        let check = |diagnosis: &Diagnosis| {
+            let machine = diagnosis.at.first().filter(|index| **index != self.own);
+            let machine = machine.and_then(|index| self.cluster.machines.get(*index));
+            let rule = |direction| {
+                host_firewall::overlay_fix(facts, status, machine.map(Machine::label), direction)
             };
-            Finding {
-                about: self.heading(cause),
-                result: Outcome::Failed,
-                found: cause::found(&self.cluster, cause),
-                cure: Some(cure),
-                manual: Some(manual),
-            }
+            let fix = match diagnosis.kind {
+                Cause::IngressFirewall => rule(Direction::In),
+                Cause::EgressFirewall => rule(Direction::Out),
+                Cause::ConnectionsUnanswered => {
+                    format!("if a firewall drops them, {}", rule(Direction::In))
+                }
+                _ => diagnosis.fix(&self.cluster),
+            };
+            Check::diagnosed(diagnosis.kind, diagnosis.message(&self.cluster), fix)
+                .about(self.subject(diagnosis))
         };
-        self.causes.iter().filter(is_new).map(finding).collect()
+        self.diagnoses.iter().map(check).collect()
     }
 
-    /// Returns the machine at which a cause is corrected. Of this machine and another one, that is the other one.
-    fn heading(&self, cause: &Cause) -> String {
-        let mut places = cause.at.clone();
-        places.retain(|place| *place != self.own);
-        places.sort_unstable();
-        let names = places.iter().filter_map(|place| self.cluster.machines.get(*place));
-        let names: Vec<_> = names.map(Machine::label).collect();
-        if names.is_empty() { HERE.to_owned() } else { names.join(" and ") }
+    /// Returns the machines that need the fix. Of this machine and another one, that is the other one.
+    fn subject(&self, diagnosis: &Diagnosis) -> Subject {
+        let machines = self.cluster.machines.iter().enumerate();
+        let others = machines.filter(|(it, _)| *it != self.own && diagnosis.at.contains(it));
+        let names: Vec<_> = others.map(|(_, it)| it.label()).collect();
+        if names.is_empty() { Subject::ThisMachine } else { Subject::Machines(names.join(" and ")) }
     }
 
-    fn place(&self, peer: &PeerStatus) -> Option<usize> {
+    fn diagnoses_of(&self, peer: &PeerStatus) -> impl Iterator<Item = &Diagnosis> {
+        let index = self.index(peer);
+        self.diagnoses
+            .iter()
+            .filter(move |it| index.is_some_and(|peer| it.is_between(self.own, peer)))
+    }
+
+    fn machine(&self, peer: &PeerStatus) -> Option<&Machine> {
+        self.cluster.machines.get(self.index(peer)?)
+    }
+
+    fn index(&self, peer: &PeerStatus) -> Option<usize> {
         self.peers.get(&peer.public_key).copied()
     }
 }
 
-/// Returns the cluster with the report of this machine as of its status, and the places of this machine and its peers.
+/// Returns the cluster with this machine's report taken from its status, and the indices of this machine and its peers.
 ///
-/// An earlier version that still runs tells nothing of the others.
-fn with_present_state(seen: &Seen, status: &Status) -> (Cluster, usize, BTreeMap<String, usize>) {
+/// An earlier version that still runs reports nothing about the others.
+fn with_own_report(facts: &Facts, status: &Status) -> (Cluster, usize, BTreeMap<String, usize>) {
     let machine = |name: &Option<String>, public_key: &String| Machine {
         name: name.clone(),
         public_key: public_key.clone(),
@@ -132,34 +127,34 @@ fn with_present_state(seen: &Seen, status: &Status) -> (Cluster, usize, BTreeMap
         report: None,
     };
     let peers = || status.peers.iter().map(|peer| machine(&peer.name, &peer.public_key));
-    let mut cluster = match &seen.cluster {
+    let mut cluster = match &facts.cluster {
         Some(cluster) => cluster.clone(),
         None => Cluster { machines: peers().collect() },
     };
     let interface = &status.interface;
     let machines = &mut cluster.machines;
-    // While its key changes, others know this machine by the first one.
-    let first = seen.config.as_ref().and_then(|config| config.interface.public_key);
+    // During a key rotation, others know this machine by the first one.
+    let first = facts.config.as_ref().and_then(|config| config.interface.public_key);
     let keys = [first.map(|key| key.to_string()), Some(interface.public_key.clone())];
     let own = machines.iter().position(|it| keys.iter().flatten().any(|key| *key == it.public_key));
     let own = own.unwrap_or_else(|| {
-        let block = seen.config.as_ref().and_then(|config| config.interface.block);
+        let block = facts.config.as_ref().and_then(|config| config.interface.block);
         let own = block.unwrap_or_default().min(machines.len());
         machines.insert(own, machine(&interface.machine, &interface.public_key));
         own
     });
-    let place = |peer: &PeerStatus| {
+    let index = |peer: &PeerStatus| {
         // The status has the key that the peer uses, which can be the second one.
-        let configured = seen.configured(peer).map(|(_, configured)| configured);
+        let configured = facts.configured(peer).map(|(_, configured)| configured);
         let has_key = |key: &String| {
             configured.is_some_and(|it| key.parse().is_ok_and(|key| it.has_key(&key)))
         };
         let is_it = |it: &Machine| it.public_key == peer.public_key || has_key(&it.public_key);
         Some((peer.public_key.clone(), machines.iter().position(is_it)?))
     };
-    let places: BTreeMap<_, _> = status.peers.iter().filter_map(place).collect();
+    let indices: BTreeMap<_, _> = status.peers.iter().filter_map(index).collect();
     let view = |peer: &PeerStatus| {
-        let machine = places.get(&peer.public_key).and_then(|place| machines.get(*place));
+        let machine = indices.get(&peer.public_key).and_then(|index| machines.get(*index));
         PeerReport {
             public_key: machine.map_or(&peer.public_key, |it| &it.public_key).clone(),
             down_for: peer.down_since.map(|since| status.time - since),
@@ -176,5 +171,5 @@ fn with_present_state(seen: &Seen, status: &Status) -> (Cluster, usize, BTreeMap
             peers,
         });
     }
-    (cluster, own, places)
+    (cluster, own, indices)
 }

@@ -18,7 +18,7 @@ use crate::sys::namespace::{Namespace, Process};
 use crate::sys::tcp;
 use crate::sys::udp::Udp;
 
-/// Returns the conflicts, each with its cure. `running` is the hushwire that runs with this file.
+/// Returns the conflicts, each with its fix. `running` is the hushwire that runs with this file.
 pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
     let (metrics, tcp) = (metrics(config, running), tcp(config, running));
     let running = running.map(|status| &status.interface);

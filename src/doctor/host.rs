@@ -1,126 +1,92 @@
-//! Checks of this machine: hushwire itself, its configuration, interface and firewall, and the clock.
+//! Checks of this machine: hushwire itself, its configuration, keys, interface and firewall table, and the clock.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use super::{Finding, Seen};
-use crate::config::Interface;
-use crate::control::uapi::ClientError;
-use crate::health::status::{InterfaceStatus, STRAY_WARNING, Status};
+use super::drift::Drift;
+use super::facts::Facts;
+use super::finding::{Check, THIS_MACHINE};
+use crate::config::{Errors, Interface, Keys};
+use crate::control::uapi::{ClientError, fetch_preshared_keys};
+use crate::health::cause::{Cause, Context};
+use crate::health::status::{ConfigurationStatus, InterfaceStatus, STRAY_WARNING, Status};
 use crate::overlay;
+use crate::sys::platform::Platform;
 use crate::text::wrap::duration;
 
-pub(super) const FIREWALL_HOLDS: &str = "the firewall keeps gossip in the overlay";
+/// The smallest step of the clock that counts. hushwire needs a moment to create its socket.
+const CLOCK_STEP_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// The smallest step of the clock that counts. hushwire needs a moment to make its socket.
-const CLOCK_STEP: Duration = Duration::from_secs(10);
-
-/// Returns the first reason why hushwire does not run.
-pub(super) fn why_it_does_not_run(seen: &Seen, error: &ClientError) -> Finding {
+/// Checks a machine on which hushwire does not answer, for the first reason why it cannot start.
+pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
+    let ClientError::NotRunning { interface, start, .. } = error else {
+        return vec![Check::failed_here(Cause::Unresponsive, &error.to_string())];
+    };
     // With a configuration that worked before, it starts all the same.
-    if let (Some(errors), None) = (&seen.errors, &seen.config) {
-        return configuration(&errors.to_string());
+    if let (Some(errors), None) = (&facts.errors, &facts.config) {
+        return vec![invalid_file(errors)];
     }
-    if let Err(error) = File::options().read(true).write(true).open("/dev/net/tun") {
-        let error = overlay::Error::NoTunDevice(error);
-        return Finding::failed(&error.to_string(), "No TUN device");
+    let not_running = Check::failed_here(Cause::NotRunning, interface)
+        .with_fix(format!("start it with `{start}`, or name another interface with --interface"));
+    // What an ordinary user is refused says nothing about the service.
+    let is_root = rustix::process::geteuid().is_root();
+    let is_evidence = |kind| is_root || kind != ErrorKind::PermissionDenied;
+    if let Err(error) = File::options().read(true).write(true).open("/dev/net/tun")
+        && is_evidence(error.kind())
+    {
+        let failure = Check::failed_here(Cause::NoTunDevice, &error.to_string());
+        return vec![failure.with_fix(Platform::detect().tun_fix())];
     }
-    match overlay::has_firewall(&seen.interface) {
-        Err(overlay::Error::Firewall(error)) if error.raw_os_error() == Some(libc::EPERM) => {
-            let error = overlay::Error::Firewall(error);
-            Finding::failed(&error.to_string(), "No right to change the network")
+    let mut checks = match overlay::has_firewall(interface) {
+        Ok(true) => vec![not_running],
+        Ok(false) => vec![Check::failed_here(Cause::Unprotected, "")],
+        Err(overlay::Error::Firewall(error)) if !is_evidence(error.kind()) => {
+            vec![not_running, firewall_not_checked()]
         }
-        Err(error) => Finding::failed(&error.to_string(), "No nf_tables"),
-        Ok(false) => Finding::failed(
-            "hushwire does not run, and its firewall table is missing: gossip may leave \
-             unencrypted; start it, or run `hushwire firewall`",
-            "No firewall table",
-        ),
-        Ok(true) => Finding::failed(&error.to_string(), "Not running"),
-    }
+        Err(overlay::Error::Firewall(error)) if error.kind() == ErrorKind::PermissionDenied => {
+            let failure = Check::failed_here(Cause::NoNetAdmin, "");
+            return vec![failure.with_fix(Platform::detect().net_admin_fix())];
+        }
+        Err(overlay::Error::Firewall(error)) => {
+            return vec![Check::failed_here(Cause::NoNftables, &error.to_string())];
+        }
+        Err(error) => vec![not_running, Check::skipped(format!("firewall not checked: {error}"))],
+    };
+    checks.extend(facts.conflicts.iter().map(|it| Check::failed_here(Cause::Conflict, it)));
+    checks
 }
 
 /// Checks the machine of a running hushwire.
-pub(super) fn check(seen: &Seen, status: &Status) -> Vec<Finding> {
-    let Status { version, interface, .. } = status;
-    let age = duration(status.time - status.started);
-    let mut findings = vec![Finding::good(format!("hushwire {version} has run for {age}"))];
+pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&Keys>) -> Vec<Check> {
+    let interface = &status.interface;
+    let mut checks = vec![check_version(status)];
+    let has_new_key = facts.public_key.as_ref().is_some_and(|key| *key != interface.public_key);
     if let Some(running) = &status.configuration {
-        findings.push(match (&seen.errors, &running.problem) {
-            (Some(errors), _) => configuration(&errors.to_string()),
-            (None, Some(_)) => Finding::failed(
-                "hushwire runs with an earlier configuration; run `hushwire reload`",
-                "Configuration",
-            ),
-            (None, None) => match &running.refusal {
-                Some(reason) => Finding::failed(
-                    &format!(
-                        "the last reload was refused: {}; then run `hushwire reload` again",
-                        reason.replace("; ", ", ")
-                    ),
-                    "Configuration",
-                ),
-                None => Finding::good(format!("{} has no errors", running.path.display())),
-            },
-        });
-        let others = running.conflicts.iter().filter(|it| !seen.conflicts.contains(it));
+        // A new key comes with a changed file, and one reload fixes both.
+        let file = check_file(facts, status, running);
+        checks.extend((!has_new_key || file.cause != Some(Cause::NotReloaded)).then_some(file));
+        let others = running.conflicts.iter().filter(|it| !facts.conflicts.contains(it));
         // `stray.rs` names the member instead.
-        let conflicts = seen.conflicts.iter().chain(others).filter(|it| *it != STRAY_WARNING);
-        findings.extend(conflicts.map(|conflict| Finding::failed(conflict, "Configuration")));
-        let unsaved = running.unsaved.iter();
-        findings.extend(unsaved.map(|problem| Finding::failed(problem, "Configuration")));
+        let conflicts = facts.conflicts.iter().chain(others).filter(|it| *it != STRAY_WARNING);
+        checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
+        checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));
+        checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));
     }
-    if seen.public_key.as_ref().is_some_and(|key| *key != interface.public_key) {
-        findings.push(Finding::failed(
-            "hushwire still has the private key of its last start, and the file has another one; run `hushwire reload`",
-            "Old key",
-        ));
-    }
-    let addresses: Vec<_> = interface.address.iter().map(|it| it.addr().to_string()).collect();
-    let (name, addresses) = (&interface.name, addresses.join(" and "));
-    findings.push(match interface.attached {
-        true => {
-            Finding::good(format!("{name} is up with {addresses}{}", describe_missing(interface)))
-        }
-        false => Finding::failed(&format!("{name} is not up: {}", interface.detail), "Interface"),
+    checks.extend(has_new_key.then(|| Check::failed_here(Cause::KeyNotReloaded, "")));
+    checks.push(check_interface(interface));
+    checks.extend(status.configuration.as_ref().map(|_| check_firewall(facts, &interface.name)));
+    let settings = facts.config.iter().flat_map(|config| missing_forwarding(&config.interface));
+    checks.extend(settings.map(|setting| Check::failed_here(Cause::NoForwarding, setting)));
+    checks.push(match clock_step(facts, status) {
+        None => Check::passed("the clock was not set back since the configuration was loaded"),
+        Some(step) => Check::failed_here(Cause::ClockSetBack, &duration(step.as_secs_f64())),
     });
-    if status.configuration.is_some() {
-        findings.push(match overlay::has_firewall(name) {
-            _ if !seen.allows_gossip() => Finding::failed(
-                "[filter] does not allow all gossip; allow the TCP and the UDP port of Alertmanager's \
-                 cluster",
-                "Filter",
-            ),
-            Ok(true) => firewall(seen),
-            Ok(false) => Finding::failed(
-                "the firewall table is missing; look at the log of hushwire, which installs it again",
-                "No firewall table",
-            ),
-            Err(_) => Finding::not_checked("firewall not checked: run this as root".into()),
-        });
-    }
-    for setting in seen.config.iter().flat_map(|config| missing_forwarding(&config.interface)) {
-        let text = format!(
-            "this machine does not forward packets to the networks behind it; run `sysctl {setting}=1`"
-        );
-        findings.push(Finding::failed(&text, "Forwarding"));
-    }
-    findings.push(match clock_was_set_back(seen, status) {
-        None => Finding::good("the clock was not set back".into()),
-        Some(step) => Finding::failed(
-            &format!(
-                "the clock was set back by {}; set it right, or run `hushwire reload` on the peers \
-                 after the next start here",
-                duration(step.as_secs_f64())
-            ),
-            "Clock",
-        ),
-    });
-    findings
+    checks
 }
 
-/// Returns the kernel's settings without which nobody reaches the networks behind this machine.
+/// Returns the sysctls without which nobody reaches the networks behind this machine.
 pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
     let settings = [("net.ipv4.ip_forward", true), ("net.ipv6.conf.all.forwarding", false)];
     let is_missing = |(setting, is_ipv4): &(&str, bool)| {
@@ -133,39 +99,95 @@ pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
     settings.map(|(setting, _)| *setting).collect()
 }
 
-/// Returns which addresses the interface does not have, if there are any.
-fn describe_missing(interface: &InterfaceStatus) -> String {
-    let missing: Vec<_> = interface.missing.iter().map(|it| it.addr().to_string()).collect();
-    match missing.is_empty() {
-        true => String::new(),
-        false => format!(", without {}: IPv6 is disabled", missing.join(" and ")),
+fn check_version(status: &Status) -> Check {
+    let (version, age) = (&status.version, duration(status.time - status.started));
+    let check = Check::passed(format!("hushwire {version} has run for {age}"));
+    match env!("CARGO_PKG_VERSION") {
+        installed if installed == version => check,
+        installed => check.with_fix(format!("this binary is {installed}: a restart applies it")),
     }
 }
 
-/// Returns the finding for a firewall table that is there, with advice if it can close more.
-fn firewall(seen: &Seen) -> Finding {
-    let others = overlay::addresses_of_others(overlay::is_hushwires);
-    let others: Vec<_> = others.iter().map(|(address, _)| *address).collect();
-    let advice = seen.config.as_ref().and_then(|config| config.proposal(&others));
-    let cure = advice.map(|advice| format!("for machines that the file lacks as well: {advice}"));
-    Finding { cure, ..Finding::good(FIREWALL_HOLDS.into()) }
+fn check_file(facts: &Facts, status: &Status, running: &ConfigurationStatus) -> Check {
+    if let Some(errors) = &facts.errors {
+        invalid_file(errors)
+    } else if running.problem.is_some() {
+        Check::failed_here(Cause::RolledBack, "")
+    } else if let Some(reason) = &running.refusal {
+        Check::failed_here(Cause::ReloadRefused, reason)
+    } else if let Some(drift) = Drift::detect(status, facts.kept.parent()) {
+        Check::failed(Cause::NotReloaded, drift.context())
+    } else {
+        Check::passed(format!("{} has no errors, and is loaded", running.path.display()))
+    }
 }
 
-/// Returns the failure of a configuration with errors, with the first one.
-fn configuration(errors: &str) -> Finding {
-    let first = errors.lines().next().unwrap_or_default().replace("; ", ", ");
-    Finding::failed(&format!("{first}; `hushwire check` shows all errors"), "Configuration")
+/// Returns the failure for an invalid file, with its first error.
+fn invalid_file(errors: &Errors) -> Check {
+    Check::failed_here(Cause::InvalidFile, errors.to_string().lines().next().unwrap_or_default())
+}
+
+/// Returns a failure if the preshared keys in use are not those in the files.
+fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<Check> {
+    let peers = &facts.config.as_ref()?.peers;
+    // The reply has the private key too, so ask only if there is something to compare.
+    keys.preshared.iter().flatten().next()?;
+    let in_use = fetch_preshared_keys(&facts.interface)?;
+    let stale = status.peers.iter().filter(|peer| {
+        let Ok(key) = peer.public_key.parse() else { return false };
+        let file = peers.iter().zip(&keys.preshared).find(|(it, _)| it.has_key(&key));
+        let file = file.and_then(|(_, preshared)| preshared.as_ref());
+        file.zip(in_use.get(&key)).is_some_and(|(file, in_use)| file != in_use)
+    });
+    let stale = stale.map(|peer| peer.label()).collect::<Vec<_>>().join(" and ");
+    let context = Context::between(THIS_MACHINE, &stale);
+    (!stale.is_empty()).then(|| Check::failed(Cause::PresharedKeyNotReloaded, context))
+}
+
+fn check_interface(interface: &InterfaceStatus) -> Check {
+    if !interface.attached {
+        let failure = Check::failed_here(Cause::NoInterface, &interface.detail);
+        return failure.with_fix("hushwire retries by itself");
+    }
+    let list = |all: &[ipnet::IpNet]| {
+        all.iter().map(|it| it.addr().to_string()).collect::<Vec<_>>().join(" and ")
+    };
+    let mut message = format!("{} is up with {}", interface.name, list(&interface.address));
+    if !interface.missing.is_empty() {
+        message += &format!(", without {}: IPv6 is disabled", list(&interface.missing));
+    }
+    Check::passed(message)
+}
+
+fn check_firewall(facts: &Facts, interface: &str) -> Check {
+    match overlay::has_firewall(interface) {
+        _ if !facts.allows_gossip() => return Check::failed_here(Cause::FilterBlocksGossip, ""),
+        Ok(false) => return Check::failed_here(Cause::NoFirewallTable, ""),
+        Err(_) => return firewall_not_checked(),
+        Ok(true) => {}
+    }
+    let check = Check::passed("the firewall table is installed");
+    let others = overlay::addresses_of_others(overlay::is_hushwires);
+    let others: Vec<_> = others.iter().map(|(address, _)| *address).collect();
+    match facts.config.as_ref().and_then(|config| config.proposal(&others)) {
+        Some(advice) => check.with_fix(format!("to cover machines that the file lacks: {advice}")),
+        None => check,
+    }
+}
+
+fn firewall_not_checked() -> Check {
+    Check::skipped("firewall not checked: run this as root")
 }
 
 /// Returns by how much the clock was set back since hushwire read or stored its configuration.
 ///
-/// The monotonic clock tells the age of the worker, which has started just after the configuration was read, or later.
+/// The monotonic clock gives the age of the worker, which started just after the configuration was read, or later.
 #[expect(clippy::disallowed_methods, reason = "the clock itself is checked")]
-fn clock_was_set_back(seen: &Seen, status: &Status) -> Option<Duration> {
-    let changed = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
+    let stored = fs::metadata(&facts.kept).and_then(|file| file.modified()).ok();
     let age = Duration::try_from_secs_f64(status.time - status.started).unwrap_or_default();
     let loaded = status.configuration.as_ref().map_or(0.0, |running| running.loaded);
     let loaded = Duration::try_from_secs_f64(loaded).unwrap_or_default();
-    let earliest = changed(&seen.kept).max(Some(SystemTime::UNIX_EPOCH + loaded + age))?;
-    earliest.duration_since(SystemTime::now()).ok().filter(|step| *step >= CLOCK_STEP)
+    let earliest = stored.max(Some(SystemTime::UNIX_EPOCH + loaded + age))?;
+    earliest.duration_since(SystemTime::now()).ok().filter(|step| *step >= CLOCK_STEP_THRESHOLD)
 }

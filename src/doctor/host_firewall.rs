@@ -1,58 +1,47 @@
-//! Host firewalls that drop what the tunnel carries: a test by a connection to the gossip port, and the missing rule.
+//! The rule that a host firewall lacks, in the syntax of the program that manages it.
 
 use std::fs;
-use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use super::{Finding, Place, Seen};
-use crate::health::cluster::GossipPort;
+use super::facts::Facts;
 use crate::health::status::Status;
 
-/// Time for an answer. The kernel repeats a lost request after a second.
-const TIMEOUT: Duration = Duration::from_millis(2200);
-
-/// Connects to the gossip port of a peer through the tunnel.
-pub(super) fn test(place: &Place, address: IpAddr, port: u16) -> GossipPort {
-    let connect = || TcpStream::connect_timeout(&SocketAddr::new(address, port), TIMEOUT);
-    match place.inside(connect) {
-        Ok(Ok(_)) => GossipPort::Open,
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => GossipPort::Closed,
-        // A firewall that rejects answers by an ICMP error, such as "host prohibited".
-        Ok(Err(_)) => GossipPort::Dropped,
-        Err(_) => GossipPort::Unknown,
-    }
+/// The direction of packets on the overlay interface, as the firewall sees it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    In,
+    Out,
 }
 
-/// Returns the rule that is missing on a machine: None is this one.
-pub(super) fn cure(seen: &Seen, status: &Status, machine: Option<&str>, is_in: bool) -> String {
-    // Usually, all machines have one file, and so the same name.
+/// Returns the rule that lets overlay traffic pass on a machine. `None` is this one.
+pub(super) fn overlay_fix(
+    facts: &Facts,
+    status: &Status,
+    machine: Option<&str>,
+    direction: Direction,
+) -> String {
+    // All machines usually share one file, and so the name.
     let interface = &status.interface.name;
     let has_filter =
         status.interface.filter.is_some() || status.peers.iter().all(|peer| peer.allow.is_some());
-    let port = seen.config.as_ref().map(|it| it.gossip_port()).filter(|_| !has_filter);
+    let port = facts.config.as_ref().map(|it| it.gossip_port()).filter(|_| !has_filter);
     let what = port.map_or(interface.clone(), |port| format!("port {port} on {interface}"));
     let Some(machine) = machine else {
-        let (place, rule) = Manager::find().rule(is_in, interface, port);
-        return format!("allow {what} here{place}:\n{rule}");
+        let (chain, rule) = Manager::find().rule(direction, interface, port);
+        return format!("allow {what} here{chain}:\n{rule}");
     };
-    let (_, ufw) = Manager::Ufw.rule(is_in, interface, port);
-    let (_, nftables) = Manager::Nftables.rule(is_in, interface, port);
+    let (_, ufw) = Manager::Ufw.rule(direction, interface, port);
+    let (_, nftables) = Manager::Nftables.rule(direction, interface, port);
     format!("allow {what} on {machine}: `{ufw}`, or for nftables `{nftables}`")
 }
 
-/// Returns the failure for a firewall on this machine that drops the tunnel's datagrams to a port.
-pub(super) fn drops_tunnel(endpoint: SocketAddr) -> Finding {
-    let port = endpoint.port();
+/// Returns the rule that lets the tunnel's datagrams leave this machine for a port.
+pub(super) fn underlay_fix(port: u16) -> String {
     let rule = match Manager::find() {
         Manager::Ufw => format!("ufw allow out {port}/udp"),
         Manager::Firewalld | Manager::Nftables => format!("udp dport {port} accept"),
     };
-    let text = format!(
-        "a firewall on this machine drops UDP to {endpoint}; let it pass, such as by `{rule}`"
-    );
-    Finding::failed(&text, "One direction")
+    format!("let it pass, for example with `{rule}`")
 }
 
 /// The program that manages the firewall of this machine.
@@ -77,9 +66,15 @@ impl Manager {
         }
     }
 
-    /// Returns the rule that lets packets of the interface in or out, after the place where it belongs. Without a port, it
+    /// Returns the chain, if it must be named, and the rule that lets the interface's packets pass. Without a port, it
     /// opens the whole interface, which is safe only if `[filter]` lets nothing else through.
-    fn rule(&self, is_in: bool, interface: &str, port: Option<u16>) -> (&'static str, String) {
+    fn rule(
+        &self,
+        direction: Direction,
+        interface: &str,
+        port: Option<u16>,
+    ) -> (&'static str, String) {
+        let is_in = direction == Direction::In;
         match self {
             Self::Ufw => {
                 let direction = if is_in { "in" } else { "out" };
@@ -93,12 +88,12 @@ impl Manager {
             }
             // Rules beside firewalld drop what leaves.
             Self::Firewalld | Self::Nftables => {
-                let (place, name) = match is_in {
+                let (chain, name) = match is_in {
                     true => (", in the input chain of nftables", "iifname"),
                     false => (", in the output chain of nftables", "oifname"),
                 };
                 let port = port.map(|port| format!("meta l4proto {{ tcp, udp }} th dport {port} "));
-                (place, format!("{name} \"{interface}\" {}accept", port.unwrap_or_default()))
+                (chain, format!("{name} \"{interface}\" {}accept", port.unwrap_or_default()))
             }
         }
     }

@@ -1,64 +1,57 @@
-//! Long distances: whether Alertmanager waits long enough for an answer of the most distant member.
+//! Checks that Alertmanager's probes wait long enough for the most distant member.
 
 use std::time::Duration;
 
-use super::{Finding, Seen, peers, ping};
-use crate::alertmanager::listeners::Program;
-use crate::health::status::{PeerStatus, Status};
+use super::facts::Facts;
+use super::finding::{Check, THIS_MACHINE};
+use super::netns::OverlayNetns;
+use super::peers::PeerResult;
+use super::ping;
+use crate::alertmanager::discover::Process;
+use crate::health::cause::{Cause, Context};
 
 /// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the failure if round trips to a peer take longer than a probe of Alertmanager waits.
-///
-/// It must be called in the namespace of the interface.
-pub(super) fn check(seen: &Seen, status: &Status, program: Option<&Program>) -> Option<Finding> {
-    let is_member = |peer: &&PeerStatus| {
-        peer.up && seen.has_alertmanager(peer) && peers::may_ping(status, peer)
-    };
-    let members = status.peers.iter().filter(is_member);
-    let address = |peer| Some((peers::overlay_address(seen, status, peer)?, peer));
-    let members: Vec<_> = members.filter_map(address).collect();
-    let longest = || {
-        // Without the right to ping, nothing is known.
-        let round_trips = ping::round_trips(members.iter().map(|(address, _)| *address)).ok()?;
-        round_trips.into_iter().map(|(to, it)| (it, to)).max()
-    };
-
-    let flag = |name, default| {
-        let given = program.and_then(|program| program.flag(name));
-        given.and_then(|text| parse(&text)).unwrap_or(default)
-    };
-    let interval = flag("--cluster.probe-interval", PROBE_INTERVAL);
-    let timeout = flag("--cluster.probe-timeout", PROBE_TIMEOUT).min(interval);
-    let (round_trip, address) = twice_above(timeout, longest)?;
-    let (_, peer) = members.iter().find(|(it, _)| *it == address)?;
-    let flags = flags_for(round_trip, interval);
-    if program.is_none() {
-        // Another container hides the program, which may have these flags.
-        return Some(Finding::not_checked(format!(
-            "flags not checked: a round trip to {} takes {} ms, for which it needs {flags}",
-            peer.label(),
-            round_trip.as_millis(),
+/// Returns a failure if round trips to one of the `members` take longer than a probe of Alertmanager waits.
+pub(super) fn check(
+    facts: &Facts,
+    netns: &OverlayNetns,
+    members: &[PeerResult<'_>],
+    alertmanager: Option<Process>,
+) -> Option<Check> {
+    let flags = alertmanager.map(|it| it.flags());
+    let flag = |name| parse(&flags.as_ref()?.value(name)?);
+    let interval = flag("--cluster.probe-interval").unwrap_or(PROBE_INTERVAL);
+    let timeout = flag("--cluster.probe-timeout").unwrap_or(PROBE_TIMEOUT).min(interval);
+    let farthest = members.iter().max_by_key(|it| it.round_trip)?;
+    let round_trip = confirm_above(timeout, farthest.round_trip?, || {
+        let address = facts.overlay_address(farthest.peer)?;
+        netns.inside(|| ping::series(&[address])).ok()?.ok()?.get(&address)?.median_round_trip()
+    })?;
+    let (peer, needed) = (farthest.peer.label(), flags_for(round_trip, interval));
+    let (round_trip, timeout) = (round_trip.as_millis(), timeout.as_millis());
+    if flags.is_none() {
+        // Another container hides the process, which may have these flags.
+        return Some(Check::skipped(format!(
+            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}"
         )));
     }
-    let text = format!(
-        "a round trip to {} takes {} ms, and its probes wait {} ms; start all Alertmanagers with {flags}",
-        peer.label(),
-        round_trip.as_millis(),
-        timeout.as_millis(),
-    );
-    Some(Finding::failed(&text, "Long distance"))
+    let detail = &format!("{round_trip} ms, and its probes wait {timeout} ms");
+    let failure =
+        Check::failed(Cause::ProbeTimeout, Context { machine: THIS_MACHINE, peer, detail });
+    Some(failure.with_fix(format!("start all Alertmanagers with {needed}")))
 }
 
-/// Measures again what is above the limit, because a busy machine answers late for a moment. Returns the smaller result.
-fn twice_above<T: Ord>(
+/// Returns the smaller of two measurements if both exceed the limit. A busy machine answers late for a moment.
+fn confirm_above(
     limit: Duration,
-    mut measure: impl FnMut() -> Option<(Duration, T)>,
-) -> Option<(Duration, T)> {
-    let mut above = || measure().filter(|(time, _)| *time > limit);
-    Some(above()?.min(above()?))
+    first: Duration,
+    measure: impl FnOnce() -> Option<Duration>,
+) -> Option<Duration> {
+    let second = (first > limit).then(measure)??;
+    (second > limit).then_some(first.min(second))
 }
 
 /// Returns flags that leave half of a round trip to spare, because some take longer than most.
@@ -108,10 +101,10 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_measurement_is_no_distance() {
+    fn one_slow_measurement_is_no_latency() {
         let judge = |times: [u64; 2]| {
-            let mut times = times.into_iter().map(|it| (Duration::from_millis(it), ()));
-            twice_above(PROBE_TIMEOUT, || times.next()).map(|(time, ())| time.as_millis())
+            let [first, second] = times.map(Duration::from_millis);
+            confirm_above(PROBE_TIMEOUT, first, || Some(second)).map(|it| it.as_millis())
         };
         assert_eq!(
             [judge([900, 20]), judge([20, 900]), judge([900, 700])],

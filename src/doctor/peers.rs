@@ -1,415 +1,314 @@
-//! Checks of the peers. hushwire recognises most troubles by a peer's datagrams; a silent peer and the size of datagrams
-//! take packets of our own.
+//! Checks of each peer through its tunnel: pings of two sizes, a connection to its gossip port, and lost datagrams.
+//!
+//! No single probe is evidence. A host may ignore or rate-limit pings, and a lossy link swallows any of them.
 
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, Read};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
-use std::sync::mpsc;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
-use super::cluster_view::Known;
-use super::ping::{self, Echo};
-use super::{Finding, Outcome, Place, Seen, host_firewall, join};
+use super::cluster_view::ClusterView;
+use super::facts::Facts;
+use super::finding::{Check, THIS_MACHINE};
+use super::netns::OverlayNetns;
+use super::ping::{self, Replies};
+use super::{endpoints, parallel};
 use crate::control::uapi::fetch_status;
+use crate::health::cause::{Cause, Context};
 use crate::health::cluster::GossipPort;
 use crate::health::status::{PeerStatus, Status};
 use crate::overlay::routing::foreign;
-use crate::process::resolver::{self, Question};
 use crate::text::wrap::duration;
 use crate::tunnel::Trouble;
 
-/// Time to resolve a name.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time in which a TCP endpoint takes a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval and number of datagrams that may cause an ICMP error. Linux sends one error a second, and usually to
-/// hushwire.
-const ERROR_INTERVAL: Duration = Duration::from_millis(100);
-const ERROR_ATTEMPTS: usize = 25;
-/// The length of Alertmanager's largest gossip datagram with its UDP header. An ICMP header has the same length.
-const LARGEST_GOSSIP: usize = 8 + 1405;
-const SMALL: usize = 64;
+/// Long enough for the kernel to retransmit a lost SYN once.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2200);
+/// The number of lost packets from which loss counts. Any link loses one now and then.
+const LOSS_THRESHOLD: usize = 2;
 
 /// The result for one peer.
-#[derive(Default)]
-pub(super) struct Examined {
-    pub(super) findings: Vec<Finding>,
-    /// True if the findings tell why packets do not pass.
-    pub(super) is_explained: bool,
-    /// What a connection to its gossip port meets.
-    pub(super) gossip_port: GossipPort,
-    /// The reasons why TCP does not replace UDP. They do not tell why UDP does not pass.
-    pub(super) tcp: Vec<Finding>,
+pub(super) struct PeerResult<'a> {
+    pub(super) peer: &'a PeerStatus,
+    pub(super) checks: Vec<Check>,
+    /// Why TCP does not replace UDP. This does not explain why UDP fails.
+    pub(super) tcp_fallback: Vec<Check>,
+    pub(super) round_trip: Option<Duration>,
+    /// True if the checks explain or refute the symptoms that the machines report.
+    overrides_symptoms: bool,
+    /// A cause at the peer that the reports may already have, or explain.
+    suspected: Option<Cause>,
 }
 
-impl From<Vec<Finding>> for Examined {
-    fn from(findings: Vec<Finding>) -> Self {
-        Self { findings, ..Self::default() }
+impl<'a> PeerResult<'a> {
+    fn new(peer: &'a PeerStatus, checks: Vec<Check>) -> Self {
+        let (tcp_fallback, round_trip) = (Vec::new(), None);
+        Self { peer, checks, tcp_fallback, round_trip, overrides_symptoms: false, suspected: None }
+    }
+
+    /// Returns the result for a silent peer, with a failure for each path whose silence is explained.
+    fn silent(peer: &'a PeerStatus, paths: Vec<Option<Check>>) -> Self {
+        let is_explained = paths.iter().all(Option::is_some);
+        let result = Self::new(peer, paths.into_iter().flatten().collect());
+        let suspected = result.checks.is_empty().then_some(Cause::Silent);
+        Self { overrides_symptoms: is_explained, suspected, ..result }
+    }
+
+    /// Corrects the diagnoses of the cluster by this result.
+    pub(super) fn report_to(&self, view: &mut ClusterView) {
+        if self.overrides_symptoms {
+            view.drop_symptoms(self.peer);
+        }
+        if let Some(cause) = self.suspected {
+            view.add(self.peer, cause);
+        }
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        self.peer.up && !self.checks.iter().any(Check::is_failure)
+    }
+
+    pub(super) fn has_loss(&self) -> bool {
+        self.checks.iter().any(|it| it.cause == Some(Cause::PacketLoss))
+    }
+
+    /// Withdraws the advice about the path, because this machine drops packets itself.
+    pub(super) fn attribute_to_this_machine(&mut self) {
+        self.tcp_fallback.clear();
+        for loss in self.checks.iter_mut().filter(|it| it.cause == Some(Cause::PacketLoss)) {
+            loss.fix = Some("first fix the drops on this machine".to_owned());
+        }
     }
 }
 
-/// Examines each peer, in the order of the status. `known` are the causes that the reports of the machines tell.
-pub(super) fn examine(seen: &Seen, status: &Status, place: &Place, known: &Known) -> Vec<Examined> {
-    let unanswered = &place.inside(|| ping::unanswered(requests(seen, status))).and_then(|it| it);
+/// Checks all peers at the same time, and returns the results in the order of the status.
+pub(super) fn check_all<'a>(
+    facts: &Facts,
+    status: &'a Status,
+    netns: &OverlayNetns,
+    view: &ClusterView,
+) -> Vec<PeerResult<'a>> {
+    let prober = Prober { facts, status, netns, view, pings: OnceLock::new() };
     thread::scope(|scope| {
-        // At the same time, because a silent peer takes seconds.
-        let examine = |peer| {
-            let tcp = scope.spawn(move || silent_tcp(peer));
-            scope.spawn(move || {
-                let found = one(seen, status, place, known, peer, unanswered);
-                let tcp = join(tcp);
-                Examined { tcp: if found.is_explained { Vec::new() } else { tcp }, ..found }
-            })
-        };
-        let threads: Vec<_> = status.peers.iter().map(examine).collect();
-        threads.into_iter().map(join).collect()
-    })
-}
-
-fn one(
-    seen: &Seen,
-    status: &Status,
-    place: &Place,
-    known: &Known,
-    peer: &PeerStatus,
-    unanswered: &io::Result<BTreeSet<Echo>>,
-) -> Examined {
-    // Without the interface, no packet passes.
-    let address = overlay_address(seen, status, peer).filter(|_| status.interface.attached);
-    // Look at the route first: without it, the firewall of either machine seems to drop packets.
-    if let Some(address) = address.filter(|_| peer.up)
-        && !place.inside(|| foreign::is_carried(address, &status.interface.name)).unwrap_or(true)
-    {
-        let text = format!("{address} leads elsewhere on this machine; see its failures above");
-        return vec![Finding::failed(&text, "Overlay address")].into();
-    }
-    // Before a firewall there: a machine with another file drops the same packets, and those of a ping as well.
-    let is_unanswered = |address: &IpAddr| {
-        unanswered.as_ref().is_ok_and(|unanswered| unanswered.contains(&(*address, SMALL)))
-    };
-    if let Some(address) = address.filter(is_unanswered) {
-        return why_it_does_not_reply(known, seen, status, peer, address);
-    }
-    match (peer.up, peer.trouble) {
-        (false, None | Some(Trouble::Silent)) => return why_it_is_silent(known, seen, peer),
-        (_, Some(Trouble::Deaf)) => return peer.endpoint.and_then(refused_here).into(),
-        // The cause is known.
-        (_, Some(_)) => return Examined::default(),
-        (true, None) => {}
-    }
-    let heard = peer.last_heard.map_or(0.0, |at| status.time - at);
-    let up =
-        Finding::good(format!("{}, heard {} ago", peer.describe(status.time), duration(heard)));
-    let mut findings = vec![by_tcp(seen, status, peer).unwrap_or(up)];
-    findings.extend(problems_of_unused(peer));
-    if findings.iter().any(|finding| finding.result == Outcome::Failed) {
-        return findings.into();
-    }
-    let Some(address) = address else { return findings.into() };
-    let gossip_port = match seen.configured(peer) {
-        Some((config, configured)) if config.gossips_with(configured) => {
-            host_firewall::test(place, address, config.gossip_port())
-        }
-        _ => GossipPort::Unknown,
-    };
-    let size = match unanswered {
-        _ if !may_ping(status, peer) => {
-            let list = if peer.allow.is_some() { "allow in its [[peer]]" } else { "[filter]" };
-            Finding::not_checked(format!("size not checked: {list} has no \"icmp\""))
-        }
-        Err(_) => Finding::not_checked(
-            "size not checked: ping needs CAP_NET_RAW or net.ipv4.ping_group_range".into(),
-        ),
-        // It answers a ping, so the tunnel and the overlay addresses are right.
-        Ok(_) if gossip_port == GossipPort::Dropped && is_heard(status, peer) => {
-            return Examined { gossip_port, ..findings.into() };
-        }
-        Ok(unanswered) if unanswered.contains(&(address, LARGEST_GOSSIP)) => Finding::failed(
-            "small packets pass, but not the largest gossip datagram; correct the MTU of the path, or \
-             set mtu = 1200 in [interface] on all machines",
-            "Large datagrams",
-        ),
-        Ok(_) => Finding::good("the largest gossip datagram passes".into()),
-    };
-    // Without a ping, other causes than a firewall are possible.
-    let gossip_port = Some(gossip_port).filter(|it| *it != GossipPort::Dropped).unwrap_or_default();
-    findings.push(size);
-    Examined { gossip_port, ..findings.into() }
-}
-
-impl From<Option<Finding>> for Examined {
-    fn from(reason: Option<Finding>) -> Self {
-        Self { is_explained: reason.is_some(), findings: Vec::from_iter(reason), ..Self::default() }
-    }
-}
-
-/// Returns what would make UDP pass, if a TCP connection replaces it.
-fn by_tcp(seen: &Seen, status: &Status, peer: &PeerStatus) -> Option<Finding> {
-    let reason = peer.tcp.reason()?;
-    let there = peer.udp_endpoints().next();
-    let has_one = there.is_some();
-    let there = there.and_then(|endpoint| endpoint.rsplit_once(':'));
-    let there = there.map(|(_, port)| format!("UDP port {port} there")).filter(|_| peer.tcp.to);
-    // Nobody can open a port of a machine behind NAT.
-    let has_endpoint = seen.config.as_ref().is_some_and(|config| config.interface.has_endpoint);
-    let here = format!("UDP port {} here", status.interface.listen_port);
-    let here = Some(here).filter(|_| peer.tcp.from && has_endpoint);
-    let ports: Vec<_> = there.into_iter().chain(here).collect();
-    let cure = match &ports[..] {
-        [] if has_one || has_endpoint => "for less delay, let UDP pass in between".to_owned(),
-        [] => "for less delay, give one of the two an endpoint for UDP".to_owned(),
-        ports => {
-            format!("for less delay, open {}, also in the firewalls between", ports.join(" and "))
-        }
-    };
-    Some(Finding { cure: Some(cure), ..Finding::good(format!("up by TCP, because {reason}")) })
-}
-
-/// Returns the TCP endpoints of a silent peer that take no connection.
-fn silent_tcp(peer: &PeerStatus) -> Vec<Finding> {
-    let is_silent = matches!(peer.trouble, None | Some(Trouble::Silent | Trouble::Deaf));
-    let endpoints = peer.configured_endpoints.iter().filter(|_| !peer.up && is_silent);
-    let endpoints = endpoints.filter_map(|endpoint| endpoint.strip_prefix("tcp:"));
-    let test = |endpoint| {
-        let address = match find(endpoint) {
-            Ok(addresses) => *addresses.first()?,
-            Err(failure) => return Some(failure),
-        };
-        let error = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).err()?;
-        let (found, cure) = match error.kind() {
-            ErrorKind::ConnectionRefused => ("no program listens on", "start hushwire there"),
-            _ => ("nothing answers on", "open this port there, also in the firewalls between"),
-        };
-        let text = format!("{found} TCP {address}, which could replace UDP; {cure}");
-        Some(Finding::failed(&text, "No answer"))
-    };
-    endpoints.filter_map(test).collect()
-}
-
-/// Returns the reason why a peer with a session does not answer a ping.
-fn why_it_does_not_reply(
-    known: &Known,
-    seen: &Seen,
-    status: &Status,
-    peer: &PeerStatus,
-    address: IpAddr,
-) -> Examined {
-    // The peer may have become silent only now.
-    if !is_heard(status, peer) {
-        let silent = why_it_is_silent(known, seen, peer);
-        if !is_heard(status, peer) {
-            return silent;
-        }
-    }
-    if known.has_cause(peer) && known.has_report(peer) {
-        return Examined::default();
-    }
-    let text = format!(
-        "{address} does not answer a ping: its file differs, or its own firewall drops what comes out of the \
-         tunnel; run `hushwire doctor` on {}",
-        peer.label()
-    );
-    Some(Finding::failed(&text, "Different files")).into()
-}
-
-/// Returns true if hushwire has heard the peer since `status`.
-fn is_heard(status: &Status, peer: &PeerStatus) -> bool {
-    let now = fetch_status(&status.interface.name).map_or_else(|_| Vec::new(), |now| now.peers);
-    let mut same = now.iter().filter(|now| now.public_key == peer.public_key);
-    same.any(|now| now.last_heard > Some(status.time))
-}
-
-/// Returns the reasons why nothing arrives from a peer, as far as this machine finds them by itself.
-fn why_it_is_silent(known: &Known, seen: &Seen, peer: &PeerStatus) -> Examined {
-    if peer.udp_endpoints().next().is_none() {
-        let text = "it has no endpoint, so only it can connect; start hushwire there";
-        let can_only_call = peer.configured_endpoints.is_empty() && !known.is_running(peer);
-        return can_only_call.then(|| Finding::failed(text, "Behind NAT")).into();
-    }
-    let reasons =
-        test_endpoints(peer, |endpoint| why_endpoint_is_silent(known, seen, peer, endpoint));
-    let is_explained = reasons.iter().all(Option::is_some);
-    Examined { is_explained, ..reasons.into_iter().flatten().collect::<Vec<_>>().into() }
-}
-
-/// Returns the problems of the endpoints that a peer needs when the one in use fails.
-fn problems_of_unused(peer: &PeerStatus) -> Vec<Finding> {
-    let has_more = peer.udp_endpoints().nth(1).is_some();
-    let test = |endpoint: &str| {
-        let addresses = match find(endpoint) {
-            Ok(addresses) => addresses,
-            // The peer may have connected from its side.
-            Err(failure) => return Some(failure),
-        };
-        let is_used = peer.endpoint.is_some_and(|used| addresses.contains(&used));
-        let unused = *addresses.first().filter(|_| has_more && !is_used)?;
-        refused_here(unused).or_else(|| {
-            let text = format!(
-                "no program listens on UDP {unused}, so this endpoint cannot replace the other; correct it, or the port \
-                 that a router forwards"
-            );
-            is_refused(unused).then(|| Finding::failed(&text, "Nobody listens"))
+        scope.spawn(|| prober.pings.set(prober.ping_all()));
+        parallel::map(&status.peers, |peer| {
+            let is_silent =
+                !peer.up && matches!(peer.trouble, None | Some(Trouble::Silent | Trouble::Deaf));
+            let tcp = is_silent.then(|| scope.spawn(|| endpoints::check_tcp(peer)));
+            let mut result = prober.check(peer);
+            let tcp = tcp.map(parallel::join).filter(|_| !result.overrides_symptoms);
+            result.tcp_fallback = tcp.unwrap_or_default();
+            result
         })
-    };
-    let found: Vec<_> = test_endpoints(peer, test).into_iter().flatten().collect();
-    if !found.is_empty() || peer.silent_endpoints.is_empty() {
-        return found;
-    }
-    let silent: Vec<_> = peer.silent_endpoints.iter().map(ToString::to_string).collect();
-    let text = format!("{} did not answer when last tried", silent.join(" and "));
-    vec![Finding::not_checked(text)]
-}
-
-/// Tests the endpoints of a peer at the same time, because each can take seconds.
-fn test_endpoints<T: Send>(peer: &PeerStatus, test: impl Fn(&str) -> T + Sync) -> Vec<T> {
-    thread::scope(|scope| {
-        let test = &test;
-        let threads = peer.udp_endpoints().map(|endpoint| scope.spawn(move || test(endpoint)));
-        threads.collect::<Vec<_>>().into_iter().map(join).collect()
     })
 }
 
-/// Returns the reason why nothing arrives from an endpoint, if this machine finds it by itself.
-fn why_endpoint_is_silent(
-    known: &Known,
-    seen: &Seen,
-    peer: &PeerStatus,
-    configured: &str,
-) -> Option<Finding> {
-    let addresses = match find(configured) {
-        Ok(addresses) => addresses,
-        Err(failure) => return Some(failure),
-    };
-    let is_alone = peer.udp_endpoints().nth(1).is_none();
-    let is_name = configured.parse::<SocketAddr>().is_err();
-    let endpoint = match (peer.endpoint, addresses.first()) {
-        (Some(used), Some(now)) if is_alone && is_name && !addresses.contains(&used) => {
-            let text =
-                format!("{configured} is {now}, but hushwire uses {used}; run `hushwire reload`");
-            return Some(Finding::failed(&text, "Name of a peer"));
+struct Prober<'a> {
+    facts: &'a Facts,
+    status: &'a Status,
+    netns: &'a OverlayNetns,
+    view: &'a ClusterView,
+    /// One series for all peers, which runs while they are connected to.
+    pings: OnceLock<io::Result<BTreeMap<IpAddr, Replies>>>,
+}
+
+impl Prober<'_> {
+    fn ping_all(&self) -> io::Result<BTreeMap<IpAddr, Replies>> {
+        let peers = self.status.peers.iter().filter(|it| carries_packets(it) && self.may_ping(it));
+        let addresses: Vec<_> = peers.filter_map(|peer| self.facts.overlay_address(peer)).collect();
+        self.netns.inside(|| ping::series(&addresses))?
+    }
+
+    /// Returns true if the filter allows echo requests to a peer.
+    fn may_ping(&self, peer: &PeerStatus) -> bool {
+        let rules = peer.allow.as_ref().or(self.status.interface.filter.as_ref());
+        rules.is_none_or(|rules| rules.iter().any(|rule| rule == "icmp" || rule == "all"))
+    }
+
+    fn check<'a>(&self, peer: &'a PeerStatus) -> PeerResult<'a> {
+        let address = self.facts.overlay_address(peer).filter(|_| peer.up);
+        // The route comes first: without it, the firewall of either machine seems to drop packets.
+        let is_routed = |it| foreign::is_carried(it, &self.status.interface.name);
+        if let Some(address) = address
+            && !self.netns.inside(|| is_routed(address)).unwrap_or(true)
+        {
+            let detail = &address.to_string();
+            let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail };
+            return PeerResult::silent(peer, vec![Some(Check::failed(Cause::Misrouted, context))]);
         }
-        (Some(used), _) if is_alone || addresses.contains(&used) => used,
-        (_, first) => *first?,
-    };
-    if endpoint.ip().is_loopback() {
-        let text = format!(
-            "{configured} is {}, this machine itself; correct the endpoint, or its name in /etc/hosts",
-            endpoint.ip()
-        );
-        return Some(Finding::failed(&text, "Name of a peer"));
+        match peer.trouble {
+            _ if carries_packets(peer) => self.check_up(peer, address),
+            None | Some(Trouble::Silent) => self.check_silent(peer),
+            Some(Trouble::Deaf) => {
+                let firewall =
+                    peer.endpoint.and_then(|it| endpoints::check_local_firewall(peer, it));
+                PeerResult::silent(peer, vec![firewall])
+            }
+            // The running hushwire has identified the cause.
+            Some(_) => PeerResult::new(peer, Vec::new()),
+        }
     }
-    let mut overlay = seen.config.iter().flat_map(|it| &it.peers).flat_map(|it| &it.allowed_ips);
-    if overlay.any(|net| net.contains(&endpoint.ip())) {
-        let text = format!(
-            "{configured} is {}, an address of the overlay; give the endpoint an address at which the machine can \
-             be reached without it",
-            endpoint.ip()
-        );
-        return Some(Finding::failed(&text, "Name of a peer"));
-    }
-    if let Some(failure) = refused_here(endpoint) {
-        return Some(failure);
-    }
-    // A firewall can give the same answer as a machine without hushwire.
-    if known.is_running(peer) || !is_refused(endpoint) {
-        return None;
-    }
-    let text =
-        format!("no program listens on UDP {endpoint}; start hushwire there, with this port");
-    Some(Finding::failed(&text, "Nobody listens"))
-}
 
-/// Returns the addresses of an endpoint, at least one.
-fn find(endpoint: &str) -> Result<Vec<SocketAddr>, Finding> {
-    let reason = match resolve(endpoint) {
-        Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
-        Ok(_) => String::new(),
-        Err(error) => format!(" ({error})"),
-    };
-    let text = format!(
-        "{endpoint} has no address here, or no name server answers{reason}; correct the name, or the name servers of \
-         this machine"
-    );
-    Err(Finding::failed(&text, "Name of a peer"))
-}
-
-/// Returns the addresses of an endpoint, by the same process as the running hushwire.
-fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(address) = endpoint.parse() {
-        return Ok(vec![address]);
+    fn check_silent<'a>(&self, peer: &'a PeerStatus) -> PeerResult<'a> {
+        let is_running = self.view.is_running(peer);
+        PeerResult::silent(peer, endpoints::check_silent(self.facts, peer, is_running))
     }
-    let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
-    let (output, input) = io::pipe()?;
-    // It is killed at the end, which ends the thread as well.
-    let _question = Question::start(name, input)?;
-    let (answer, answers) = mpsc::channel();
-    thread::spawn(move || {
-        let mut bytes = Vec::new();
-        let _ = output.take(resolver::MOST).read_to_end(&mut bytes);
-        answer.send(bytes)
-    });
-    match answers.recv_timeout(RESOLVE_TIMEOUT) {
-        Ok(bytes) => Ok(resolver::addresses(&bytes, port.parse().unwrap_or_default())),
-        Err(_) => Err(io::Error::other("no answer after 2 s")),
-    }
-}
 
-/// Returns the failure if a firewall on this machine drops datagrams to an endpoint.
-fn refused_here(endpoint: SocketAddr) -> Option<Finding> {
-    let any: IpAddr = match endpoint {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let error = UdpSocket::bind((any, 0)).ok()?.send_to(&[0], endpoint).err()?;
-    let is_refused = error.kind() == ErrorKind::PermissionDenied;
-    is_refused.then(|| host_firewall::drops_tunnel(endpoint))
-}
-
-/// Returns true if a machine answers datagrams by "port unreachable".
-fn is_refused(endpoint: SocketAddr) -> bool {
-    let any: IpAddr = match endpoint {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let answer = || {
-        let socket = UdpSocket::bind((any, 0))?;
-        socket.connect(endpoint)?;
-        socket.set_read_timeout(Some(ERROR_INTERVAL))?;
-        for _ in 0..ERROR_ATTEMPTS {
-            socket.send(&[0])?;
-            match socket.recv(&mut [0]) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                answer => return answer.map(|_| ()),
+    fn check_up<'a>(&self, peer: &'a PeerStatus, address: Option<IpAddr>) -> PeerResult<'a> {
+        let mut result = PeerResult::new(peer, vec![self.describe_up(peer)]);
+        result.checks.extend(endpoints::check_spare(peer));
+        let Some(address) = address else { return result };
+        let port = self.connect(peer, address);
+        let replies = self.pings.wait().as_ref().ok().and_then(|all| all.get(&address));
+        let answers_pings = replies.is_some_and(|it| it.count() > 0);
+        let is_unanswered = match port {
+            GossipPort::Dropped => !answers_pings,
+            GossipPort::Unknown => replies.is_some() && !answers_pings,
+            GossipPort::Open | GossipPort::Closed => false,
+        };
+        // The peer may have gone silent since the status was taken.
+        if is_unanswered && !self.is_still_up(peer) {
+            let silent = self.check_silent(peer);
+            if !self.is_still_up(peer) {
+                return silent;
             }
         }
-        Ok(())
-    };
-    answer().is_err_and(|error: io::Error| error.kind() == ErrorKind::ConnectionRefused)
-}
+        result.round_trip = replies.and_then(Replies::median_round_trip);
+        if let Some(loss) = self.check_loss(peer, replies) {
+            result.checks.push(loss);
+            return PeerResult { overrides_symptoms: true, ..result };
+        }
+        // If nothing at all is answered, the failure below says so.
+        if answers_pings || port != GossipPort::Dropped {
+            result.checks.extend(self.check_pings(peer, replies));
+        }
+        let misses_some_pings = answers_pings && replies.is_some_and(is_lossy);
+        // Either shows that the peer accepts packets from our overlay address.
+        let is_accepted = answers_pings || self.view.direct_report(peer).is_some();
+        (result.overrides_symptoms, result.suspected) = match port {
+            GossipPort::Unknown => (false, None),
+            GossipPort::Open => (true, None),
+            GossipPort::Closed => (true, Some(Cause::NoAlertmanager)),
+            GossipPort::Dropped if misses_some_pings => (false, None),
+            GossipPort::Dropped if is_accepted => (false, Some(Cause::ConnectionsUnanswered)),
+            GossipPort::Dropped => (true, Some(Cause::NoReply)),
+        };
+        result
+    }
 
-/// Returns the echo requests for all peers that are up, if this machine may send them.
-fn requests(seen: &Seen, status: &Status) -> BTreeSet<Echo> {
-    let is_carried = |trouble| matches!(trouble, None | Some(Trouble::FirewallThere));
-    let up = status.peers.iter().filter(|peer| peer.up && is_carried(peer.trouble));
-    let addresses = up.filter(|peer| may_ping(status, peer));
-    let addresses = addresses.filter_map(|peer| overlay_address(seen, status, peer));
-    match status.interface.attached {
-        true => addresses.flat_map(|to| [(to, SMALL), (to, LARGEST_GOSSIP)]).collect(),
-        false => BTreeSet::new(),
+    fn describe_up(&self, peer: &PeerStatus) -> Check {
+        if let Some(reason) = peer.tcp.reason() {
+            return Check::passed(format!("up by TCP, because {reason}"))
+                .with_fix(self.udp_advice(peer));
+        }
+        let age = duration(peer.last_heard.map_or(0.0, |at| self.status.time - at));
+        let check = Check::passed(format!("up, last datagram {age} ago"));
+        let hashes = self.view.direct_report(peer).zip(self.status.configuration.as_ref());
+        match hashes.is_some_and(|(there, here)| there.configuration != here.hash) {
+            // Machines may have settings of their own.
+            true => check.with_fix(
+                "it runs with a different configuration file: unless that is intended, copy the right one, and reload",
+            ),
+            false => check,
+        }
+    }
+
+    /// Returns what would let UDP pass to a peer that uses the TCP fallback.
+    fn udp_advice(&self, peer: &PeerStatus) -> String {
+        let endpoint = peer.udp_endpoints().next();
+        let there = endpoint.and_then(|it| it.rsplit_once(':')).filter(|_| peer.tcp.to);
+        let there = there.map(|(_, port)| format!("UDP port {port} there"));
+        // Nobody can open a port of a machine behind NAT.
+        let has_endpoint = self.facts.config.as_ref().is_some_and(|it| it.interface.has_endpoint);
+        let here = (peer.tcp.from && has_endpoint)
+            .then(|| format!("UDP port {} here", self.status.interface.listen_port));
+        let ports: Vec<_> = there.into_iter().chain(here).collect();
+        let advice = match &ports[..] {
+            [] if endpoint.is_some() || has_endpoint => "let UDP pass in between".to_owned(),
+            [] => "give one of the two an endpoint for UDP".to_owned(),
+            ports => format!("open {}, also in the firewalls between", ports.join(" and ")),
+        };
+        format!("for less delay, {advice}")
+    }
+
+    /// Connects to the gossip port of a peer through the tunnel.
+    fn connect(&self, peer: &PeerStatus, address: IpAddr) -> GossipPort {
+        let configured = self.facts.configured(peer).filter(|(config, it)| config.gossips_with(it));
+        let Some((config, _)) = configured else { return GossipPort::Unknown };
+        let address = SocketAddr::new(address, config.gossip_port());
+        match self.netns.inside(|| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)) {
+            Ok(Ok(_)) => GossipPort::Open,
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => GossipPort::Closed,
+            // A firewall that rejects answers with an ICMP error, such as "host prohibited".
+            Ok(Err(_)) => GossipPort::Dropped,
+            Err(_) => GossipPort::Unknown,
+        }
+    }
+
+    /// Returns a failure if the peer's counters have had gaps during the probes, and the pings do not contradict that.
+    fn check_loss(&self, peer: &PeerStatus, replies: Option<&Replies>) -> Option<Check> {
+        let lost = self.refetch(peer)?.counters.rx_lost.saturating_sub(peer.counters.rx_lost);
+        // If small pings all pass, the gaps are large datagrams.
+        if lost < LOSS_THRESHOLD as u64 || replies.is_some_and(|it| !is_lossy(it)) {
+            return None;
+        }
+        let mut detail = format!("{lost} datagrams from it during this check");
+        if let Some(replies) = replies.filter(|it| it.count() > 0) {
+            detail += &format!(", and {} % of pings", 100 * replies.missing() / ping::COUNT);
+        }
+        let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail: &detail };
+        Some(Check::failed(Cause::PacketLoss, context))
+    }
+
+    /// Returns what the pings show about the largest gossip datagram, and the pings that are missing.
+    fn check_pings(&self, peer: &PeerStatus, replies: Option<&Replies>) -> Vec<Check> {
+        let skipped = |reason: &str| vec![Check::skipped(format!("size not checked: {reason}"))];
+        let replies = match replies {
+            Some(replies) if replies.count() > 0 => replies,
+            Some(_) => return skipped("pings get no reply, and gossip needs none"),
+            None if self.may_ping(peer) => {
+                return skipped("ping needs CAP_NET_RAW or net.ipv4.ping_group_range");
+            }
+            None if peer.allow.is_some() => {
+                return skipped("allow in its [[peer]] has no \"icmp\"");
+            }
+            None => return skipped("[filter] has no \"icmp\""),
+        };
+        let mut checks = match replies.has_large {
+            true => vec![Check::passed("the largest gossip datagram passes")],
+            false if is_lossy(replies) => skipped("too many pings get no reply"),
+            false => vec![Check::failed_here(Cause::LargeDatagrams, "")],
+        };
+        if is_lossy(replies) {
+            let observed = format!(
+                "{} of {} pings got no reply: packet loss, or a rate limit for ICMP",
+                replies.missing(),
+                ping::COUNT
+            );
+            let advice =
+                format!("`hushwire doctor` on {} measures the loss towards it", peer.label());
+            checks.push(Check::skipped(observed).with_fix(advice));
+        }
+        checks
+    }
+
+    /// Returns true if a datagram of the peer has arrived since the status was taken.
+    fn is_still_up(&self, peer: &PeerStatus) -> bool {
+        self.refetch(peer).is_some_and(|now| now.last_heard > Some(self.status.time))
+    }
+
+    fn refetch(&self, peer: &PeerStatus) -> Option<PeerStatus> {
+        let peers = fetch_status(&self.facts.interface).ok()?.peers;
+        peers.into_iter().find(|it| it.public_key == peer.public_key)
     }
 }
 
-/// Returns true if the filter allows echo requests to a peer.
-pub(super) fn may_ping(status: &Status, peer: &PeerStatus) -> bool {
-    let rules = peer.allow.as_ref().or(status.interface.filter.as_ref());
-    rules.is_none_or(|rules| rules.iter().any(|rule| rule == "icmp" || rule == "all"))
+/// Returns true if the tunnel to a peer is up, and nothing is known to drop all that it carries.
+fn carries_packets(peer: &PeerStatus) -> bool {
+    peer.up && matches!(peer.trouble, None | Some(Trouble::FirewallThere))
 }
 
-/// Returns the address of the peer's Alertmanager, if this machine can reach it.
-pub(super) fn overlay_address(seen: &Seen, status: &Status, peer: &PeerStatus) -> Option<IpAddr> {
-    let (config, peer) = seen.configured(peer)?;
-    let own = &status.interface.address;
-    let can_reach = |to: &IpAddr| own.iter().any(|own| own.addr().is_ipv4() == to.is_ipv4());
-    config.address_of(peer).filter(can_reach)
+fn is_lossy(replies: &Replies) -> bool {
+    replies.missing() >= LOSS_THRESHOLD
 }

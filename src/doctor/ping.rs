@@ -1,103 +1,103 @@
-//! ICMP echo requests (ping) through the overlay, to many peers at once.
+//! A series of ICMP echo requests through the overlay, to many peers at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 
+use super::parallel;
 use crate::net::ip::Headers;
 
-/// A lost request is sent again.
-const ROUNDS: usize = 4;
-/// Time for the replies of one round.
-const ROUND: Duration = Duration::from_millis(300);
+/// The number of small requests to each address. As many large ones cannot all be lost by chance if the small ones pass.
+pub(super) const COUNT: usize = 20;
+const INTERVAL: Duration = Duration::from_millis(30);
+/// The time for replies after the last request.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+/// The fewest round trips whose median counts.
+const MIN_SAMPLES: usize = 3;
+/// The lengths of the ICMP messages. The large one is Alertmanager's largest gossip datagram with its UDP header.
+const SMALL: usize = 64;
+const LARGE: usize = 8 + 1405;
 
-/// The round trips that are measured to each address, and the time between two requests.
-const SAMPLES: u16 = 5;
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
-/// The longest round trip that is measured.
-const LONGEST: Duration = Duration::from_secs(2);
-/// The length of their ICMP messages, which no other request of this module has.
-const SAMPLE_LENGTH: usize = 16;
+/// The replies from one address.
+#[derive(Debug, Default)]
+pub(super) struct Replies {
+    /// The round trips of the small requests, by sequence number.
+    round_trips: BTreeMap<u16, Duration>,
+    /// True if a request as large as the largest gossip datagram was answered.
+    pub(super) has_large: bool,
+}
 
-/// The address of a peer, and the length of the ICMP message.
-pub(super) type Echo = (IpAddr, usize);
+impl Replies {
+    pub(super) fn count(&self) -> usize {
+        self.round_trips.len()
+    }
 
-/// Sends requests, and returns those without a reply.
+    pub(super) fn missing(&self) -> usize {
+        COUNT - self.count()
+    }
+
+    pub(super) fn median_round_trip(&self) -> Option<Duration> {
+        let mut times: Vec<_> = self.round_trips.values().copied().collect();
+        times.sort();
+        times.get(times.len() / 2).copied().filter(|_| times.len() >= MIN_SAMPLES)
+    }
+}
+
+/// Sends [`COUNT`] small requests to each address, and large ones until one is answered.
 ///
 /// # Errors
 /// The kernel's error, such as `EPERM` without `CAP_NET_RAW`.
-pub(super) fn unanswered(mut requests: BTreeSet<Echo>) -> io::Result<BTreeSet<Echo>> {
-    let ipv6 = requests.split_off(&(IpAddr::from([0; 16]), 0));
-    Ok(&exchange(requests, true)? | &exchange(ipv6, false)?)
+pub(super) fn series(addresses: &[IpAddr]) -> io::Result<BTreeMap<IpAddr, Replies>> {
+    let families = parallel::map([true, false], |is_ipv4| {
+        let addresses = addresses.iter().filter(|it| it.is_ipv4() == is_ipv4);
+        series_in_family(addresses.map(|it| (*it, Replies::default())).collect(), is_ipv4)
+    });
+    Ok(families.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
 }
 
-/// Sends requests of one address family.
-#[expect(clippy::disallowed_methods, reason = "this function measures its own timeout")]
-fn exchange(mut requests: BTreeSet<Echo>, is_ipv4: bool) -> io::Result<BTreeSet<Echo>> {
-    if requests.is_empty() {
-        return Ok(requests);
+#[expect(clippy::disallowed_methods, reason = "this function measures time")]
+fn series_in_family(
+    mut all: BTreeMap<IpAddr, Replies>,
+    is_ipv4: bool,
+) -> io::Result<BTreeMap<IpAddr, Replies>> {
+    if all.is_empty() {
+        return Ok(all);
     }
     let socket = Socket::open(is_ipv4)?;
-    for _ in 0..ROUNDS {
-        for (to, length) in &requests {
-            socket.send(*to, *length, 0);
-        }
-        let end = Instant::now() + ROUND;
-        while !requests.is_empty()
-            && let Some((from, length, _)) = socket.receive(end)?
-        {
-            requests.remove(&(from, length));
-        }
-    }
-    Ok(requests)
-}
-
-/// Returns the median of some round trips to each address. Leaves out those that seldom answer.
-///
-/// All addresses must have the family of the first one.
-///
-/// # Errors
-/// The kernel's error, such as `EPERM` without `CAP_NET_RAW`.
-#[expect(clippy::disallowed_methods, reason = "this function measures time")]
-pub(super) fn round_trips(
-    addresses: impl Iterator<Item = IpAddr>,
-) -> io::Result<BTreeMap<IpAddr, Duration>> {
-    let mut times: BTreeMap<_, Vec<_>> = addresses.map(|it| (it, Vec::new())).collect();
-    let Some((first, _)) = times.first_key_value() else { return Ok(BTreeMap::new()) };
-    let socket = Socket::open(first.is_ipv4())?;
     let mut sent = Vec::new();
-    for number in 0..SAMPLES {
+    for sequence in (0..).take(COUNT) {
         sent.push(Instant::now());
-        times.keys().for_each(|to| socket.send(*to, SAMPLE_LENGTH, number));
-        let is_last = number + 1 == SAMPLES;
-        let end = Instant::now() + if is_last { LONGEST } else { SAMPLE_INTERVAL };
-        while times.values().any(|it| it.len() < sent.len())
-            && let Some((from, length, number)) = socket.receive(end)?
-        {
-            let sent = sent.get(usize::from(number)).filter(|_| length == SAMPLE_LENGTH);
-            if let (Some(sent), Some(times)) = (sent, times.get_mut(&from)) {
-                times.push(sent.elapsed());
+        for (to, replies) in &all {
+            socket.send(*to, SMALL, sequence);
+            if !replies.has_large {
+                socket.send(*to, LARGE, sequence);
             }
         }
-        if !is_last {
-            std::thread::sleep(end.saturating_duration_since(Instant::now()));
+        let deadline = Instant::now() + if sent.len() == COUNT { TIMEOUT } else { INTERVAL };
+        while all.values().any(|it| it.missing() > 0 || !it.has_large)
+            && let Some((from, length, sequence)) = socket.receive(deadline)?
+        {
+            match (all.get_mut(&from), length, sent.get(usize::from(sequence))) {
+                (Some(replies), LARGE, _) => replies.has_large = true,
+                (Some(replies), SMALL, Some(sent)) => {
+                    replies.round_trips.entry(sequence).or_insert_with(|| sent.elapsed());
+                }
+                _ => {}
+            }
         }
     }
-    let median = |(to, mut times): (_, Vec<_>)| {
-        times.sort();
-        let is_enough = times.len() > usize::from(SAMPLES / 2);
-        Some((to, *times.get(times.len() / 2).filter(|_| is_enough)?))
-    };
-    Ok(times.into_iter().filter_map(median).collect())
+    Ok(all)
 }
 
-/// A socket for ICMP messages of one address family.
+/// A socket for the ICMP messages of one address family.
 struct Socket {
     socket: UdpSocket,
     is_ipv4: bool,
+    /// The first bytes of the payload. A raw socket also receives the replies to other processes.
+    token: [u8; 2],
 }
 
 impl Socket {
@@ -109,28 +109,27 @@ impl Socket {
         let open = |kind| socket_with(family, kind, SocketFlags::CLOEXEC, Some(protocol));
         // A sidecar lacks CAP_NET_RAW, but container runtimes allow ping sockets.
         let socket = open(SocketType::RAW).or_else(|_| open(SocketType::DGRAM))?;
-        // Its functions work for every socket with IP addresses.
-        Ok(Self { socket: socket.into(), is_ipv4 })
+        // The methods of `UdpSocket` work for any datagram socket with IP addresses.
+        Ok(Self { socket: socket.into(), is_ipv4, token: fastrand::u16(..).to_be_bytes() })
     }
 
-    /// Sends an echo request of some bytes. An error, such as a missing route, counts as no reply.
-    fn send(&self, to: IpAddr, length: usize, number: u16) {
-        let mut request = vec![0; length];
-        // The type, for IPv4 the checksum of a message without any other content, and the number.
-        let [high, low] = if self.is_ipv4 { 0xf7ff - number } else { 0 }.to_be_bytes();
-        let kind = if self.is_ipv4 { 8 } else { 128 };
-        let [first, second] = number.to_be_bytes();
-        let start = [kind, 0, high, low, 0, 0, first, second];
-        request.splice(..start.len(), start);
+    /// Sends an echo request of `length` bytes. An error, such as a missing route, counts as no reply.
+    fn send(&self, to: IpAddr, length: usize, sequence: u16) {
+        // The token and its complement add up to zero in the checksum. The kernel computes that of ICMPv6.
+        let (kind, checksum) = if self.is_ipv4 { (8, 0xf7ff - sequence) } else { (128, 0) };
+        let (checksum, sequence) = (checksum.to_be_bytes(), sequence.to_be_bytes());
+        let complement = self.token.map(|byte| !byte);
+        let mut request = [[kind, 0], checksum, [0, 0], sequence, self.token, complement].concat();
+        request.resize(length, 0);
         let _ = self.socket.send_to(&request, (to, 0));
     }
 
-    /// Waits for a reply; returns its sender, its length and its number. Returns none at the `end`.
+    /// Waits for a reply until the deadline, and returns its sender, length and sequence number.
     #[expect(clippy::disallowed_methods, reason = "this function measures its own timeout")]
-    fn receive(&self, end: Instant) -> io::Result<Option<(IpAddr, usize, u16)>> {
+    fn receive(&self, deadline: Instant) -> io::Result<Option<(IpAddr, usize, u16)>> {
         let mut buffer = [0; 2048];
         loop {
-            let left = end.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Ok(None);
             }
@@ -141,11 +140,11 @@ impl Socket {
             let header =
                 if self.is_ipv4 { Headers::of(received).map_or(0, |it| it.transport) } else { 0 };
             let reply = received.get(header..).unwrap_or_default();
-            if let [kind, _, _, _, _, _, first, second, ..] = reply
+            if let [kind, _, _, _, _, _, high, low, payload @ ..] = reply
                 && *kind == if self.is_ipv4 { 0 } else { 129 }
+                && payload.starts_with(&self.token)
             {
-                let number = u16::from_be_bytes([*first, *second]);
-                return Ok(Some((from.ip(), reply.len(), number)));
+                return Ok(Some((from.ip(), reply.len(), u16::from_be_bytes([*high, *low]))));
             }
         }
     }

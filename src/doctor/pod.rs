@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use super::{Finding, Outcome};
+use super::finding::{Check, Subject};
+use crate::health::cause::PodFix;
 use crate::sys;
 
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
@@ -17,51 +18,51 @@ pub struct Pod {
 
 impl Pod {
     /// Replaces the fixes that are meant for a host.
-    pub(crate) fn adapt(&self, findings: &mut [Finding]) {
+    pub(crate) fn adapt(&self, checks: &mut [Check]) {
         let namespace = self.namespace.clone().or_else(|| fs::read_to_string(NAMESPACE_FILE).ok());
         let kubectl = format!("kubectl -n {}", namespace.as_deref().unwrap_or("NAMESPACE").trim());
         let pod = sys::host_name();
-        for finding in findings.iter_mut().filter(|it| it.result == Outcome::Failed) {
-            let is_here =
-                [super::cluster_view::HERE, "Alertmanager"].contains(&finding.about.as_str());
-            let Some((advice, command)) = fix(finding.manual.unwrap_or_default(), is_here) else {
-                continue;
-            };
-            let command = command.replace("THIS", &pod);
-            finding.cure = Some(format!("{advice}:\n{kubectl} {command}"));
+        for check in checks {
+            let is_here = !matches!(check.subject, Subject::Machines(_));
+            if let Some((advice, command)) =
+                check.cause.and_then(|it| fix(it.pod_fix(), is_here, &pod))
+            {
+                check.fix = Some(format!("{advice}:\n{kubectl} {command}"));
+            }
         }
     }
 }
 
-/// Returns the advice for a paragraph of the manual, and the arguments of kubectl. `THIS` stands for this pod.
-fn fix(manual: &str, is_here: bool) -> Option<(&'static str, &'static str)> {
-    Some(match (manual, is_here) {
-        ("Configuration" | "Filter", _) => (
+/// Returns the advice and the arguments of kubectl. `is_here` is false for a cause on another machine.
+fn fix(kind: PodFix, is_here: bool, pod: &str) -> Option<(&'static str, String)> {
+    let check = format!("exec {pod} -c hushwire -- /hushwire check");
+    Some(match kind {
+        PodFix::Same => return None,
+        PodFix::Configuration => (
             "fix the ConfigMap or the Secret, which the sidecar then reloads. To list all errors",
-            "exec THIS -c hushwire -- /hushwire check",
+            check,
         ),
-        ("Different files" | "Old key" | "Preshared key" | "Copied key", _) => (
+        PodFix::PeerBlocks => (
             "give all sites the same peer blocks, and each pod its own key. To see what this pod has",
-            "exec THIS -c hushwire -- /hushwire check",
+            check,
         ),
-        ("No TUN device" | "No right to change the network", _) => {
-            ("give the sidecar /dev/net/tun and NET_ADMIN", "describe pod THIS")
+        PodFix::Privileges => {
+            ("give the sidecar /dev/net/tun and NET_ADMIN", format!("describe pod {pod}"))
         }
-        ("Not running" | "No firewall table" | "Interface", true) => {
-            ("the sidecar's log has the reason", "logs THIS -c hushwire")
+        PodFix::SidecarLog if is_here => {
+            ("the sidecar's log has the reason", format!("logs {pod} -c hushwire"))
         }
-        ("Gossip port" | "Open port" | "Advertised address" | "Running alone", true) => (
+        PodFix::Launcher if is_here => (
             "Alertmanager must start through `hushwire exec`, which logs what it did",
-            "logs THIS -c alertmanager",
+            format!("logs {pod} -c alertmanager"),
         ),
-        ("Gossip port" | "Missing member" | super::stray::STRAY, _) => (
-            "each Alertmanager must start through `hushwire exec`, with the same cluster label. At that member's site",
-            "logs POD -c alertmanager",
+        PodFix::Launcher | PodFix::RemoteLauncher => (
+            "each Alertmanager must start through `hushwire exec`. At that member's site",
+            "logs POD -c alertmanager".to_owned(),
         ),
-        ("No answer" | "Nobody listens" | "One direction" | "Name of a peer" | "Interface", _) => (
+        PodFix::SidecarLog | PodFix::Services => (
             "at both sites, check that the pod runs, and that its endpoint leads to its Service",
-            "get pods,services,endpointslices,networkpolicies",
+            "get pods,services,endpointslices,networkpolicies".to_owned(),
         ),
-        _ => return None,
     })
 }

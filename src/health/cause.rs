@@ -1,155 +1,589 @@
-//! The words for each cause, with the names of the machines: two people on the phone read the same on both machines.
+//! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
+//!
+//! Status, log, doctor and history take their words from here. A message states what was observed; what is only likely
+//! belongs in the fix. To add a cause, add a row and its detector, and a paragraph to hushwire(8) if the section is new.
 
-use super::cluster::{Cluster, Machine};
-use super::correlate::{Cause, Kind, witness};
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr};
 
-/// Returns what was found, as a sentence without its end.
-pub fn found(cluster: &Cluster, cause: &Cause) -> String {
-    let [one, other] = names(cluster, cause);
-    let others = cause.others.iter().filter_map(|index| cluster.machines.get(*index));
-    let others = others.map(Machine::label).collect::<Vec<_>>().join(" and ");
-    let detail = cause.detail.as_deref();
-    match cause.kind {
-        Kind::OneDirection => {
-            let witness = match cause.at[..] {
-                [from, to] => witness(cluster, &[from], to),
-                _ => None,
-            };
-            let but = witness.map(|it| format!(", but {} does", it.label()));
-            format!(
-                "{other} does not hear {one}{}: a firewall on the way drops UDP from {one} to {other}",
-                but.unwrap_or_default()
-            )
-        }
-        Kind::BothDirections => {
-            let but = witness(cluster, &cause.at, usize::MAX);
-            let but = but.map(|it| format!(", but {} hears both", it.label()));
-            format!(
-                "{one} and {other} do not hear each other{}: a firewall on the way drops UDP between them",
-                but.unwrap_or_default()
-            )
-        }
-        Kind::NoAnswer if cause.at.len() == 2 => format!(
-            "{other} does not hear {one}, and no third machine can tell why: {one} is off, or the way is closed"
-        ),
-        Kind::NoAnswer => {
-            format!(
-                "no machine hears {one}: it is off, hushwire does not run there, or its network is closed"
-            )
-        }
-        Kind::Alone => format!(
-            "{one} hears no other machine: its network is down or closed, or all others are off"
-        ),
-        Kind::NoRoute => format!("{one} has no route to {others}"),
-        Kind::LeadsHere => format!("on {one}, the endpoint of {others} leads to {one} itself"),
-        Kind::NoEndpoint => {
-            format!("neither machine has an endpoint, so {one} and {other} cannot connect")
-        }
-        Kind::OtherFile if cause.at.len() == 2 => {
-            format!("{one} and {other} run with different configuration files")
-        }
-        Kind::OtherFile => format!("{one} runs with another configuration file than the others"),
-        Kind::NewKey => format!(
-            "{one} uses a public key that is not in the file of {others}: {}",
-            detail.unwrap_or_default()
-        ),
-        Kind::PresharedKey if cause.at.len() == 2 => {
-            format!("{one} and {other} have different preshared keys")
-        }
-        Kind::PresharedKey => format!("{one} has another preshared key than the others"),
-        Kind::CopiedKey => {
-            let place = detail.map(|address| format!(", at {address}"));
-            format!("another machine has the private key of {one}{}", place.unwrap_or_default())
-        }
-        Kind::Clock => {
-            format!("the clock of {one} was set back by {}", detail.unwrap_or_default())
-        }
-        Kind::FirewallIn => format!("{one}'s own firewall drops what comes out of the tunnel"),
-        Kind::FirewallOut => format!("{one}'s own firewall drops what goes into the tunnel"),
-        Kind::NoInterface => format!("the interface of the overlay is not up on {one}"),
-        Kind::NoAlertmanager => format!("no Alertmanager listens on {one}"),
+use crate::text::wrap::duration;
+use crate::tunnel::{KEY_LEN, PublicKey, Trouble};
+
+/// How much a cause explains. Of two causes for the same failure, the higher one is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    /// Nothing arrives, and nothing else is known.
+    Silence,
+    /// The direction in which nothing arrives is known.
+    Direction,
+    /// The tunnel is up, and some packets get no reply.
+    Symptom,
+    /// A probe has located the drop. A wrong setting can be behind it.
+    Located,
+    /// A wrong key, address or setting is identified.
+    Identified,
+    /// The interface is down, which explains the symptoms of all peers.
+    Interface,
+    /// hushwire does not run, which explains everything else.
+    Process,
+}
+
+/// The kubectl command that replaces a fix in a pod, where there is no shell, no systemd and no file to edit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PodFix {
+    /// The fix also holds in a pod.
+    Same,
+    Configuration,
+    PeerBlocks,
+    Privileges,
+    SidecarLog,
+    Launcher,
+    RemoteLauncher,
+    Services,
+}
+
+/// The values for the placeholders of a message or fix.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Context<'a> {
+    /// The machine that has the cause.
+    pub(crate) machine: &'a str,
+    /// The other machines that it affects.
+    pub(crate) peer: &'a str,
+    /// A key, an address or a measurement. Empty if there is none.
+    pub(crate) detail: &'a str,
+}
+
+impl<'a> Context<'a> {
+    /// Returns the context for a cause on `machine` that affects `peer`.
+    pub(crate) fn between(machine: &'a str, peer: &'a str) -> Self {
+        Self { machine, peer, detail: "" }
     }
 }
 
-/// Returns where and how a cause is corrected, and the paragraph of hushwire(8).
+/// Defines [`Cause`] from rows of `Variant = label, rank, manual section, fix in a pod { message, fix }`.
 ///
-/// A host firewall takes another rule on each machine, see [`crate::doctor::host_firewall`].
-pub(crate) fn cure(cluster: &Cluster, cause: &Cause) -> (String, &'static str) {
-    let [one, other] = names(cluster, cause);
-    match cause.kind {
-        Kind::OneDirection => (
-            format!("let UDP from {one} to {other} pass, on both machines and between them"),
-            "One direction",
-        ),
-        Kind::BothDirections => (
-            format!("let UDP between {one} and {other} pass, on both machines and between them"),
-            "No answer",
-        ),
-        Kind::NoAnswer => (
-            format!("start {one}, or let UDP pass; if it runs, `hushwire doctor` there tells more"),
-            "No answer",
-        ),
-        Kind::Alone => {
-            (format!("connect {one} to its network, and let UDP pass there"), "No answer")
+/// The texts are format strings, so the compiler checks their placeholders. The part of a message after `+` is left out
+/// if there is no detail.
+macro_rules! causes {
+    (
+        ($machine:ident, $peer:ident, $detail:ident)
+        $($name:ident = $label:literal, $rank:ident, $section:literal, $pod:ident {
+            message: $message:literal $(+ $suffix:literal)?,
+            fix: $fix:literal,
+        })+
+    ) => {
+        /// A reason why gossip fails, or is at risk.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Cause {
+            $($name,)+
         }
-        Kind::NoRoute => (
-            format!(
-                "connect {one} to its network, or add the route; `ip route` there shows those that it has"
-            ),
-            "No route",
-        ),
-        Kind::LeadsHere => (
-            format!(
-                "if {one} has the private key of another machine, give each its own. Else correct the endpoint, or \
-                 its name in /etc/hosts on {one}"
-            ),
-            "Name of a peer",
-        ),
-        Kind::NoEndpoint => (
-            "give one of the two an endpoint on all machines: a port that its router forwards, or an IPv6 address"
-                .into(),
-            "Behind NAT",
-        ),
-        Kind::OtherFile => (
-            "copy the right file to all machines, then run `hushwire reload` on them".into(),
-            "Different files",
-        ),
-        Kind::NewKey => (
-            format!(
-                "run `hushwire reload` on {one}, which applies the key in its private.key. If the new one is right, \
-                 write it into the [[peer]] block of {one} on all machines, and reload them"
-            ),
-            "Old key",
-        ),
-        Kind::PresharedKey => (
-            "give all machines the same preshared key, then run `hushwire reload` on them".into(),
-            "Preshared key",
-        ),
-        Kind::CopiedKey => (
-            "on the copy, remove private.key and run `hushwire init`, which makes a new one".into(),
-            "Copied key",
-        ),
-        Kind::Clock => (
-            format!("set the clock of {one} right; `hushwire reload` on the others accepts the present time"),
-            "Clock",
-        ),
-        Kind::FirewallIn | Kind::FirewallOut => {
-            (format!("let the interface of the overlay pass on {one}"), "Host firewall")
+
+        impl Cause {
+            const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// Returns the identifier in the log and in the outage history.
+            pub(crate) fn label(self) -> &'static str {
+                match self { $(Self::$name => $label,)+ }
+            }
+
+            pub(crate) fn rank(self) -> Rank {
+                match self { $(Self::$name => Rank::$rank,)+ }
+            }
+
+            /// Returns the paragraph under DIAGNOSIS in hushwire(8). `doctor --json` prints it, so it never changes.
+            pub(crate) fn section(self) -> &'static str {
+                match self { $(Self::$name => $section,)+ }
+            }
+
+            pub(crate) fn pod_fix(self) -> PodFix {
+                match self { $(Self::$name => PodFix::$pod,)+ }
+            }
+
+            /// Returns what was observed, as a clause.
+            pub(crate) fn message(self, context: Context<'_>) -> String {
+                let Context { machine: $machine, peer: $peer, detail: $detail } = context;
+                match self {
+                    $(
+                        $(Self::$name if !$detail.is_empty() => {
+                            format!($message) + &format!($suffix)
+                        })?
+                        Self::$name => format!($message),
+                    )+
+                }
+            }
+
+            /// Returns what to do, and where. Lines to copy stand on lines of their own.
+            pub(crate) fn fix(self, context: Context<'_>) -> String {
+                let Context { machine: $machine, peer: $peer, detail: $detail } = context;
+                match self { $(Self::$name => format!($fix),)+ }
+            }
         }
-        Kind::NoInterface => {
-            (format!("run `hushwire doctor` on {one}, which has the reason"), "Interface")
-        }
-        Kind::NoAlertmanager => (
-            format!("start it on {one}, through `hushwire attach UNIT` or `hushwire exec`"),
-            "Gossip port",
-        ),
+    };
+}
+
+causes! {
+    (machine, peer, detail)
+
+    // The process.
+    NotRunning = "not_running", Process, "Not running", SidecarLog {
+        message: "hushwire does not run for the interface {detail}",
+        fix: "start it",
+    }
+    Unresponsive = "unresponsive", Process, "Not running", SidecarLog {
+        message: "{detail}",
+        fix: "the log of hushwire may have the reason",
+    }
+    Stopped = "stopped", Process, "Not running", SidecarLog {
+        message: "hushwire was stopped on {machine}",
+        fix: "start it",
+    }
+    Killed = "killed", Process, "Not running", SidecarLog {
+        message: "hushwire was killed on {machine}, or the machine failed",
+        fix: "the log of {machine} may have the reason",
+    }
+    Paused = "paused", Process, "Not running", Same {
+        message: "{machine} was paused, or its clock was set ahead",
+        fix: "the log of {machine} may have the reason",
+    }
+    Unprotected = "unprotected", Process, "No firewall table", SidecarLog {
+        message: "hushwire does not run, and its firewall table is missing: gossip may leave unencrypted",
+        fix: "start it, or run `hushwire firewall`",
+    }
+    NoTunDevice = "no_tun_device", Process, "No TUN device", Privileges {
+        message: "cannot open /dev/net/tun: {detail}",
+        fix: "give {machine} the device",
+    }
+    NoNetAdmin = "no_net_admin", Process, "No right to change the network", Privileges {
+        message: "cannot read the firewall table without CAP_NET_ADMIN",
+        fix: "give {machine} the capability",
+    }
+    NoNftables = "no_nftables", Process, "No nf_tables", Same {
+        message: "the kernel refuses nf_tables, which keeps gossip from leaving unencrypted: {detail}",
+        fix: "run `modprobe nf_tables`, for a container on its host. It takes Linux 4.20 or later with \
+            CONFIG_NF_TABLES_INET",
+    }
+
+    // The configuration.
+    InvalidFile = "invalid_file", Identified, "Configuration", Configuration {
+        message: "{detail}",
+        fix: "`hushwire check` shows all errors",
+    }
+    RolledBack = "rolled_back", Identified, "Configuration", Configuration {
+        message: "hushwire runs with an earlier configuration",
+        fix: "run `hushwire reload`",
+    }
+    ReloadRefused = "reload_refused", Identified, "Configuration", Configuration {
+        message: "the last reload was refused: {detail}",
+        fix: "fix that, then run `hushwire reload` again",
+    }
+    NotReloaded = "not_reloaded", Identified, "Configuration", SidecarLog {
+        message: "the configuration file has changed since hushwire loaded it"
+            + ", and {detail} can still connect",
+        fix: "run `hushwire reload`",
+    }
+    Conflict = "conflict", Identified, "Configuration", Configuration {
+        message: "{detail}",
+        fix: "`hushwire check` warns of such conflicts before a start or reload",
+    }
+    NoFallback = "no_fallback", Identified, "Configuration", SidecarLog {
+        message: "{detail}",
+        fix: "until then, hushwire has no valid copy to start with",
+    }
+    FilterBlocksGossip = "filter_blocks_gossip", Identified, "Filter", Configuration {
+        message: "[filter] does not allow all gossip",
+        fix: "allow the TCP and the UDP port of Alertmanager's cluster",
+    }
+    DifferentFile = "different_file", Identified, "Different files", PeerBlocks {
+        message: "{machine} runs with a different configuration file than {peer}",
+        fix: "copy the right file to all machines, then run `hushwire reload` on them",
+    }
+    DisallowedSource = "disallowed_source", Identified, "Different files", PeerBlocks {
+        message: "{machine} sends packets to {peer} from outside its allowed_ips" + ": {detail}",
+        fix: "add the address to its allowed_ips in the file of {peer}, or stop the program on {machine} that uses it",
+    }
+
+    // Keys and handshakes.
+    KeyNotReloaded = "key_not_reloaded", Identified, "Old key", PeerBlocks {
+        message: "hushwire runs with a different private key than its key file has",
+        fix: "run `hushwire reload`",
+    }
+    PresharedKeyNotReloaded = "preshared_not_reloaded", Identified, "Preshared key", PeerBlocks {
+        message: "hushwire uses a different preshared key for {peer} than its files have",
+        fix: "give all machines the same key, then run `hushwire reload` on them",
+    }
+    UnknownKey = "unknown_key", Identified, "Old key", PeerBlocks {
+        message: "{machine} uses a public key that is not in the file of {peer}" + ": {detail}",
+        fix: "run `hushwire reload` on {machine}, which applies the key in its private.key. If the new one is right, \
+            write it into the [[peer]] block of {machine} on all machines, and reload them",
+    }
+    PresharedKey = "preshared_key", Identified, "Preshared key", PeerBlocks {
+        message: "{machine} has a different preshared key than {peer}",
+        fix: "give all machines the same preshared key, in [interface] or in the [[peer]] blocks of both ends, then \
+            run `hushwire reload` on them",
+    }
+    CopiedKey = "copied_key", Identified, "Copied key", PeerBlocks {
+        message: "another machine has the private key of {machine}" + ", at {detail}",
+        fix: "on the copy, remove private.key and run `hushwire init`, which creates a new one",
+    }
+    ClockSetBack = "clock_set_back", Identified, "Clock", Same {
+        message: "the clock of {machine} was set back" + " by {detail}",
+        fix: "correct the clock of {machine}. If it is right now, run `hushwire reload` on the other machines, which \
+            then accept its handshakes",
+    }
+
+    // The interface and its routes.
+    NoInterface = "no_interface", Interface, "Interface", SidecarLog {
+        message: "the overlay interface is not up on {machine}" + ": {detail}",
+        fix: "hushwire retries by itself, and its log on {machine} has the reason",
+    }
+    NoFirewallTable = "no_firewall_table", Identified, "No firewall table", SidecarLog {
+        message: "the firewall table is missing",
+        fix: "read the log of hushwire, which installs it again",
+    }
+    NoForwarding = "no_forwarding", Identified, "Forwarding", Same {
+        message: "{machine} does not forward packets to the networks behind it",
+        fix: "run `sysctl {detail}=1`",
+    }
+    Misrouted = "misrouted", Identified, "Overlay address", Same {
+        message: "{machine} routes the overlay address of {peer} outside the tunnel" + ": {detail}",
+        fix: "`ip rule` and `ip route get` on {machine} show the route that takes it",
+    }
+
+    // The underlay.
+    Silent = "silent", Silence, "No answer", Services {
+        message: "{machine} does not answer" + ", and {detail}",
+        fix: "check that {machine} and its hushwire run, and that UDP passes. If it runs, `hushwire doctor` there \
+            tells more",
+    }
+    Isolated = "isolated", Silence, "No answer", Services {
+        message: "{machine} receives nothing from any other machine",
+        fix: "check the network and the firewall of {machine}, and that the others run",
+    }
+    OneDirection = "one_direction", Direction, "One direction", Services {
+        message: "{machine} cannot reach {peer}" + ", but reaches {detail}",
+        fix: "let UDP from {machine} to {peer} pass: check firewalls and routes on both, and between them",
+    }
+    BothDirections = "both_directions", Direction, "No answer", Services {
+        message: "{machine} and {peer} cannot reach each other" + ", but both reach {detail}",
+        fix: "let UDP between {machine} and {peer} pass: check firewalls and routes on both, and between them",
+    }
+    NoRoute = "no_route", Identified, "No route", Same {
+        message: "{machine} has no route to {peer}",
+        fix: "connect {machine} to its network, or add the route; `ip route` there shows those that it has",
+    }
+    NoEndpoint = "no_endpoint", Identified, "Behind NAT", Same {
+        message: "neither machine has an endpoint, so {machine} and {peer} cannot connect",
+        fix: "give one of the two an endpoint on all machines: a port that its router forwards, or an IPv6 address",
+    }
+    NeverConnected = "never_connected", Located, "Behind NAT", Same {
+        message: "{machine} has no endpoint, so only it can connect, and it does not",
+        fix: "check that hushwire runs there; `hushwire doctor` there tells more",
+    }
+    EndpointLoops = "leads_here", Identified, "Name of a peer", Services {
+        message: "the endpoint of {peer} leads to {machine} itself" + ": {detail}",
+        fix: "correct the endpoint, or its name in /etc/hosts on {machine}. If {machine} has the private key of \
+            another machine, give each its own",
+    }
+    EndpointInOverlay = "endpoint_in_overlay", Identified, "Name of a peer", Services {
+        message: "{detail}, an address of the overlay",
+        fix: "give {machine} an endpoint that can be reached without the overlay",
+    }
+    Unresolved = "unresolved", Identified, "Name of a peer", Services {
+        message: "cannot resolve {detail}",
+        fix: "correct the name, or the DNS servers of {peer}",
+    }
+    StaleAddress = "stale_address", Identified, "Name of a peer", Services {
+        message: "{detail}",
+        fix: "run `hushwire reload`",
+    }
+    PortUnreachable = "port_unreachable", Located, "Nobody listens", Services {
+        message: "UDP {detail} answers with \"port unreachable\"",
+        fix: "start hushwire on {machine}, with this port. If it runs, a firewall rejects the port, or a router \
+            forwards it elsewhere",
+    }
+    SpareUnreachable = "spare_unreachable", Located, "Nobody listens", Services {
+        message: "UDP {detail} answers with \"port unreachable\", so this endpoint cannot replace the other",
+        fix: "correct it, or the port that a router forwards",
+    }
+    TcpRefused = "tcp_refused", Located, "No answer", Services {
+        message: "TCP {detail}, which could replace UDP, refuses connections",
+        fix: "start hushwire on {machine}, or open this port there",
+    }
+    TcpSilent = "tcp_silent", Silence, "No answer", Services {
+        message: "TCP {detail}, which could replace UDP, does not answer",
+        fix: "open this port on {machine}, and in the firewalls before it",
+    }
+    PacketLoss = "packet_loss", Symptom, "Packet loss", Same {
+        message: "packets between {machine} and {peer} are lost: {detail}",
+        fix: "find the lossy link or the overloaded machine, with mtr for example",
+    }
+    LargeDatagrams = "large_datagrams", Located, "Large datagrams", Same {
+        message: "small packets pass, but not the largest gossip datagram",
+        fix: "correct the MTU of the path, or set mtu = 1200 in [interface] on all machines",
+    }
+
+    // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.
+    IngressFirewall = "firewall_in", Located, "Host firewall", Same {
+        message: "a firewall on {machine} drops what comes out of the tunnel",
+        fix: "allow the overlay interface on {machine}",
+    }
+    EgressFirewall = "firewall_out", Located, "Host firewall", Same {
+        message: "a firewall on {machine} drops what goes into the tunnel",
+        fix: "allow the overlay interface on {machine}",
+    }
+    ConnectionsUnanswered = "connections_unanswered", Symptom, "Host firewall", Same {
+        message: "{machine} does not answer connections to its gossip port",
+        fix: "if {machine} has a firewall, allow the overlay interface there",
+    }
+    UnderlayFirewall = "underlay_firewall", Located, "One direction", Services {
+        message: "a firewall on {peer} drops UDP to {detail}",
+        fix: "let it pass",
+    }
+    NoReply = "no_reply", Symptom, "No reply in the tunnel", Services {
+        message: "the tunnel is up, but {machine} answers nothing that is sent through it",
+        fix: "run `hushwire doctor` on {machine}, which sees whether its allowed_ips or its firewall drop the packets",
+    }
+
+    // Drops that a counter on this machine shows.
+    ReceiveBufferFull = "receive_buffer_full", Located, "Local drops", Same {
+        message: "the kernel of {machine} drops datagrams at the UDP socket of hushwire: {detail}",
+        fix: "give hushwire more CPU time, or stop the flood to its port",
+    }
+    SendRefused = "send_refused", Located, "Local drops", Same {
+        message: "the kernel of {machine} refuses to send datagrams: {detail}",
+        fix: "check the output firewall, the routing rules and `tc -s qdisc` on {machine}",
+    }
+    ReversePathFilter = "reverse_path_filter", Located, "Local drops", Same {
+        message: "the reverse path filter of {machine} drops packets: {detail}",
+        fix: "route {peer} through the interface on which its datagrams arrive, or run \
+            `sysctl net.ipv4.conf.all.rp_filter=2`",
+    }
+    ConntrackFull = "conntrack_full", Located, "Local drops", Same {
+        message: "the connection tracking of {machine} drops packets: {detail}",
+        fix: "raise net.netfilter.nf_conntrack_max",
+    }
+    IpsecPolicy = "ipsec_policy", Located, "Local drops", Same {
+        message: "an IPsec policy on {machine} drops packets: {detail}",
+        fix: "exempt the UDP port of hushwire; `ip xfrm policy` shows the policies",
+    }
+    BadChecksums = "bad_checksums", Located, "Local drops", Same {
+        message: "the kernel of {machine} drops datagrams with a wrong checksum: {detail}",
+        fix: "turn checksum offload off with `ethtool -K`, on {peer} or the router that rewrites them",
+    }
+    DropRule = "drop_rule", Located, "Local drops", Same {
+        message: "a firewall rule on {machine} drops packets: {detail}",
+        fix: "let the datagrams of {peer} pass before this rule",
+    }
+
+    // Alertmanager.
+    NoAlertmanager = "no_alertmanager", Identified, "Gossip port", Launcher {
+        message: "no Alertmanager listens on the gossip port of {machine}" + ", {detail}",
+        fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`",
+    }
+    PeerAddress = "peer_address", Identified, "Gossip port", Launcher {
+        message: "{detail}, the address of {peer}",
+        fix: "if this is {peer}, it has the private key of another machine: give each its own",
+    }
+    RunningAlone = "running_alone", Identified, "Running alone", Launcher {
+        message: "it runs alone, with its gossip port closed",
+        fix: "its log has the reason, in the line that begins with \"hushwire:\"",
+    }
+    Migration = "migration", Identified, "Migration", Same {
+        message: "it runs with --migrate {detail}, so its gossip port accepts plaintext on all addresses",
+        fix: "once all members have taken this step, take the next one",
+    }
+    OpenPort = "open_port", Identified, "Open port", Launcher {
+        message: "{detail}",
+        fix: "stop that program if nothing needs it, or close this port to others",
+    }
+    AdvertisedAddress = "advertised_address", Identified, "Advertised address", Launcher {
+        message: "it advertises {detail}",
+        fix: "start it without --cluster.advertise-address",
+    }
+    StrayMember = "stray_member", Identified, "Member outside the overlay", RemoteLauncher {
+        message: "{detail}",
+        fix: "on its machine, run `hushwire attach UNIT`, or start it through `hushwire exec`",
+    }
+    UnconfinedUser = "unconfined_user", Identified, "Member outside the overlay", Configuration {
+        message: "it runs as {detail}, which strict does not name",
+        fix: "add that user to strict in [filter]",
+    }
+    ProbeTimeout = "probe_timeout", Identified, "Long distance", Same {
+        message: "a round trip to {peer} takes {detail}",
+        fix: "start all Alertmanagers with a longer --cluster.probe-timeout",
+    }
+    MissingMember = "missing_member", Symptom, "Missing member", Same {
+        message: "its cluster lacks {peer}" + ": {detail}",
+        fix: "Alertmanager retries every 10 s. If this lasts, the logs of both have the reason",
+    }
+    NotAPeer = "not_a_peer", Identified, "Missing member", Launcher {
+        message: "its cluster lacks {peer}, and it has no --cluster.peer={detail}",
+        fix: "restart it through `hushwire attach UNIT` or `hushwire exec`, which pass all peers",
+    }
+    DifferentLabel = "different_label", Identified, "Missing member", Same {
+        message: "its cluster lacks {peer}, which has a different cluster label" + ": {detail}",
+        fix: "give all Alertmanagers the same --cluster.label",
+    }
+    OneSidedTls = "one_sided_tls", Identified, "Missing member", Same {
+        message: "its cluster lacks {peer}: only the Alertmanager of {detail} gossips over TLS",
+        fix: "remove --cluster.tls-config on {detail}, since hushwire encrypts the gossip, or set it everywhere",
+    }
+    DuplicateName = "duplicate_name", Identified, "Missing member", Same {
+        message: "its cluster lacks {peer}, which has the same peer name as {detail}",
+        fix: "give each Alertmanager its own --cluster.peer-name, or use `hushwire exec --replace-peer-name`",
     }
 }
 
-/// Returns the names of the machines at which a cause is corrected. The second one may be empty.
-fn names<'a>(cluster: &'a Cluster, cause: &Cause) -> [&'a str; 2] {
-    let name = |index: Option<&usize>| {
-        index.and_then(|index| cluster.machines.get(*index)).map_or("", Machine::label)
-    };
-    [name(cause.at.first()), name(cause.at.get(1))]
+impl Cause {
+    /// Returns true if only missing datagrams tell of this cause.
+    pub fn is_silence(self) -> bool {
+        self.rank() <= Rank::Direction
+    }
+}
+
+/// The end of a tunnel that has a cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    Observer,
+    Peer,
+}
+
+/// A cause as one end of a tunnel has observed it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Observation {
+    pub(crate) cause: Cause,
+    pub(crate) side: Side,
+    pub(crate) detail: Option<String>,
+}
+
+impl Observation {
+    /// Parses the stored reason of an outage: the label of a [`Trouble`], or of a cause on the observer's side.
+    pub(crate) fn from_label(label: &str) -> Option<Self> {
+        if let Some(trouble) = troubles().into_iter().find(|it| it.label() == label) {
+            return Some(Self { detail: None, ..trouble.into() });
+        }
+        let cause = *Cause::ALL.iter().find(|it| it.label() == label)?;
+        Some(Self { cause, side: Side::Observer, detail: None })
+    }
+
+    /// Returns the message, with the names of both ends.
+    pub(crate) fn message(&self, observer: &str, peer: &str) -> String {
+        let ends = match self.side {
+            Side::Observer => Context::between(observer, peer),
+            Side::Peer => Context::between(peer, observer),
+        };
+        self.cause.message(Context { detail: self.detail.as_deref().unwrap_or_default(), ..ends })
+    }
+}
+
+impl From<Trouble> for Observation {
+    fn from(trouble: Trouble) -> Self {
+        use Side::{Observer, Peer};
+        let (cause, side, detail) = match trouble {
+            Trouble::Silent => (Cause::Silent, Peer, None),
+            Trouble::NoRoute => (Cause::NoRoute, Observer, None),
+            Trouble::Deaf => (Cause::OneDirection, Observer, None),
+            Trouble::PresharedKey => (Cause::PresharedKey, Peer, None),
+            Trouble::OurKeyChanged => (Cause::UnknownKey, Observer, None),
+            Trouble::TheirKeyChanged(key) => (Cause::UnknownKey, Peer, Some(key.to_string())),
+            Trouble::ClockSetBack(seconds) => {
+                (Cause::ClockSetBack, Peer, Some(duration(seconds as f64)))
+            }
+            Trouble::KeyInUseAt(address) => (Cause::CopiedKey, Peer, Some(address.to_string())),
+            Trouble::OurKeyInUse => (Cause::CopiedKey, Observer, None),
+            Trouble::DisallowedSource(address) => {
+                (Cause::DisallowedSource, Peer, Some(address.to_string()))
+            }
+            Trouble::LeadsHere => (Cause::EndpointLoops, Observer, None),
+            Trouble::NoEndpoint => (Cause::NoEndpoint, Observer, None),
+            Trouble::FirewallOut => (Cause::EgressFirewall, Observer, None),
+            Trouble::FirewallIn => (Cause::IngressFirewall, Observer, None),
+            // Only the peer can tell its firewall from packet loss, or from a file that lacks our address.
+            Trouble::FirewallThere => (Cause::ConnectionsUnanswered, Peer, None),
+        };
+        Self { cause, side, detail }
+    }
+}
+
+impl fmt::Display for Trouble {
+    /// Completes a sentence about the peer: "machine2 is down: it does not answer".
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const PEER: &str = "the peer";
+        let message = Observation::from(*self).message("this machine", PEER);
+        match message.strip_prefix(PEER) {
+            Some(predicate) => write!(f, "it{predicate}"),
+            None => f.write_str(&message),
+        }
+    }
+}
+
+/// Returns one trouble of each kind, with arbitrary details.
+fn troubles() -> [Trouble; Trouble::LABELS.len()] {
+    let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+    [
+        Trouble::Silent,
+        Trouble::NoRoute,
+        Trouble::Deaf,
+        Trouble::PresharedKey,
+        Trouble::OurKeyChanged,
+        Trouble::TheirKeyChanged(PublicKey::from_bytes([0; KEY_LEN])),
+        Trouble::ClockSetBack(0),
+        Trouble::KeyInUseAt(address),
+        Trouble::OurKeyInUse,
+        Trouble::DisallowedSource(address.ip()),
+        Trouble::LeadsHere,
+        Trouble::NoEndpoint,
+        Trouble::FirewallOut,
+        Trouble::FirewallIn,
+        Trouble::FirewallThere,
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn manual_has_exactly_the_sections_of_the_table() {
+        let manual = include_str!("../../config/man/hushwire.8");
+        let (_, diagnosis) = manual.split_once("\n.SH DIAGNOSIS\n").unwrap();
+        let (diagnosis, _) = diagnosis.split_once("\n.SH ").unwrap();
+        let paragraphs = diagnosis.split(".TP\n.B ").skip(1).filter_map(|it| it.lines().next());
+        let sections: BTreeSet<_> = Cause::ALL.iter().map(|it| it.section()).collect();
+        assert_eq!(paragraphs.collect::<BTreeSet<_>>(), sections);
+    }
+
+    /// Peers refuse other labels in an outage record.
+    #[test]
+    fn label_is_short_and_leads_back_to_its_cause() {
+        for cause in Cause::ALL {
+            let label = cause.label();
+            assert!(label.len() <= 24, "{label}");
+            assert!(label.bytes().all(|it| it.is_ascii_lowercase() || it == b'_'), "{label}");
+            assert_eq!(Observation::from_label(label).map(|it| it.cause), Some(*cause));
+        }
+        assert_eq!(Observation::from_label("of_a_later_version"), None);
+    }
+
+    #[test]
+    fn stored_trouble_keeps_its_side_and_has_no_detail() {
+        assert_eq!(troubles().map(|it| it.label()), Trouble::LABELS);
+        let message = |label| Observation::from_label(label).unwrap().message("a", "b");
+        assert_eq!(
+            message("their_key_changed"),
+            "b uses a public key that is not in the file of a"
+        );
+        assert_eq!(message("our_key_changed"), "a uses a public key that is not in the file of b");
+        assert_eq!(message("clock_set_back"), "the clock of b was set back");
+    }
+
+    #[test]
+    fn trouble_completes_a_sentence_about_the_peer() {
+        assert_eq!(Trouble::Silent.to_string(), "it does not answer");
+        assert_eq!(Trouble::Deaf.to_string(), "this machine cannot reach the peer");
+        let clock = "the clock of the peer was set back by 1 h 0 min";
+        assert_eq!(Trouble::ClockSetBack(3600).to_string(), clock);
+    }
 }

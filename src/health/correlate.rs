@@ -1,259 +1,255 @@
-//! Judges each pair of machines by the reports of both, so that every machine names the same cause.
+//! Correlates the reports of both ends of each tunnel, so that every machine names the same cause.
 //!
-//! A report says what one machine notices. Here it becomes a cause, which is the same from whichever side it was noticed,
-//! and belongs to the machine at which it is corrected.
+//! A report says what one machine observes. A diagnosis is the same from whichever side it was observed, and belongs to
+//! the machine that needs the fix.
 
 use std::collections::BTreeSet;
 
+use super::cause::{Cause, Context, Observation, Side};
 use super::cluster::{Cluster, GossipPort, Machine};
-use crate::text::wrap::duration;
-use crate::tunnel::Trouble;
 
-/// A reason why gossip does not pass between machines.
+/// A cause, and the machines that it affects. Machines are indices into the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cause {
-    pub kind: Kind,
-    /// The machines at which it is corrected, one or two: their places in the cluster.
+pub struct Diagnosis {
+    pub kind: Cause,
+    /// The one or two machines that need the fix.
     pub at: Vec<usize>,
-    /// The other machines that are concerned.
+    /// The other affected machines. With a single machine in `at`, empty means all.
     pub others: BTreeSet<usize>,
-    /// A key, an address or a time.
+    /// The evidence: a key, an address, a duration, or a third machine.
     pub detail: Option<String>,
 }
 
-/// The kind of a cause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Datagrams from the first machine do not reach the second one.
-    OneDirection,
-    /// Both machines are heard by others, but not by each other.
-    BothDirections,
-    /// Nobody who answers hears the machine, or one of two machines does not hear the other.
-    NoAnswer,
-    /// The machine hears no other one.
-    Alone,
-    NoRoute,
-    LeadsHere,
-    NoEndpoint,
-    OtherFile,
-    NewKey,
-    PresharedKey,
-    CopiedKey,
-    Clock,
-    /// A firewall of the machine drops what comes out of its tunnel.
-    FirewallIn,
-    /// A firewall of the machine drops what goes into its tunnel.
-    FirewallOut,
-    NoInterface,
-    NoAlertmanager,
-}
-
-impl Kind {
-    /// Returns true if nothing but missing datagrams tells of this cause.
-    pub fn is_silence(self) -> bool {
-        matches!(self, Self::OneDirection | Self::BothDirections | Self::NoAnswer | Self::Alone)
-    }
-}
-
-impl Cause {
-    pub fn new(kind: Kind, at: &[usize]) -> Self {
+impl Diagnosis {
+    pub fn new(kind: Cause, at: &[usize]) -> Self {
         Self { kind, at: at.to_vec(), others: BTreeSet::new(), detail: None }
     }
 
-    fn with(self, other: usize) -> Self {
+    /// Returns a diagnosis for a pair, of which either machine may be wrong.
+    fn mutual(kind: Cause, one: usize, other: usize) -> Self {
+        Self::new(kind, &[one.min(other), one.max(other)])
+    }
+
+    pub(crate) fn affecting(self, other: usize) -> Self {
         Self { others: BTreeSet::from([other]), ..self }
     }
 
-    /// Returns true if gossip between two machines does not pass for this reason.
+    fn with_detail(self, detail: Option<&str>) -> Self {
+        Self { detail: detail.map(str::to_owned), ..self }
+    }
+
+    /// Returns true if this keeps gossip from passing between two machines.
     pub fn is_between(&self, one: usize, other: usize) -> bool {
-        let concerns = |it: usize| self.at.contains(&it) || self.others.contains(&it);
+        let affects = |it: usize| self.at.contains(&it) || self.others.contains(&it);
         match self.at[..] {
-            // Without others, it concerns all.
             [at] if self.others.is_empty() => at == one || at == other,
-            [at] => (at == one || at == other) && concerns(one) && concerns(other),
-            _ => concerns(one) && concerns(other),
+            [at] => (at == one || at == other) && affects(one) && affects(other),
+            _ => affects(one) && affects(other),
         }
+    }
+
+    /// Returns what was observed. It names the machines, so that it reads the same on all of them.
+    pub(crate) fn message(&self, cluster: &Cluster) -> String {
+        self.render(cluster, Cause::message)
+    }
+
+    pub(crate) fn fix(&self, cluster: &Cluster) -> String {
+        self.render(cluster, Cause::fix)
+    }
+
+    fn render(&self, cluster: &Cluster, text: fn(Cause, Context<'_>) -> String) -> String {
+        let machines = self.at.iter().chain(&self.others);
+        let mut names = machines.filter_map(|it| cluster.machines.get(*it)).map(Machine::label);
+        let machine = names.next().unwrap_or_default();
+        let peer = &names.collect::<Vec<_>>().join(" and ");
+        text(self.kind, Context { machine, peer, detail: self.detail.as_deref().unwrap_or("") })
     }
 }
 
-/// Returns each cause once, in the order of the machines.
-pub fn causes(cluster: &Cluster) -> Vec<Cause> {
+/// Returns each diagnosis once, in the order of the machines.
+pub fn diagnose(cluster: &Cluster) -> Vec<Diagnosis> {
     let machines = &cluster.machines;
-    let mut found = Vec::new();
+    let mut all = Vec::new();
     for (index, machine) in machines.iter().enumerate() {
         let Some(report) = &machine.report else { continue };
-        let kind = match report.gossip_port {
-            _ if !report.attached => Kind::NoInterface,
-            GossipPort::Closed => Kind::NoAlertmanager,
-            GossipPort::Dropped => Kind::FirewallIn,
+        let cause = match report.gossip_port {
+            _ if !report.attached => Cause::NoInterface,
+            GossipPort::Closed => Cause::NoAlertmanager,
+            GossipPort::Dropped => Cause::IngressFirewall,
             GossipPort::Unknown | GossipPort::Open => continue,
         };
-        add(&mut found, Cause::new(kind, &[index]));
+        merge(&mut all, Diagnosis::new(cause, &[index]));
     }
     for one in 0..machines.len() {
         for other in one + 1..machines.len() {
-            if let Some(cause) = judge(cluster, one, other) {
-                add(&mut found, cause);
+            let identified = || identify(cluster, one, other);
+            if let Some(diagnosis) = identified().or_else(|| locate_silence(cluster, one, other)) {
+                merge(&mut all, diagnosis);
             }
         }
     }
-    for kind in [Kind::OtherFile, Kind::PresharedKey] {
-        blame(machines.len(), &mut found, kind);
+    for cause in [Cause::DifferentFile, Cause::PresharedKey] {
+        attribute_to_outlier(machines.len(), &mut all, cause);
     }
-    found
+    all
 }
 
-/// Adds a cause, or completes the same one.
-pub fn add(found: &mut Vec<Cause>, cause: Cause) {
-    match found.iter_mut().find(|it| it.kind == cause.kind && it.at == cause.at) {
-        Some(same) => {
-            // A cause without others concerns all.
-            if same.others.is_empty() || cause.others.is_empty() {
-                same.others.clear();
-            } else {
-                same.others.extend(cause.others);
-            }
-            same.detail = same.detail.take().or(cause.detail);
-        }
-        None => found.push(cause),
-    }
-}
-
-/// Returns the cause between two machines.
-fn judge(cluster: &Cluster, one: usize, other: usize) -> Option<Cause> {
-    let machines = &cluster.machines;
-    let (first, second) = (machines.get(one)?, machines.get(other)?);
-    // A machine with another file drops packets like a firewall, and knows better why.
-    let is_guess = |it: &Machine, other: &Machine| {
-        it.view_of(other).is_some_and(|view| view.trouble == Some(Trouble::FirewallThere))
+/// Adds a diagnosis, or extends an equal one.
+pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
+    let Some(same) = all.iter_mut().find(|it| it.kind == new.kind && it.at == new.at) else {
+        return all.push(new);
     };
-    let (by, about) = if is_guess(first, second) { (other, one) } else { (one, other) };
-    let known = recognised(cluster, by, about).or_else(|| recognised(cluster, about, by));
-    if known.is_some() {
-        return known;
+    if same.others.is_empty() || new.others.is_empty() {
+        same.others.clear();
+    } else {
+        same.others.extend(new.others);
     }
-    if first.lacks(second) || second.lacks(first) {
-        let has_old = if first.lacks(second) { one } else { other };
-        return Some(other_file(cluster, has_old, one + other - has_old));
-    }
-    let silent = |from, to| match witness(cluster, &[from], to) {
-        // It runs, and others hear it.
-        Some(_) => Cause::new(Kind::OneDirection, &[from, to]),
-        None if machines.len() == 2 => Cause::new(Kind::NoAnswer, &[from, to]),
-        None if is_alone(cluster, to) => Cause::new(Kind::Alone, &[to]),
-        None => Cause::new(Kind::NoAnswer, &[from]).with(to),
-    };
-    match (first.hears(second), second.hears(first)) {
-        (Some(false), Some(false)) => Some(Cause::new(Kind::BothDirections, &[one, other])),
-        (Some(false), Some(true)) => Some(Cause::new(Kind::OneDirection, &[other, one])),
-        (Some(true), Some(false)) => Some(Cause::new(Kind::OneDirection, &[one, other])),
-        (Some(false), None) => Some(silent(other, one)),
-        (None, Some(false)) => Some(silent(one, other)),
-        _ => None,
-    }
+    same.detail = same.detail.take().or(new.detail);
 }
 
-/// Returns a machine that hears all these `speakers`. It is none of them, and not `except`.
-pub fn witness<'a>(cluster: &'a Cluster, speakers: &[usize], except: usize) -> Option<&'a Machine> {
+/// Returns a machine that receives from all `senders`. It is none of them, and not `except`.
+pub(crate) fn witness<'a>(
+    cluster: &'a Cluster,
+    senders: &[usize],
+    except: usize,
+) -> Option<&'a Machine> {
     let machines = &cluster.machines;
-    let hears = |it: &Machine| {
-        let mut speakers = speakers.iter().filter_map(|index| machines.get(*index));
-        speakers.all(|speaker| it.hears(speaker) == Some(true))
+    let receives = |it: &Machine| {
+        let mut senders = senders.iter().filter_map(|index| machines.get(*index));
+        senders.all(|sender| it.hears(sender) == Some(true))
     };
     let mut others = machines.iter().enumerate();
     others
-        .find(|(index, it)| !speakers.contains(index) && *index != except && hears(it))
+        .find(|(index, it)| !senders.contains(index) && *index != except && receives(it))
         .map(|(_, it)| it)
 }
 
-/// Returns true if no other machine is known to be heard by this one.
-fn is_alone(cluster: &Cluster, index: usize) -> bool {
-    let machines = &cluster.machines;
-    let Some(listener) = machines.get(index) else { return false };
-    let mut others = machines.iter().enumerate().filter(|(other, _)| *other != index);
-    others.all(|(_, speaker)| listener.hears(speaker) != Some(true))
+/// Returns the cause of the highest rank that either end of a tunnel has observed, other than silence.
+fn identify(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
+    let both = [observed(cluster, other, one), observed(cluster, one, other)];
+    both.into_iter().flatten().max_by_key(|it| it.kind.rank()).or_else(|| {
+        let (first, second) = (cluster.machines.get(one)?, cluster.machines.get(other)?);
+        (first.lacks(second) || second.lacks(first)).then(|| different_file(cluster, one, other))
+    })
 }
 
-/// Returns the cause that a machine has recognised by datagrams of another one.
-fn recognised(cluster: &Cluster, by: usize, about: usize) -> Option<Cause> {
-    let (reporter, peer) = (cluster.machines.get(by)?, cluster.machines.get(about)?);
-    let detail = |cause, detail: String| Some(Cause { detail: Some(detail), ..cause });
-    match reporter.view_of(peer)?.trouble? {
-        Trouble::Silent | Trouble::Deaf => None,
-        Trouble::NoRoute => Some(Cause::new(Kind::NoRoute, &[by]).with(about)),
-        Trouble::LeadsHere => Some(Cause::new(Kind::LeadsHere, &[by]).with(about)),
-        Trouble::NoEndpoint => Some(Cause::new(Kind::NoEndpoint, &[by.min(about), by.max(about)])),
-        Trouble::PresharedKey => {
-            Some(Cause::new(Kind::PresharedKey, &[by.min(about), by.max(about)]))
-        }
-        Trouble::DisallowedSource(_) => Some(other_file(cluster, by, about)),
-        Trouble::TheirKeyChanged(key) => Some(new_key(cluster, by, about, key.to_string())),
-        Trouble::OurKeyChanged => Some(new_key(cluster, about, by, reporter.public_key.clone())),
-        Trouble::KeyInUseAt(address) => {
-            detail(Cause::new(Kind::CopiedKey, &[about]), address.to_string())
-        }
-        Trouble::OurKeyInUse => Some(Cause::new(Kind::CopiedKey, &[by])),
-        Trouble::ClockSetBack(seconds) => {
-            detail(Cause::new(Kind::Clock, &[about]), duration(seconds as f64))
-        }
-        Trouble::FirewallIn => Some(Cause::new(Kind::FirewallIn, &[by])),
-        Trouble::FirewallThere => Some(Cause::new(Kind::FirewallIn, &[about])),
-        Trouble::FirewallOut => Some(Cause::new(Kind::FirewallOut, &[by])),
-    }
-}
-
-/// Returns the cause if a machine does not know the key that another one uses.
-fn new_key(cluster: &Cluster, without: usize, with: usize, key: String) -> Cause {
-    // If a third machine knows the key, the file with the former one is old. A report lists only keys that are known here.
-    let is_listed = cluster.machines.get(with).is_some_and(|machine| machine.public_key == key);
-    let is_known = |third: &Machine| {
-        let has_listed = cluster.machines.get(with).and_then(|it| third.view_of(it)).is_some();
-        third.report.is_some() && has_listed == is_listed
+/// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the peer refutes it.
+fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis> {
+    let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
+    let Observation { cause, side, detail } = here.view_of(there)?.trouble?.into();
+    let (at, other) = match side {
+        Side::Observer => (observer, peer),
+        Side::Peer => (peer, observer),
     };
-    let mut others = cluster.machines.iter().enumerate();
-    match others.any(|(index, third)| ![without, with].contains(&index) && is_known(third)) {
-        true => Cause::new(Kind::OtherFile, &[without]).with(with),
-        false => Cause { detail: Some(key), ..Cause::new(Kind::NewKey, &[with]).with(without) },
+    let hashes = config_hash(cluster, at).zip(config_hash(cluster, other));
+    Some(match cause {
+        _ if cause.is_silence() => return None,
+        Cause::ConnectionsUnanswered if accepts_connections(there, here) => return None,
+        Cause::NoEndpoint | Cause::PresharedKey => Diagnosis::mutual(cause, at, other),
+        Cause::DisallowedSource if hashes.is_some_and(|(one, other)| one != other) => {
+            different_file(cluster, at, other)
+        }
+        Cause::UnknownKey => {
+            unknown_key(cluster, at, other, detail.as_ref().unwrap_or(&here.public_key))
+        }
+        _ => Diagnosis::new(cause, &[at]).affecting(other).with_detail(detail.as_deref()),
+    })
+}
+
+/// Returns true if a machine's own probe shows that connections from a peer reach its gossip port.
+fn accepts_connections(machine: &Machine, peer: &Machine) -> bool {
+    let port = machine.report.as_ref().map(|report| report.gossip_port);
+    matches!(port, Some(GossipPort::Open | GossipPort::Closed))
+        && machine.view_of(peer).is_some_and(|view| view.trouble.is_none())
+}
+
+/// Returns the directions in which nothing passes between two machines, as far as the reports tell.
+fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
+    let machines = &cluster.machines;
+    let (first, second) = (machines.get(one)?, machines.get(other)?);
+    let third = |senders: &[usize], except| witness(cluster, senders, except).map(Machine::label);
+    let one_direction =
+        |from, to| Diagnosis::new(Cause::OneDirection, &[from, to]).with_detail(third(&[from], to));
+    let silent = |from, to| match third(&[from], to) {
+        Some(_) => one_direction(from, to),
+        None if machines.len() == 2 => Diagnosis::new(Cause::Silent, &[from, to])
+            .with_detail(Some("no third machine can tell why")),
+        None if is_isolated(cluster, to) => Diagnosis::new(Cause::Isolated, &[to]),
+        None => Diagnosis::new(Cause::Silent, &[from])
+            .affecting(to)
+            .with_detail(Some("no machine reports anything from it")),
+    };
+    Some(match (first.hears(second), second.hears(first)) {
+        (Some(false), Some(false)) => Diagnosis::new(Cause::BothDirections, &[one, other])
+            .with_detail(third(&[one, other], one)),
+        (Some(false), Some(true)) => one_direction(other, one),
+        (Some(true), Some(false)) => one_direction(one, other),
+        (Some(false), None) => silent(other, one),
+        (None, Some(false)) => silent(one, other),
+        _ => return None,
+    })
+}
+
+/// Returns true if a machine is not known to receive from any other.
+fn is_isolated(cluster: &Cluster, index: usize) -> bool {
+    let machines = &cluster.machines;
+    let Some(receiver) = machines.get(index) else { return false };
+    let mut others = machines.iter().enumerate().filter(|(other, _)| *other != index);
+    others.all(|(_, sender)| receiver.hears(sender) != Some(true))
+}
+
+/// Returns the diagnosis if `owner` uses a key that the file of `other` lacks.
+fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diagnosis {
+    // If a third machine knows the key, the file without it is outdated. A report lists only keys that are known here.
+    let machine = cluster.machines.get(owner);
+    let is_listed = machine.is_some_and(|machine| machine.public_key == key);
+    let knows_key = |third: &Machine| {
+        third.report.is_some() && machine.and_then(|it| third.view_of(it)).is_some() == is_listed
+    };
+    let mut machines = cluster.machines.iter().enumerate();
+    match machines.any(|(index, third)| ![owner, other].contains(&index) && knows_key(third)) {
+        true => Diagnosis::new(Cause::DifferentFile, &[other]).affecting(owner),
+        false => {
+            Diagnosis::new(Cause::UnknownKey, &[owner]).affecting(other).with_detail(Some(key))
+        }
     }
 }
 
-/// Returns the cause for two machines with different files. If most machines have the same one, the other is wrong.
-fn other_file(cluster: &Cluster, one: usize, other: usize) -> Cause {
-    let hash = |index: usize| Some(cluster.machines.get(index)?.report.as_ref()?.configuration);
+/// Returns the diagnosis for two machines with different files. The file that fewer machines have is taken as wrong.
+fn different_file(cluster: &Cluster, one: usize, other: usize) -> Diagnosis {
+    let hash = |index| config_hash(cluster, index);
     let count = |index| (0..cluster.machines.len()).filter(|it| hash(*it) == hash(index)).count();
-    match (hash(one), hash(other)) {
-        (Some(_), Some(_)) if count(one) < count(other) => {
-            Cause::new(Kind::OtherFile, &[one]).with(other)
-        }
-        (Some(_), Some(_)) if count(one) > count(other) => {
-            Cause::new(Kind::OtherFile, &[other]).with(one)
-        }
-        _ => Cause::new(Kind::OtherFile, &[one.min(other), one.max(other)]),
+    let wrong = |at, other| Diagnosis::new(Cause::DifferentFile, &[at]).affecting(other);
+    match count(one).cmp(&count(other)) {
+        std::cmp::Ordering::Less => wrong(one, other),
+        std::cmp::Ordering::Greater => wrong(other, one),
+        std::cmp::Ordering::Equal => Diagnosis::mutual(Cause::DifferentFile, one, other),
     }
 }
 
-/// Makes one cause of those that several pairs have in common, at the machine that is in most of them.
-fn blame(machines: usize, found: &mut Vec<Cause>, kind: Kind) {
-    let is_pair = |it: &Cause| it.kind == kind && it.at.len() == 2;
+fn config_hash(cluster: &Cluster, index: usize) -> Option<u64> {
+    Some(cluster.machines.get(index)?.report.as_ref()?.configuration)
+}
+
+/// Replaces the diagnoses that several pairs share by one for the machine that is in most of them.
+fn attribute_to_outlier(machines: usize, all: &mut Vec<Diagnosis>, cause: Cause) {
+    let involves =
+        |it: &Diagnosis, index| it.kind == cause && it.at.len() == 2 && it.at.contains(&index);
     loop {
-        let count =
-            |index: &usize| found.iter().filter(|it| is_pair(it) && it.at.contains(index)).count();
-        let most = (0..machines).rev().max_by_key(count).filter(|it| count(it) > 1);
-        let Some(most) = most else { return };
-        let (of_it, rest) = found.drain(..).partition(|it| is_pair(it) && it.at.contains(&most));
-        *found = rest;
-        let pairs: Vec<Cause> = of_it;
-        let others = pairs.iter().flat_map(|it| &it.at).copied().filter(|it| *it != most);
-        add(found, Cause { others: others.collect(), ..Cause::new(kind, &[most]) });
+        let count = |index: &usize| all.iter().filter(|it| involves(it, *index)).count();
+        let outlier = (0..machines).rev().max_by_key(count).filter(|it| count(it) > 1);
+        let Some(outlier) = outlier else { return };
+        let pairs = all.extract_if(.., |it| involves(it, outlier));
+        let others = pairs.flat_map(|it| it.at).filter(|it| *it != outlier).collect();
+        merge(all, Diagnosis { others, ..Diagnosis::new(cause, &[outlier]) });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::cause::found;
     use crate::health::cluster::tests::{numbered, say};
-    use crate::tunnel::{KEY_LEN, PublicKey};
+    use crate::tunnel::{KEY_LEN, PublicKey, Trouble};
 
     /// Returns what one machine knows: its own view, and the reports that reach it directly or through another machine.
     fn seen_from(truth: &Cluster, own: usize) -> Cluster {
@@ -265,17 +261,17 @@ mod tests {
         };
         let mut seen = truth.clone();
         for (index, machine) in seen.machines.iter_mut().enumerate() {
-            let mut ways = 0..truth.machines.len();
-            if !ways.any(|through| passes(own, through) && passes(through, index)) {
+            let mut relays = 0..truth.machines.len();
+            if !relays.any(|through| passes(own, through) && passes(through, index)) {
                 machine.report = None;
             }
         }
         seen
     }
 
-    fn found_from(truth: &Cluster, own: usize) -> Vec<String> {
+    fn messages_on(truth: &Cluster, own: usize) -> Vec<String> {
         let seen = seen_from(truth, own);
-        causes(&seen).iter().map(|cause| found(&seen, cause)).collect()
+        diagnose(&seen).iter().map(|it| it.message(&seen)).collect()
     }
 
     fn key() -> PublicKey {
@@ -292,16 +288,14 @@ mod tests {
                     say(it, 1, 2, Trouble::Silent);
                     say(it, 2, 1, Trouble::Deaf);
                 },
-                "machine1 does not hear machine2, but machine3 does: a firewall on the way drops UDP from machine2 \
-                 to machine1",
+                "machine2 cannot reach machine1, but reaches machine3",
             ),
             (
                 |it| {
                     say(it, 1, 2, Trouble::Silent);
                     say(it, 2, 1, Trouble::Silent);
                 },
-                "machine1 and machine2 do not hear each other, but machine3 hears both: a firewall on the way drops \
-                 UDP between them",
+                "machine1 and machine2 cannot reach each other, but both reach machine3",
             ),
             (
                 |it| {
@@ -310,23 +304,23 @@ mod tests {
                         say(it, 2, other, Trouble::FirewallIn);
                     }
                 },
-                "machine2's own firewall drops what comes out of the tunnel",
+                "a firewall on machine2 drops what comes out of the tunnel",
             ),
             (
                 // Its program has not connected yet.
                 |it| it.machines[1].report.as_mut().unwrap().gossip_port = GossipPort::Dropped,
-                "machine2's own firewall drops what comes out of the tunnel",
+                "a firewall on machine2 drops what comes out of the tunnel",
             ),
             (
                 |it| say(it, 2, 1, Trouble::FirewallOut),
-                "machine2's own firewall drops what goes into the tunnel",
+                "a firewall on machine2 drops what goes into the tunnel",
             ),
             (
                 |it| {
                     it.machines[1].report.as_mut().unwrap().configuration = 2;
                     say(it, 2, 1, Trouble::DisallowedSource([10, 99, 0, 1].into()));
                 },
-                "machine2 runs with another configuration file than the others",
+                "machine2 runs with a different configuration file than machine1",
             ),
             (
                 // New connections of machine 1 get no answer.
@@ -335,7 +329,7 @@ mod tests {
                     say(it, 1, 2, Trouble::FirewallThere);
                     say(it, 2, 1, Trouble::DisallowedSource([10, 99, 0, 1].into()));
                 },
-                "machine2 runs with another configuration file than the others",
+                "machine2 runs with a different configuration file than machine1",
             ),
             (
                 // Machine 1 is new, and machine 2 has not got the new file.
@@ -345,15 +339,21 @@ mod tests {
                     report.peers.remove(0);
                     say(it, 1, 2, Trouble::Silent);
                 },
-                "machine2 runs with another configuration file than the others",
+                "machine2 runs with a different configuration file than machine1",
             ),
             (
                 |it| it.machines[2].report.as_mut().unwrap().gossip_port = GossipPort::Closed,
-                "no Alertmanager listens on machine3",
+                "no Alertmanager listens on the gossip port of machine3",
             ),
             (
                 |it| it.machines[2].report.as_mut().unwrap().attached = false,
-                "the interface of the overlay is not up on machine3",
+                "the overlay interface is not up on machine3",
+            ),
+            // Packet loss: the probe of machine 2 finds no firewall.
+            (|it| say(it, 1, 2, Trouble::FirewallThere), ""),
+            (
+                |it| say(it, 2, 1, Trouble::DisallowedSource([192, 0, 2, 1].into())),
+                "machine1 sends packets to machine2 from outside its allowed_ips: 192.0.2.1",
             ),
             (|it| say(it, 1, 2, Trouble::NoRoute), "machine1 has no route to machine2"),
             (
@@ -367,7 +367,7 @@ mod tests {
             for own in 0..3 {
                 let expected: Vec<_> =
                     [*expected].into_iter().filter(|it| !it.is_empty()).collect();
-                assert_eq!(found_from(&truth, own), expected, "from machine{}", own + 1);
+                assert_eq!(messages_on(&truth, own), expected, "from machine{}", own + 1);
             }
         }
     }
@@ -380,8 +380,8 @@ mod tests {
             say(&mut truth, 2, other, Trouble::PresharedKey);
         }
         for own in 0..3 {
-            let expected = ["machine2 has another preshared key than the others"];
-            assert_eq!(found_from(&truth, own), expected);
+            let expected = ["machine2 has a different preshared key than machine1 and machine3"];
+            assert_eq!(messages_on(&truth, own), expected);
         }
     }
 
@@ -395,18 +395,18 @@ mod tests {
         let expected = |others: &str| {
             [format!("machine2 uses a public key that is not in the file of {others}: {}", key())]
         };
-        assert_eq!(found_from(&truth, 0), expected("machine1 and machine3"));
-        assert_eq!(found_from(&truth, 2), expected("machine1 and machine3"));
+        assert_eq!(messages_on(&truth, 0), expected("machine1 and machine3"));
+        assert_eq!(messages_on(&truth, 2), expected("machine1 and machine3"));
         // It knows itself by its new key.
         truth.machines[1].public_key = key().to_string();
-        assert_eq!(found_from(&truth, 1), expected("machine1 and machine3"));
+        assert_eq!(messages_on(&truth, 1), expected("machine1 and machine3"));
 
         // Only the file of machine 1 has the former key.
         let mut truth = numbered(3);
         say(&mut truth, 1, 2, Trouble::TheirKeyChanged(key()));
         truth.machines[2].report.as_mut().unwrap().peers.remove(1);
-        let seen = causes(&truth);
-        assert_eq!(seen, [Cause::new(Kind::OtherFile, &[0]).with(1)]);
+        let seen = diagnose(&truth);
+        assert_eq!(seen, [Diagnosis::new(Cause::DifferentFile, &[0]).affecting(1)]);
     }
 
     #[test]
@@ -414,25 +414,20 @@ mod tests {
         let mut pair = numbered(2);
         say(&mut pair, 1, 2, Trouble::Silent);
         say(&mut pair, 2, 1, Trouble::Silent);
-        let unknown = |silent: &str, listener: &str| {
-            [format!(
-                "{listener} does not hear {silent}, and no third machine can tell why: {silent} is off, or the way \
-                 is closed"
-            )]
-        };
-        assert_eq!(found_from(&pair, 0), unknown("machine2", "machine1"));
-        assert_eq!(found_from(&pair, 1), unknown("machine1", "machine2"));
+        let unknown =
+            |silent| [format!("{silent} does not answer, and no third machine can tell why")];
+        assert_eq!(messages_on(&pair, 0), unknown("machine2"));
+        assert_eq!(messages_on(&pair, 1), unknown("machine1"));
 
         let mut off = numbered(3);
         for other in [1, 3] {
             say(&mut off, other, 2, Trouble::Silent);
             say(&mut off, 2, other, Trouble::Silent);
         }
-        let expected = "no machine hears machine2: it is off, hushwire does not run there, or its network is closed";
-        assert_eq!(found_from(&off, 0), [expected]);
-        assert_eq!(found_from(&off, 2), [expected]);
-        let expected =
-            "machine2 hears no other machine: its network is down or closed, or all others are off";
-        assert_eq!(found_from(&off, 1), [expected]);
+        let expected = "machine2 does not answer, and no machine reports anything from it";
+        assert_eq!(messages_on(&off, 0), [expected]);
+        assert_eq!(messages_on(&off, 2), [expected]);
+        let expected = "machine2 receives nothing from any other machine";
+        assert_eq!(messages_on(&off, 1), [expected]);
     }
 }

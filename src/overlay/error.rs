@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use ipnet::IpNet;
 
+use crate::sys::platform::Platform;
 use crate::sys::tun::{self, Owner};
 
 /// A reason why the overlay is not as declared. Its text is one line that also says what to do.
@@ -33,15 +34,10 @@ pub enum Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const RIGHTS: &str = "run as root, or in a container with `docker run --cap-add NET_ADMIN`";
         match self {
-            Self::NoTunDevice(error) => write!(
-                f,
-                "cannot open /dev/net/tun: {error}; load the driver with `modprobe tun`, and give a container \
-                 the device with `docker run --device /dev/net/tun`"
-            ),
+            Self::NoTunDevice(error) => write!(f, "cannot open /dev/net/tun: {error}; {}", Platform::detect().tun_fix()),
             Self::NotPermitted { interface, action } => {
-                write!(f, "interface {interface}: cannot {action} without CAP_NET_ADMIN: {RIGHTS}")
+                write!(f, "interface {interface}: cannot {action} without CAP_NET_ADMIN: {}", Platform::detect().net_admin_fix())
             }
             Self::Busy { interface, owner: Some(Owner { pid, command, here: true }) } => write!(
                 f,
@@ -76,7 +72,7 @@ impl fmt::Display for Error {
             }
             Self::Firewall(error) => match error.raw_os_error() {
                 Some(libc::EPERM) => {
-                    write!(f, "cannot change the firewall table without CAP_NET_ADMIN: {RIGHTS}")
+                    write!(f, "cannot change the firewall table without CAP_NET_ADMIN: {}", Platform::detect().net_admin_fix())
                 }
                 // Lists of one interface (NETLINK_GET_STRICT_CHK) are the newest part that has no substitute.
                 Some(libc::ENOPROTOOPT) => f.write_str(

@@ -23,6 +23,7 @@ mod message;
 pub mod namespace;
 pub mod netlink;
 pub mod notify;
+pub(crate) mod platform;
 pub mod sandbox;
 pub mod scheduler;
 pub(crate) mod signals;

@@ -3,7 +3,6 @@
 //! A device with gossip sends a keepalive to each peer every second. After [`SILENCE`] without a datagram, it starts
 //! a handshake, which any WireGuard answers.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::PublicKey;
 use super::timers::SILENCE;
-use crate::text::wrap::duration;
 
 /// A single handshake message may be lost, and a single sign may be forged.
 const ENOUGH: u32 = 3;
@@ -77,41 +75,6 @@ impl Trouble {
     /// Returns true if a firewall on one of the machines keeps gossip from the tunnel or from Alertmanager.
     pub fn is_host_firewall(self) -> bool {
         matches!(self, Self::FirewallOut | Self::FirewallIn | Self::FirewallThere)
-    }
-}
-
-impl fmt::Display for Trouble {
-    /// Completes a sentence about the peer: "machine2 is down: …".
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Trouble::Silent => f.write_str("it does not answer"),
-            Trouble::NoRoute => f.write_str("this machine has no route to it"),
-            Trouble::Deaf => f.write_str("it does not receive our datagrams"),
-            Trouble::PresharedKey => f.write_str("its preshared key differs from ours"),
-            Trouble::OurKeyChanged => f.write_str("it has another public key of this machine"),
-            Trouble::TheirKeyChanged(key) => write!(f, "it uses another public key, {key}"),
-            Trouble::ClockSetBack(seconds) => {
-                write!(f, "its clock was set back by {}", duration(*seconds as f64))
-            }
-            Trouble::KeyInUseAt(address) => write!(f, "another machine has its key, at {address}"),
-            Trouble::OurKeyInUse => f.write_str("another machine has our key"),
-            Trouble::LeadsHere => f.write_str("its endpoint leads to this machine itself"),
-            Trouble::DisallowedSource(address) => {
-                write!(f, "it sends packets from {address}, which is not in its allowed_ips")
-            }
-            Trouble::NoEndpoint => {
-                f.write_str("neither machine has an endpoint, so they cannot connect")
-            }
-            Trouble::FirewallOut => {
-                f.write_str("a firewall on this machine drops what goes into the tunnel")
-            }
-            Trouble::FirewallIn => {
-                f.write_str("a firewall on this machine drops what comes out of the tunnel")
-            }
-            Trouble::FirewallThere => {
-                f.write_str("its own firewall drops what comes out of the tunnel")
-            }
-        }
     }
 }
 

@@ -53,16 +53,14 @@ fn all_machines_name_the_same_cause_and_cure() {
     let (mut tunnels, mut alertmanagers) = healthy(&lab, &identities);
     for tunnel in &tunnels {
         let status = tunnel.said("status");
-        assert!(status.ends_with("cluster: all 3 machines hear each other"), "{status}");
+        assert!(status.ends_with("cluster: all 3 machines reach each other"), "{status}");
     }
 
     cut(&lab, 2, 1);
-    let found = "machine1 does not hear machine2, but machine3 does: a firewall on the way drops UDP from machine2 to \
-                 machine1";
+    let found = "machine2 cannot reach machine1, but reaches machine3";
     agree(&tunnels, found, "let UDP from machine2 to machine1 pass");
     cut(&lab, 1, 2);
-    let found = "machine1 and machine2 do not hear each other, but machine3 hears both: a firewall on the way drops \
-                 UDP between them";
+    let found = "machine1 and machine2 cannot reach each other, but both reach machine3";
     agree(&tunnels, found, "let UDP between machine1 and machine2 pass");
     lab.switch.run("nft", &["delete table netdev cut"]);
     all_healthy(&tunnels);
@@ -71,7 +69,7 @@ fn all_machines_name_the_same_cause_and_cure() {
                 ct state established,related accept; iifname lo accept; udp dport 51820 accept; \
                 meta l4proto { icmp, ipv6-icmp } accept; }; }";
     lab.machine(2).run("nft", &[host]);
-    let found = "machine2's own firewall drops what comes out of the tunnel";
+    let found = "a firewall on machine2 drops what comes out of the tunnel";
     agree(&tunnels, found, "iifname \"hush0\" accept");
     lab.machine(2).run("nft", &["delete table inet host"]);
     all_healthy(&tunnels);
@@ -79,7 +77,7 @@ fn all_machines_name_the_same_cause_and_cure() {
     let mut other = identities.clone();
     other[0].allowed_ips = vec!["10.99.0.11/32".to_owned()];
     restart_with(&mut tunnels[1], "", &other);
-    let found = "machine2 runs with another configuration file than the others";
+    let found = "machine2 runs with a different configuration file than machine1";
     agree(&tunnels, found, "copy the right file to all machines");
 
     other = identities.clone();
@@ -98,7 +96,7 @@ fn all_machines_name_the_same_cause_and_cure() {
     drop(alertmanagers.pop());
     for tunnel in &tunnels[..2] {
         let text = diagnosed(tunnel, "no Alertmanager there", &["machine3: Gossip port"]);
-        assert!(text.contains("no Alertmanager listens on machine3"), "{text}");
+        assert!(text.contains("no Alertmanager listens on the gossip port of machine3"), "{text}");
     }
     diagnosed(&tunnels[2], "no Alertmanager here", &["Alertmanager: Gossip port"]);
 }
@@ -119,7 +117,7 @@ fn machine_with_the_second_of_its_keys_is_known_as_before() {
     all_healthy(&tunnels);
     cut(&lab, 1, 2);
     cut(&lab, 2, 1);
-    let found = "machine1 and machine2 do not hear each other, but machine3 hears both";
+    let found = "machine1 and machine2 cannot reach each other, but both reach machine3";
     agree(&tunnels, found, "let UDP between machine1 and machine2 pass");
     lab.switch.run("nft", &["delete table netdev cut"]);
     all_healthy(&tunnels);
@@ -144,10 +142,8 @@ fn two_machines_say_that_they_cannot_know_more() {
     cut(&lab, 1, 2);
     cut(&lab, 2, 1);
     for (tunnel, other) in tunnels.iter().zip(["machine2", "machine1"]) {
-        let text = diagnosed(tunnel, "a dead link", &[&format!("{other}: No answer")]);
-        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let expected =
-            format!("no third machine can tell why: {other} is off, or the way is closed");
-        assert!(text.contains(&expected), "{text}");
+        let found = format!("{other} does not answer, and no third machine can tell why");
+        agree(std::slice::from_ref(tunnel), &format!("{other} does not answer"), "UDP passes");
+        assert!(tunnel.said("doctor").contains(&found));
     }
 }

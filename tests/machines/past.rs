@@ -66,7 +66,7 @@ fn doctor_names_an_earlier_outage_also_after_all_machines_were_restarted() {
     };
     let outage = [
         "machine1 and machine2 did not hear each other from ",
-        ": UDP from machine1 to machine2 was dropped\n",
+        ": machine1 cannot reach machine2\n",
     ];
     expect(&tunnels, at, 1, outage);
     for tunnel in &mut tunnels {

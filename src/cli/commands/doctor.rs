@@ -1,14 +1,12 @@
-//! `hushwire doctor`: prints each check with its result, and the cure of each failure.
+//! `hushwire doctor`: prints each check with its result, and the fix for each failure.
 
 use std::io::Write;
 
-use super::{
-    Environment, Failure, alertmanager_flags, check, history, interface_name, start_command,
-};
+use super::{Environment, Failure, check, history, interface_name, start_command};
 use crate::cli;
-use crate::config::{self, Config};
+use crate::config::{self, Keys};
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
-use crate::doctor::{Finding, Outcome, Pod, Seen, conflicts, examine};
+use crate::doctor::{Facts, Finding, Outcome, Pod, conflicts, drift, run_checks};
 use crate::process::Kept;
 use crate::text::wrap;
 
@@ -21,10 +19,12 @@ pub(super) fn run(
     if !arguments.at.is_empty() {
         return history::run(arguments, out);
     }
-    let mut findings = examine(&look(arguments, environment)?);
+    let (facts, keys) = collect(arguments, environment)?;
+    let mut checks = run_checks(&facts, keys.as_ref());
     if let Some(pod) = pod {
-        pod.adapt(&mut findings);
+        pod.adapt(&mut checks);
     }
+    let findings: Vec<_> = checks.into_iter().map(Finding::from).collect();
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&findings).map_err(Failure::failed)? + "\n",
         false => render(&findings),
@@ -39,8 +39,11 @@ pub(super) fn run(
     }
 }
 
-/// Reads the status and the configuration of the running hushwire.
-fn look(arguments: &cli::Doctor, environment: &Environment) -> Result<Seen, Failure> {
+/// Reads the status, the configuration and the key files of the running hushwire.
+fn collect(
+    arguments: &cli::Doctor,
+    environment: &Environment,
+) -> Result<(Facts, Option<Keys>), Failure> {
     // A file that cannot be read is one of the failures to show.
     let interface = interface_name(&arguments.running);
     let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
@@ -54,34 +57,31 @@ fn look(arguments: &cli::Doctor, environment: &Environment) -> Result<Seen, Fail
     let cluster = status.as_ref().ok().and_then(|_| fetch_cluster(&interface).ok());
     let running = status.as_ref().ok().and_then(|status| status.configuration.as_ref());
     let path = running.map_or(arguments.running.file.path(), |running| &running.path);
-    let kept = Kept::of(path, environment.state_directory.as_deref());
-    let mut public_key = None;
-    let (config, errors) = match check::load(path, environment) {
-        Ok((config, keys)) => {
-            public_key = Some(keys.private.public_key().to_string());
-            (Some(config), None)
-        }
-        Err(errors) => {
-            let last = kept.read();
-            let last = last.and_then(|text| config::parse(&text, path, &environment.config).ok());
-            (last.map(|(config, _)| config), Some(errors))
-        }
+    let state_directory = environment.state_directory.as_deref();
+    let last_good = Kept::of(path, state_directory);
+    let parse = |text: String| config::parse(&text, path, &environment.config).ok();
+    let (file, errors) = match check::load(path, environment) {
+        Ok(loaded) => (Some(loaded), None),
+        Err(errors) => (None, Some(errors)),
     };
-    let flags = |config: &Config| alertmanager_flags::cluster_flags(config).0.join(" ");
-    let conflicts = config.as_ref().map(|config| conflicts(config, status.as_ref().ok()));
-    let conflicts = conflicts.unwrap_or_default();
-    let flags = config.as_ref().map(flags).unwrap_or_default();
-    Ok(Seen {
+    let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
+    let next = file.or_else(|| last_good.read().and_then(parse));
+    let conflicts = next.as_ref().map(|(config, _)| conflicts(config, status.as_ref().ok()));
+    // Until a reload, the machine must be judged by the configuration in use.
+    let in_use = status.as_ref().ok().and_then(|it| drift::loaded_text(it, state_directory));
+    let (config, keys) = in_use.and_then(parse).or(next).unzip();
+    let facts = Facts {
         interface,
-        kept: kept.path().to_owned(),
+        kept: last_good.path().to_owned(),
         errors,
         config,
         public_key,
-        conflicts,
-        flags,
+        conflicts: conflicts.unwrap_or_default(),
+        flags: String::new(),
         status,
         cluster,
-    })
+    };
+    Ok((facts, keys))
 }
 
 /// Returns the findings as text, with a heading for each subject.
@@ -99,8 +99,8 @@ fn render(findings: &[Finding]) -> String {
             Outcome::NotChecked => "-",
         };
         text += &wrap::words(format!("  {mark} "), 4, &finding.found);
-        if let Some(cure) = &finding.cure {
-            for line in cure.lines() {
+        if let Some(fix) = &finding.cure {
+            for line in fix.lines() {
                 // A command to copy stays on one line.
                 text += &match line.starts_with("kubectl ") {
                     true => format!("      {line}\n"),
@@ -120,12 +120,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_subject_has_a_heading_and_each_failure_a_cure() {
-        let finding = |about: &str, result, found: &str, cure: Option<&str>, manual| Finding {
+    fn each_subject_has_a_heading_and_each_failure_a_fix() {
+        let finding = |about: &str, result, found: &str, fix: Option<&str>, manual| Finding {
             about: about.into(),
             result,
             found: found.into(),
-            cure: cure.map(Into::into),
+            cure: fix.map(Into::into),
             manual,
         };
         let findings = [
@@ -148,7 +148,7 @@ mod tests {
             finding(
                 "alertmanager-10.monitoring.example.org and alertmanager-20.monitoring.example.org",
                 Outcome::Good,
-                "they hear each other",
+                "they reach each other",
                 None,
                 None,
             ),
@@ -171,7 +171,7 @@ machine2
 
 alertmanager-10.monitoring.example.org and
   alertmanager-20.monitoring.example.org
-  ✓ they hear each other
+  ✓ they reach each other
 "
         );
     }

@@ -147,7 +147,7 @@ pub fn run(
         Command::Firewall(arguments) => firewall::run(&arguments, environment, out),
         Command::Check(arguments) => check::run(&arguments, environment, out),
         Command::Reload(arguments) => reload::run(&arguments, environment, out),
-        Command::Status(arguments) => status::run(&arguments, out),
+        Command::Status(arguments) => status::run(&arguments, environment, out),
         Command::Wait(arguments) => {
             wait::run(&arguments, &WaitOptions::default(), environment, out)
         }

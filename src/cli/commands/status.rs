@@ -7,10 +7,12 @@ use std::io::{self, IsTerminal, Write};
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{Failure, interface_name, remark, start_command, unanswered};
+use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
 use crate::cli;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::control::uapi::{fetch_cluster, fetch_status};
+use crate::doctor::drift::Drift;
+use crate::doctor::kernel::socket_drops_note;
 use crate::health::status::{PeerStatus, Refused, Status};
 use crate::text::wrap::{duration, flow};
 use crate::tunnel::{Counters, DropReason};
@@ -18,12 +20,16 @@ use crate::tunnel::{Counters, DropReason};
 /// The column at which the values begin.
 const INDENT: usize = 14;
 /// Allowed IPs printed for one peer.
-const ALLOWED_IPS_MAX: usize = 8;
+const MAX_ALLOWED_IPS: usize = 8;
 
-pub(super) fn run(arguments: &cli::Status, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn run(
+    arguments: &cli::Status,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
     let status = fetch_status(&interface).map_err(|error| unanswered(error, &arguments.running))?;
-    let mut text = format_status(&status, arguments)?;
+    let mut text = format_status(&status, arguments, environment)?;
     if !arguments.watch {
         out.write_all(text.as_bytes())?;
         if !arguments.json {
@@ -51,7 +57,7 @@ pub(super) fn run(arguments: &cli::Status, out: &mut dyn Write) -> Result<(), Fa
         // Go on after an error: hushwire may be restarting.
         let error = match fetch_status(&interface) {
             Ok(status) => {
-                text = format_status(&status, arguments)?;
+                text = format_status(&status, arguments, environment)?;
                 last_error.clear();
                 continue;
             }
@@ -70,25 +76,37 @@ pub(super) fn run(arguments: &cli::Status, out: &mut dyn Write) -> Result<(), Fa
     }
 }
 
-fn format_status(status: &Status, arguments: &cli::Status) -> Result<String, Failure> {
+fn format_status(
+    status: &Status,
+    arguments: &cli::Status,
+    environment: &Environment,
+) -> Result<String, Failure> {
     if !arguments.json {
-        return Ok(render(status));
+        return Ok(render(status, &local_warnings(status, environment)));
     }
-    let mut answer = legacy_fields::to_json(status).map_err(Failure::failed)?;
+    let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
     if arguments.cluster {
         // An earlier version that still runs does not know this.
         let cluster = fetch_cluster(&status.interface.name).ok();
-        answer["cluster"] = serde_json::to_value(cluster).map_err(Failure::failed)?;
+        value["cluster"] = serde_json::to_value(cluster).map_err(Failure::failed)?;
     }
     let json = match arguments.watch {
-        false => serde_json::to_string_pretty(&answer),
-        true => serde_json::to_string(&answer),
+        false => serde_json::to_string_pretty(&value),
+        true => serde_json::to_string(&value),
     };
     json.map(|text| text + "\n").map_err(Failure::failed)
 }
 
+/// Returns the warnings that the running hushwire cannot give: it watches neither its file nor the kernel's counters.
+fn local_warnings(status: &Status, environment: &Environment) -> Vec<String> {
+    // A refused file differs too, and the status already says so.
+    let is_loaded = status.configuration.as_ref().is_some_and(|it| it.reload_successful);
+    let drift = is_loaded.then(|| Drift::detect(status, environment.state_directory.as_deref()));
+    drift.flatten().map(|it| it.warning()).into_iter().chain(socket_drops_note(status)).collect()
+}
+
 /// Returns the status as text.
-fn render(status: &Status) -> String {
+fn render(status: &Status, warnings: &[String]) -> String {
     let interface = &status.interface;
     let mut title = vec![interface.name.clone()];
     title.extend(interface.machine.clone());
@@ -114,10 +132,10 @@ fn render(status: &Status) -> String {
             refusal.map(|reason| format!("the last reload was refused, nothing changed: {reason}"));
         let problems = [&running.problem, &refusal, &running.unsaved].into_iter().flatten();
         for problem in problems.chain(&running.conflicts) {
-            let words: Vec<_> = problem.split_whitespace().collect();
-            text += &row("WARNING", " ", &words);
+            text += &warning_row(problem);
         }
     }
+    text.extend(warnings.iter().map(|it| warning_row(it)));
     for peer in &status.peers {
         text.push('\n');
         text += &render_peer(peer, status.time);
@@ -141,11 +159,11 @@ fn render(status: &Status) -> String {
             &[format!("{incoming} from peers"), format!("{outgoing} to peers")],
         );
     }
-    text + &render_drops(&status.drops) + &render_rights(status)
+    text + &render_drops(&status.drops) + &render_privileges(status)
 }
 
 /// Returns the rows with the capabilities of the processes and the state of Landlock.
-fn render_rights(status: &Status) -> String {
+fn render_privileges(status: &Status) -> String {
     let names = |capabilities: &[String]| match capabilities {
         [] => "no capability".to_owned(),
         some => some.join(" "),
@@ -162,8 +180,8 @@ fn render_rights(status: &Status) -> String {
 
 fn render_peer(peer: &PeerStatus, time: f64) -> String {
     let mut title = vec![peer.label().to_owned()];
-    title.extend(peer.allowed_ips.iter().take(ALLOWED_IPS_MAX).map(ToString::to_string));
-    if let Some(more @ 1..) = peer.allowed_ips.len().checked_sub(ALLOWED_IPS_MAX) {
+    title.extend(peer.allowed_ips.iter().take(MAX_ALLOWED_IPS).map(ToString::to_string));
+    if let Some(more @ 1..) = peer.allowed_ips.len().checked_sub(MAX_ALLOWED_IPS) {
         title.push(format!("and {more} more"));
     }
     title.push(peer.describe(time));
@@ -179,7 +197,7 @@ fn render_peer(peer: &PeerStatus, time: f64) -> String {
     };
     text += &row("endpoint", "  ", &endpoint);
     if let Some(reason) = peer.tcp.reason() {
-        text += &row("way", "", &[format!("TCP, because {reason}")]);
+        text += &row("transport", "", &[format!("TCP, because {reason}")]);
     }
     if peer.configured_endpoints.len() > 1 {
         text += &row("configured", ", ", &peer.configured_endpoints);
@@ -197,7 +215,7 @@ fn render_peer(peer: &PeerStatus, time: f64) -> String {
     let mut traffic = vec![format!("{} received", format_bytes(rx_bytes))];
     traffic.push(format!("{} sent", format_bytes(tx_bytes)));
     if rx_lost > 0 {
-        traffic.push(format!("{rx_lost} datagrams lost on the way here"));
+        traffic.push(format!("{rx_lost} of its datagrams lost"));
     }
     text += &row("traffic", ", ", &traffic);
     if gossip_resent > 0 {
@@ -219,6 +237,10 @@ fn render_drops(drops: &BTreeMap<String, u64>) -> String {
     counted.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let items: Vec<_> = counted.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
     row("dropped", ", ", &items)
+}
+
+fn warning_row(warning: &str) -> String {
+    row("WARNING", " ", &warning.split_whitespace().collect::<Vec<_>>())
 }
 
 fn row(label: &str, separator: &str, items: &[impl Display]) -> String {
@@ -376,7 +398,7 @@ pub(super) mod tests {
         status.interface.refused.incoming = 12;
         status.drops = all_drops(&[(DropReason::InvalidMac, 12), (DropReason::UnknownPeer, 400)]);
         assert_eq!(
-            render(&status),
+            render(&status, &[]),
             "\
 hush0  machine1  10.99.0.1/32  mtu 1440  port 51820  up 3 h 12 min
 
@@ -384,7 +406,7 @@ machine2  10.99.0.2/32  up
   endpoint    192.0.2.2:51820  (machine2.example.org:51820)
   silent      198.51.100.2:51820, when last tried
   handshake   12 s ago, heard 0.2 s ago
-  traffic     1.2 MiB received, 3.4 MiB sent, 7 datagrams lost on the way here
+  traffic     1.2 MiB received, 3.4 MiB sent, 7 of its datagrams lost
   sent again  41 gossip datagrams that it may have missed
   dropped     3 replayed, 1 disallowed_source
 
@@ -438,7 +460,7 @@ gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=  10.99.0.2/32
              is back"
                 .into();
         assert_eq!(
-            render(&status),
+            render(&status, &[]),
             "\
 hush0  a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name
   fd00:99:1234:5678::1/128  fd00:99:1234:5678::2/128  mtu 1440
@@ -472,7 +494,7 @@ a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name
         let running = status.configuration.as_mut().unwrap();
         running.refusal = Some("UDP port 51999 on IPv4: Address already in use".into());
         running.unsaved = Some("cannot copy the configuration: No space left on device".into());
-        let text = render(&status);
+        let text = render(&status, &[]);
         let warnings: Vec<_> = text.lines().skip(1).take_while(|line| !line.is_empty()).collect();
         let expected = [
             "  WARNING     the last reload was refused, nothing changed: UDP port 51999 on",

@@ -1,17 +1,15 @@
-//! The part of `hushwire status` about the whole cluster: who hears whom, and why not.
+//! The part of `hushwire status` about the whole cluster: who reaches whom, and why not.
 //!
-//! One line says that all is well. Else there is a row for each machine that hears, and a column for each that it may
-//! hear.
+//! One line says that all is well. Else there is a row for each receiver, and a column for each sender.
 
-use crate::health::cause::found;
 use crate::health::cluster::{Cluster, Machine};
-use crate::health::correlate::causes;
+use crate::health::correlate::diagnose;
 use crate::text::wrap::{WIDTH, words};
 
 /// The fewest characters of a name that tell machines apart.
-const NAME_MIN: usize = 10;
+const MIN_NAME_WIDTH: usize = 10;
 /// Causes that are shown. More have a cause in common, which the first ones tell.
-const CAUSES_MAX: usize = 10;
+const MAX_CAUSES: usize = 10;
 
 /// Returns the cluster as text. Returns nothing for a machine without peers.
 pub(crate) fn render(cluster: &Cluster) -> String {
@@ -19,28 +17,30 @@ pub(crate) fn render(cluster: &Cluster) -> String {
     if machines.len() < 2 {
         return String::new();
     }
-    let hears = |listener: &Machine| -> Vec<_> {
-        machines.iter().map(|speaker| listener.hears(speaker)).collect()
+    let row = |receiver: &Machine| -> Vec<_> {
+        machines.iter().map(|sender| receiver.hears(sender)).collect()
     };
-    let rows: Vec<_> = machines.iter().map(hears).collect();
+    let rows: Vec<_> = machines.iter().map(row).collect();
     let mut cells = rows.iter().enumerate().flat_map(|(own, row)| {
-        row.iter().enumerate().filter(move |(column, _)| *column != own).map(|(_, hears)| hears)
+        row.iter().enumerate().filter(move |(column, _)| *column != own).map(|(_, cell)| cell)
     });
-    let is_whole = cells.all(|hears| *hears == Some(true));
-    let answers = machines.iter().filter(|machine| machine.report.is_some()).count();
-    let mut text = match answers {
-        _ if is_whole => format!("cluster: all {} machines hear each other\n", machines.len()),
-        0 | 1 => "cluster: no other machine has answered whom it hears\n".to_owned(),
+    let is_fully_connected = cells.all(|cell| *cell == Some(true));
+    let reports = machines.iter().filter(|machine| machine.report.is_some()).count();
+    let mut text = match reports {
+        _ if is_fully_connected => {
+            format!("cluster: all {} machines reach each other\n", machines.len())
+        }
+        0 | 1 => "cluster: no other machine has sent its report\n".to_owned(),
         _ => matrix(cluster, &rows),
     };
-    let causes = causes(cluster);
-    for cause in causes.iter().take(CAUSES_MAX) {
-        text += &words("  ✗ ".into(), 4, &found(cluster, cause));
+    let causes = diagnose(cluster);
+    for cause in causes.iter().take(MAX_CAUSES) {
+        text += &words("  ✗ ".into(), 4, &cause.message(cluster));
     }
-    if let Some(more @ 1..) = causes.len().checked_sub(CAUSES_MAX) {
+    if let Some(more @ 1..) = causes.len().checked_sub(MAX_CAUSES) {
         text += &format!("  ✗ and {more} more\n");
     }
-    text + if causes.is_empty() { "" } else { "  `hushwire doctor` has the cure\n" }
+    text + if causes.is_empty() { "" } else { "  `hushwire doctor` has the fix\n" }
 }
 
 /// Returns the matrix, or its title if it is too wide for a terminal.
@@ -52,19 +52,19 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     let longest = machines.iter().map(|it| it.label().chars().count()).max().unwrap_or_default();
     // Two blanks, the number of the machine, a blank, its name, two blanks, the cells, two blanks, and the note.
     let cells = (digits + 1) * machines.len() - 1;
-    let room = WIDTH.saturating_sub(2 + digits + 1 + 2 + cells + 2 + notes_width);
-    if room < longest.min(NAME_MIN) {
-        return format!("cluster: not all {} machines hear each other\n", machines.len());
+    let max_width = WIDTH.saturating_sub(2 + digits + 1 + 2 + cells + 2 + notes_width);
+    if max_width < longest.min(MIN_NAME_WIDTH) {
+        return format!("cluster: not all {} machines reach each other\n", machines.len());
     }
-    let width = longest.min(room);
+    let width = longest.min(max_width);
     let cell = |text: &dyn std::fmt::Display| format!(" {text:>digits$}");
     let columns = (1..=machines.len()).map(|number| cell(&number)).collect::<String>();
     let mut text = format!("{:<1$}{columns}\n", "cluster", 2 + digits + 1 + width + 1);
     for (own, ((machine, row), note)) in machines.iter().zip(rows).zip(notes).enumerate() {
         let name = shorten(machine.label(), width);
         let mut line = format!("  {:>digits$} {name:<width$} ", own + 1);
-        for (column, hears) in row.iter().enumerate() {
-            line += &cell(match hears {
+        for (column, receives) in row.iter().enumerate() {
+            line += &cell(match receives {
                 _ if column == own => &'-',
                 Some(true) => &'✓',
                 Some(false) => &'✗',
@@ -74,7 +74,7 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
         text += format!("{line}  {note}").trim_end();
         text.push('\n');
     }
-    text + "  ✓ hears  ✗ does not hear  ? unknown\n"
+    text + "  ✓ row receives from column  ✗ receives nothing  ? unknown\n"
 }
 
 /// Returns how a machine has answered, unless it did so directly.
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn healthy_cluster_takes_one_line() {
-        assert_eq!(render(&numbered(3)), "cluster: all 3 machines hear each other\n");
+        assert_eq!(render(&numbered(3)), "cluster: all 3 machines reach each other\n");
         assert_eq!(render(&numbered(1)), "");
     }
 
@@ -130,13 +130,11 @@ cluster       1 2 3 4
   2 machine2  ✓ - ✓ ✗  through 3
   3 machine3  ✓ ✓ - ✗
   4 machine4  ? ? ? -  no answer
-  ✓ hears  ✗ does not hear  ? unknown
-  ✗ no Alertmanager listens on machine3
-  ✗ machine1 does not hear machine2, but machine3 does: a firewall on the way
-    drops UDP from machine2 to machine1
-  ✗ no machine hears machine4: it is off, hushwire does not run there, or its
-    network is closed
-  `hushwire doctor` has the cure
+  ✓ row receives from column  ✗ receives nothing  ? unknown
+  ✗ no Alertmanager listens on the gossip port of machine3
+  ✗ machine2 cannot reach machine1, but reaches machine3
+  ✗ machine4 does not answer, and no machine reports anything from it
+  `hushwire doctor` has the fix
 "
         );
     }
@@ -167,11 +165,11 @@ cluster       1 2 3 4
   2 machine2  ✓ - ✓ ✓
   3 machine3  ✓ ✓ - ?  no answer
   4 machine4  ✓ ✓ ? -  no answer
-  ✓ hears  ✗ does not hear  ? unknown
+  ✓ row receives from column  ✗ receives nothing  ? unknown
 "
         );
         cluster.machines[1].report = None;
-        assert_eq!(render(&cluster), "cluster: no other machine has answered whom it hears\n");
+        assert_eq!(render(&cluster), "cluster: no other machine has sent its report\n");
     }
 
     #[test]
@@ -201,6 +199,6 @@ cluster       1 2 3 4
         let mut cluster = numbered(100);
         say(&mut cluster, 1, 2, Trouble::Silent);
         let text = render(&cluster);
-        assert!(text.starts_with("cluster: not all 100 machines hear each other\n  ✗ "), "{text}");
+        assert!(text.starts_with("cluster: not all 100 machines reach each other\n  ✗ "), "{text}");
     }
 }

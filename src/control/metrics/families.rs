@@ -150,7 +150,7 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
     };
     out.add(
         "hushwire_peer_info",
-        "The public key, the present endpoint and the overlay addresses of the peer.",
+        "The public key, the current endpoint and the overlay addresses of the peer.",
         peers.iter().map(|peer| (info(peer), 1.0)),
     );
     let mut add = |name, help, value: fn(&PeerStatus) -> f64| {
@@ -194,7 +194,7 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
     });
     add(
         "hushwire_peer_lost_datagrams_total",
-        "Number of datagrams from the peer that were lost on the way here.",
+        "Number of datagrams from the peer that were lost, in the network or in the local kernel.",
         |peer| peer.counters.rx_lost as f64,
     );
     add(

@@ -2,18 +2,21 @@
 //!
 //! It blocks until the reply is complete or a deadline is over. Its errors tell the operator what to do.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use zeroize::Zeroizing;
 
 use super::reply::LABEL;
 use super::{ReloadOutcome, SOCKET_DIRECTORY, socket_path};
 use crate::health::cluster::Cluster;
 use crate::health::history::outages::MachineRecord;
 use crate::health::status::Status;
+use crate::tunnel::{PresharedKey, PublicKey};
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 /// A reload starts a process, which can take long on a busy machine. systemd waits for 90 s.
@@ -139,6 +142,27 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL.as_bytes())?;
     reply.read_line(&mut line).ok()?;
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
+}
+
+/// Returns the preshared key that the hushwire of this interface uses for each peer.
+pub(crate) fn fetch_preshared_keys(interface: &str) -> Option<BTreeMap<PublicKey, PresharedKey>> {
+    let mut stream =
+        UnixStream::connect(socket_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
+    stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
+    stream.write_all(b"get=1\n\n").ok()?;
+    // Unbuffered, so that only `line` holds keys, and is wiped.
+    let mut reply = BufReader::with_capacity(1, stream);
+    let mut line = Zeroizing::new(String::with_capacity(1024));
+    let (mut keys, mut peer) = (BTreeMap::new(), None);
+    while reply.read_line(&mut line).ok()? > "\n".len() {
+        match line.trim_end().split_once('=')? {
+            ("public_key", key) => peer = PublicKey::from_hex(key).ok(),
+            ("preshared_key", key) => keys.extend(peer.zip(PresharedKey::from_hex(key).ok())),
+            _ => {}
+        }
+        line.clear();
+    }
+    Some(keys)
 }
 
 /// Makes the hushwire that has this interface read its configuration again, and returns the outcome.

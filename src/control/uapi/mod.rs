@@ -30,10 +30,10 @@ mod socket;
 use std::path::{Path, PathBuf};
 
 pub use change::{AllowedIpChange, Change, PeerChange, render_set};
-pub(crate) use client::fetch_label;
 pub use client::{
     ClientError, fetch_cluster, fetch_outages, fetch_status, fetch_status_within, request_reload,
 };
+pub(crate) use client::{fetch_label, fetch_preshared_keys};
 pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
 pub(crate) use reply::with_label;
 pub use reply::{ReloadOutcome, Reply, render_get};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::outages::{KILLED, MachineRecord, Outage, PAUSED, STOPPED};
-use crate::tunnel::{PublicKey, Trouble};
+use crate::health::cause::{Cause, Context, Observation};
+use crate::tunnel::PublicKey;
 
 /// The longest time between the ends of one outage, as both machines see it, in seconds.
 const SAME: u64 = 10;
@@ -186,37 +187,19 @@ fn label(records: &[MachineRecord], key: &PublicKey) -> String {
 
 /// Returns the reason of an outage: the machine that knows more counts.
 fn why(views: &[(PublicKey, PublicKey, &str)], label: impl Fn(&PublicKey) -> String) -> String {
-    let silent = Trouble::Silent.label();
-    let rank = |(_, _, reason): &&(PublicKey, PublicKey, &str)| match *reason {
-        reason if reason == silent => 0,
-        // A firewall that the other machine sees itself.
-        reason if reason == Trouble::FirewallThere.label() => 1,
-        _ => 2,
-    };
-    let Some((here, there, reason)) = views.iter().max_by_key(rank) else { return String::new() };
-    if *reason == silent && views.iter().any(|(one, _, _)| one != here) {
-        return "no UDP passed between them".to_owned();
-    }
-    let (here, there) = (label(here), label(there));
-    match *reason {
-        "silent" => format!("nothing from {there} arrived"),
-        "no_route" => format!("{here} had no route to {there}"),
-        "deaf" => format!("UDP from {here} to {there} was dropped"),
-        "preshared_key" => "their preshared keys differed".to_owned(),
-        "our_key_changed" => format!("{there} had another public key of {here}"),
-        "their_key_changed" => format!("{here} had another public key of {there}"),
-        "clock_set_back" => format!("the clock of {there} was set back"),
-        "key_in_use_at" => format!("another machine had the key of {there}"),
-        "our_key_in_use" => format!("another machine had the key of {here}"),
-        "disallowed_source" => format!("{there} had an address that {here} does not allow it"),
-        "leads_here" => format!("the endpoint of {there} led to {here} itself"),
-        "no_endpoint" => "neither of them has an endpoint".to_owned(),
-        "firewall_out" | "firewall_in" => {
-            format!("a firewall on {here} dropped the packets of the tunnel")
+    let rank = |reason| Observation::from_label(reason).map(|it| it.cause.rank());
+    let best = views.iter().max_by_key(|(_, _, reason)| rank(reason));
+    let Some((here, there, reason)) = best else { return String::new() };
+    let has_both_ends = views.iter().any(|(one, _, _)| one != here);
+    let mut ends = [label(here), label(there)];
+    match Observation::from_label(reason) {
+        Some(Observation { cause: Cause::Silent, .. }) if has_both_ends => {
+            ends.sort();
+            Cause::BothDirections.message(Context::between(&ends[0], &ends[1]))
         }
-        "firewall_there" => format!("a firewall on {there} dropped the packets of the tunnel"),
-        // Of a later version.
-        other => other.replace('_', " "),
+        Some(observation) => observation.message(&ends[0], &ends[1]),
+        // A label of a later version.
+        None => reason.replace('_', " "),
     }
 }
 
@@ -265,13 +248,13 @@ mod tests {
         let others = [silent(2), silent(3)];
         let one = machine(1, &[(2, 150, 190, "silent")]);
         let here = |other| join(&[one.clone(), other, silent(3)]);
-        let nothing = "machine1+machine2 150-190 nothing from machine2 arrived";
+        let nothing = "machine1+machine2 150-190 machine2 does not answer";
         assert_eq!(here(others[0].clone()), [nothing]);
-        let dropped = "machine1+machine2 150-192 UDP from machine2 to machine1 was dropped";
+        let dropped = "machine1+machine2 150-192 machine2 cannot reach machine1";
         assert_eq!(here(machine(2, &[(1, 155, 192, "deaf")])), [dropped]);
-        let both = "machine1+machine2 150-190 no UDP passed between them";
+        let both = "machine1+machine2 150-190 machine1 and machine2 cannot reach each other";
         assert_eq!(here(machine(2, &[(1, 152, 189, "silent")])), [both]);
-        let route = "machine1+machine2 150-190 machine2 had no route to machine1";
+        let route = "machine1+machine2 150-190 machine2 has no route to machine1";
         assert_eq!(here(machine(2, &[(1, 152, 189, "no_route")])), [route]);
         let two = here(machine(2, &[(1, 300, 0, "new_reason")]));
         assert_eq!(two, [nothing, "machine1+machine2 300-now new reason"]);

@@ -54,7 +54,7 @@ impl Text {
     /// All errors, except those of keys.
     pub(super) fn read(text: String, path: &Path) -> Result<Self, Errors> {
         let (config, config::Additions { strict, .. }) = config::parse_with_additions(&text, path)?;
-        let (hash, loaded) = (hash(&text), clock::unix_time());
+        let (hash, loaded) = (config::hash(&text), clock::unix_time());
         let (revoked, settings) = (Revoked::new(), OnceCell::new());
         Ok(Self { text, config, strict, problem: None, revoked, settings, hash, loaded })
     }
@@ -78,14 +78,6 @@ impl Text {
         config.revoke(&self.revoked, None);
         config
     }
-}
-
-/// Returns a hash of a configuration, which is the same on every machine and in every version (FNV-1a).
-///
-/// It has 48 bits, because Prometheus stores it as a floating-point number.
-fn hash(text: &str) -> u64 {
-    let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, hash) & 0xffff_ffff_ffff
 }
 
 /// An overlay, its sockets, and the worker that serves it.

@@ -15,6 +15,7 @@ use tracing::{info, warn};
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
 use super::recorder::Recorder;
 use crate::config::Config;
+use crate::health::cause::Observation;
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::Lost;
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
@@ -100,7 +101,8 @@ impl Monitor {
             && before.and_then(kind) != kind(&now)
         {
             let state = if is_up { "up" } else { "down" };
-            warn!(peer, "peer {state}: {trouble}; `hushwire doctor` finds the cause");
+            let cause = Observation::from(trouble).cause.label();
+            warn!(peer, cause, "peer {state}: {trouble}; `hushwire doctor` finds the cause");
         }
     }
 

@@ -10,7 +10,7 @@ use crate::alertmanager::listeners;
 use crate::alertmanager::memberlist::{LIMIT, Member, Refusal, State, ask, differences};
 use crate::config::{self, Config};
 use crate::control::uapi::fetch_label;
-use crate::doctor::Place;
+use crate::doctor::OverlayNetns;
 use crate::health::status::{PeerStatus, Status};
 
 /// The time for all answers. An Alertmanager itself waits as long for the state of another one.
@@ -47,7 +47,7 @@ impl Cluster {
     /// # Errors
     /// They cannot be asked, at no time.
     pub(super) fn look(&mut self, status: &Status, left: Duration) -> Result<Vec<String>, Failure> {
-        let place = Place::of(&status.interface, Some(&self.config));
+        let place = OverlayNetns::of(&status.interface, Some(&self.config));
         let (members, mut missing) = self.members(status);
         if members.is_empty() && missing.is_empty() {
             let file = self.config.path.display();

@@ -1,0 +1,60 @@
+//! Detects a configuration file that was changed and not reloaded, for `status`, `doctor` and `check`.
+
+use std::path::Path;
+
+use crate::config;
+use crate::health::cause::{Cause, Context};
+use crate::health::status::Status;
+use crate::process::Kept;
+
+/// A change of the file that the running hushwire has not loaded.
+pub(crate) struct Drift {
+    /// The running peers that the file no longer has, joined for a message.
+    revoked: String,
+}
+
+impl Drift {
+    /// Compares the file with the configuration in use. A change of comments alone does not count.
+    pub(crate) fn detect(status: &Status, state_directory: Option<&Path>) -> Option<Self> {
+        let running = status.configuration.as_ref()?;
+        // Such a path, a pipe for example, names another file in this process.
+        if ["/dev", "/proc"].iter().any(|it| running.path.starts_with(it)) {
+            return None;
+        }
+        let text = config::read(&running.path).ok()?;
+        let has_same_settings = |loaded: String| settings(&loaded).eq(settings(&text));
+        if config::hash(&text) == running.hash
+            || loaded_text(status, state_directory).is_some_and(has_same_settings)
+        {
+            return None;
+        }
+        let file = config::parse_for_all(&text, &running.path).ok();
+        let revoked = status.peers.iter().filter(|peer| {
+            let both = file.as_ref().zip(peer.public_key.parse().ok());
+            both.is_some_and(|(file, key)| !file.peers.iter().any(|it| it.has_key(&key)))
+        });
+        Some(Self { revoked: revoked.map(|peer| peer.label()).collect::<Vec<_>>().join(" and ") })
+    }
+
+    pub(super) fn context(&self) -> Context<'_> {
+        Context { detail: &self.revoked, ..Context::default() }
+    }
+
+    /// Returns the message and the fix on one line.
+    pub(crate) fn warning(&self) -> String {
+        let (cause, context) = (Cause::NotReloaded, self.context());
+        format!("{}; {}", cause.message(context), cause.fix(context))
+    }
+}
+
+/// Returns the text of the configuration in use, if the state directory has a copy of it.
+pub(crate) fn loaded_text(status: &Status, state_directory: Option<&Path>) -> Option<String> {
+    let running = status.configuration.as_ref()?;
+    let copy = Kept::of(&running.path, state_directory).read();
+    copy.filter(|text| config::hash(text) == running.hash)
+}
+
+/// Returns the lines that are neither empty nor a comment.
+fn settings(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}

@@ -1,0 +1,185 @@
+//! Checks of a peer's endpoints on the underlay: their names, and what a datagram or a connection to them meets.
+
+use std::io::{self, ErrorKind, Read};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use super::facts::Facts;
+use super::finding::{Check, THIS_MACHINE};
+use super::{host_firewall, parallel};
+use crate::health::cause::{Cause, Context};
+use crate::health::status::PeerStatus;
+use crate::process::resolver::{self, Question};
+
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval and number of datagrams that may draw an ICMP error. Linux sends one error a second, and usually to
+/// hushwire.
+const ICMP_ERROR_INTERVAL: Duration = Duration::from_millis(100);
+const ICMP_ERROR_ATTEMPTS: usize = 25;
+
+/// Returns for each UDP endpoint of a silent peer why it is silent, if this machine can tell.
+///
+/// `is_running` says that a third machine receives from the peer.
+pub(super) fn check_silent(
+    facts: &Facts,
+    peer: &PeerStatus,
+    is_running: bool,
+) -> Vec<Option<Check>> {
+    if peer.udp_endpoints().next().is_none() {
+        let is_absent = peer.configured_endpoints.is_empty() && !is_running;
+        return vec![is_absent.then(|| failure(Cause::NeverConnected, peer, ""))];
+    }
+    parallel::map(peer.udp_endpoints(), |endpoint| {
+        check_silent_endpoint(facts, peer, endpoint, is_running)
+    })
+}
+
+/// Returns the problems of the endpoints to which a peer would fail over.
+pub(super) fn check_spare(peer: &PeerStatus) -> Vec<Check> {
+    let has_several = peer.udp_endpoints().nth(1).is_some();
+    let check = |endpoint: &str| {
+        let addresses = match addresses_of(peer, endpoint) {
+            Ok(addresses) => addresses,
+            // The peer may have connected from its side.
+            Err(failure) => return Some(failure),
+        };
+        let is_used = peer.endpoint.is_some_and(|used| addresses.contains(&used));
+        let spare = *addresses.first().filter(|_| has_several && !is_used)?;
+        check_local_firewall(peer, spare).or_else(|| {
+            is_port_unreachable(spare)
+                .then(|| failure(Cause::SpareUnreachable, peer, &spare.to_string()))
+        })
+    };
+    let checks: Vec<_> = parallel::map(peer.udp_endpoints(), check).into_iter().flatten().collect();
+    if !checks.is_empty() || peer.silent_endpoints.is_empty() {
+        return checks;
+    }
+    let silent: Vec<_> = peer.silent_endpoints.iter().map(ToString::to_string).collect();
+    vec![Check::skipped(format!("{} did not answer when last tried", silent.join(" and ")))]
+}
+
+/// Returns a failure for each TCP endpoint of a peer that accepts no connection.
+pub(super) fn check_tcp(peer: &PeerStatus) -> Vec<Check> {
+    let check = |endpoint| {
+        let address = match addresses_of(peer, endpoint) {
+            Ok(addresses) => *addresses.first()?,
+            Err(failure) => return Some(failure),
+        };
+        let cause = match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).err()?.kind() {
+            ErrorKind::ConnectionRefused => Cause::TcpRefused,
+            _ => Cause::TcpSilent,
+        };
+        Some(failure(cause, peer, &address.to_string()))
+    };
+    let endpoints = peer.configured_endpoints.iter().filter_map(|it| it.strip_prefix("tcp:"));
+    endpoints.filter_map(check).collect()
+}
+
+/// Returns a failure if a firewall on this machine drops datagrams to an endpoint.
+pub(super) fn check_local_firewall(peer: &PeerStatus, endpoint: SocketAddr) -> Option<Check> {
+    let error = socket_for(endpoint).ok()?.send_to(&[0], endpoint).err()?;
+    (error.kind() == ErrorKind::PermissionDenied).then(|| {
+        failure(Cause::UnderlayFirewall, peer, &endpoint.to_string())
+            .with_fix(host_firewall::underlay_fix(endpoint.port()))
+    })
+}
+
+fn check_silent_endpoint(
+    facts: &Facts,
+    peer: &PeerStatus,
+    configured: &str,
+    is_running: bool,
+) -> Option<Check> {
+    let addresses = match addresses_of(peer, configured) {
+        Ok(addresses) => addresses,
+        Err(failure) => return Some(failure),
+    };
+    let is_only = peer.udp_endpoints().nth(1).is_none();
+    let is_name = configured.parse::<SocketAddr>().is_err();
+    let endpoint = match (peer.endpoint, addresses.first()) {
+        (Some(used), Some(now)) if is_only && is_name && !addresses.contains(&used) => {
+            let detail = format!("{configured} is {now}, but hushwire uses {used}");
+            return Some(failure(Cause::StaleAddress, peer, &detail));
+        }
+        (Some(used), _) if is_only || addresses.contains(&used) => used,
+        (_, first) => *first?,
+    };
+    let detail = &format!("{configured} is {}", endpoint.ip());
+    if endpoint.ip().is_loopback() {
+        let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail };
+        return Some(Check::failed(Cause::EndpointLoops, context));
+    }
+    let mut overlay = facts.config.iter().flat_map(|it| &it.peers).flat_map(|it| &it.allowed_ips);
+    if overlay.any(|net| net.contains(&endpoint.ip())) {
+        return Some(failure(Cause::EndpointInOverlay, peer, detail));
+    }
+    check_local_firewall(peer, endpoint).or_else(|| {
+        // From a machine that runs, the error is that of a firewall, which the reports locate better.
+        (!is_running && is_port_unreachable(endpoint))
+            .then(|| failure(Cause::PortUnreachable, peer, &endpoint.to_string()))
+    })
+}
+
+fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
+    Check::failed(cause, Context { machine: peer.label(), peer: THIS_MACHINE, detail })
+}
+
+/// Returns the addresses of an endpoint, at least one.
+fn addresses_of(peer: &PeerStatus, endpoint: &str) -> Result<Vec<SocketAddr>, Check> {
+    let detail = match resolve(endpoint) {
+        Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
+        Ok(_) => endpoint.to_owned(),
+        Err(error) => format!("{endpoint}: {error}"),
+    };
+    Err(failure(Cause::Unresolved, peer, &detail))
+}
+
+/// Resolves an endpoint as the running hushwire does.
+fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = endpoint.parse() {
+        return Ok(vec![address]);
+    }
+    let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
+    let (output, input) = io::pipe()?;
+    // Dropping it kills the process, which also ends the thread.
+    let _lookup = Question::start(name, input)?;
+    let (sender, response) = mpsc::channel();
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        let _ = output.take(resolver::MOST).read_to_end(&mut bytes);
+        sender.send(bytes)
+    });
+    match response.recv_timeout(RESOLVE_TIMEOUT) {
+        Ok(bytes) => Ok(resolver::addresses(&bytes, port.parse().unwrap_or_default())),
+        Err(_) => Err(io::Error::other("no answer after 2 s")),
+    }
+}
+
+/// Returns true if datagrams to an endpoint draw ICMP "port unreachable".
+fn is_port_unreachable(endpoint: SocketAddr) -> bool {
+    let probe = || {
+        let socket = socket_for(endpoint)?;
+        socket.connect(endpoint)?;
+        socket.set_read_timeout(Some(ICMP_ERROR_INTERVAL))?;
+        for _ in 0..ICMP_ERROR_ATTEMPTS {
+            socket.send(&[0])?;
+            match socket.recv(&mut [0]) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                result => return result.map(|_| ()),
+            }
+        }
+        Ok(())
+    };
+    probe().is_err_and(|error: io::Error| error.kind() == ErrorKind::ConnectionRefused)
+}
+
+fn socket_for(endpoint: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr = match endpoint {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    UdpSocket::bind((any, 0))
+}

@@ -1,0 +1,110 @@
+//! The result of one check, and its form in `hushwire doctor --json`.
+
+use serde::Serialize;
+
+use crate::health::cause::{Cause, Context};
+
+/// The name of this machine in headings and messages.
+pub(super) const THIS_MACHINE: &str = "this machine";
+
+/// The heading under which a check is listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    ThisMachine,
+    /// A peer, or two other machines such as `machine2 and machine3`.
+    Machines(String),
+    Alertmanager,
+}
+
+/// The result of one check. Only a failure has a cause.
+#[derive(Clone, Debug)]
+pub(crate) struct Check {
+    pub(super) subject: Subject,
+    outcome: Outcome,
+    pub(super) cause: Option<Cause>,
+    pub(super) message: String,
+    pub(super) fix: Option<String>,
+}
+
+impl Check {
+    pub(super) fn passed(message: impl Into<String>) -> Self {
+        let (subject, outcome) = (Subject::ThisMachine, Outcome::Good);
+        Self { subject, outcome, cause: None, message: message.into(), fix: None }
+    }
+
+    /// Returns a check that could not be made, or an observation that proves no failure.
+    pub(super) fn skipped(message: impl Into<String>) -> Self {
+        Self { outcome: Outcome::NotChecked, ..Self::passed(message) }
+    }
+
+    pub(super) fn failed(cause: Cause, context: Context<'_>) -> Self {
+        Self::diagnosed(cause, cause.message(context), cause.fix(context))
+    }
+
+    /// Returns a failure of this machine that concerns no particular peer.
+    pub(super) fn failed_here(cause: Cause, detail: &str) -> Self {
+        Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
+    }
+
+    pub(super) fn diagnosed(cause: Cause, message: String, fix: String) -> Self {
+        Self {
+            outcome: Outcome::Failed,
+            cause: Some(cause),
+            fix: Some(fix),
+            ..Self::passed(message)
+        }
+    }
+
+    /// Replaces the general fix with one for this machine, or adds advice to a check that passed.
+    pub(super) fn with_fix(self, fix: impl Into<String>) -> Self {
+        Self { fix: Some(fix.into()), ..self }
+    }
+
+    pub(super) fn about(self, subject: Subject) -> Self {
+        Self { subject, ..self }
+    }
+
+    pub(super) fn is_failure(&self) -> bool {
+        self.outcome == Outcome::Failed
+    }
+}
+
+/// One check as it is printed. Scripts read the field names in `doctor --json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// `this machine`, a peer, two other machines such as `machine2 and machine3`, or `Alertmanager`.
+    pub about: String,
+    pub result: Outcome,
+    /// What was observed.
+    pub found: String,
+    /// The fix for a failure, or advice. Lines to copy stand on lines of their own.
+    pub cure: Option<String>,
+    /// The paragraph of hushwire(8) that explains a failure.
+    pub manual: Option<&'static str>,
+}
+
+/// The verdict of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    Good,
+    Failed,
+    /// This user cannot check it, a program does not answer, or the evidence is inconclusive.
+    NotChecked,
+}
+
+impl From<Check> for Finding {
+    fn from(check: Check) -> Self {
+        Self {
+            about: match check.subject {
+                Subject::ThisMachine => THIS_MACHINE.to_owned(),
+                Subject::Machines(names) => names,
+                Subject::Alertmanager => "Alertmanager".to_owned(),
+            },
+            result: check.outcome,
+            found: check.message,
+            cure: check.fix,
+            manual: check.cause.map(Cause::section),
+        }
+    }
+}

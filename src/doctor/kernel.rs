@@ -1,0 +1,220 @@
+//! The counters of packets that this machine drops itself, so that its drops are not blamed on a peer.
+//!
+//! Most of them count for the whole machine. They are evidence only if they rise while a peer's datagrams are missing.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::finding::{Check, THIS_MACHINE};
+use crate::control::uapi::fetch_status;
+use crate::health::cause::{Cause, Context};
+use crate::health::status::{PeerStatus, Status};
+use crate::text::wrap::duration;
+use crate::tunnel::{DropReason, Trouble};
+
+/// A peer sends at least one datagram a second, so that [`DROP_THRESHOLD`] of them fall into this time.
+const WINDOW: Duration = Duration::from_millis(2500);
+const DROP_THRESHOLD: u64 = 2;
+
+/// The counters as nstat(8) names them, and whether they count only what arrives.
+const NAMED: &[(&str, Cause, bool)] = &[
+    ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, true),
+    ("UdpInCsumErrors", Cause::BadChecksums, true),
+    ("Udp6InCsumErrors", Cause::BadChecksums, true),
+    ("UdpSndbufErrors", Cause::SendRefused, false),
+    ("Udp6SndbufErrors", Cause::SendRefused, false),
+    ("XfrmInTmplMismatch", Cause::IpsecPolicy, true),
+    ("XfrmInPolBlock", Cause::IpsecPolicy, true),
+    ("XfrmOutPolBlock", Cause::IpsecPolicy, false),
+    ("XfrmOutNoStates", Cause::IpsecPolicy, false),
+];
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Counter {
+    cause: Cause,
+    name: String,
+    is_inbound_only: bool,
+    /// The public key of the only peer whose packets it counts.
+    peer: Option<String>,
+}
+
+/// The values of all counters at one time.
+pub(super) struct DropCounters {
+    time: Instant,
+    values: BTreeMap<Counter, u64>,
+}
+
+impl DropCounters {
+    #[expect(clippy::disallowed_methods, reason = "this type measures rates")]
+    pub(super) fn read(status: &Status) -> Self {
+        let mut values = BTreeMap::new();
+        let mut add = |cause, name: &str, is_inbound_only, peer: Option<&PeerStatus>, value| {
+            let (name, peer) = (name.to_owned(), peer.map(|it| it.public_key.clone()));
+            *values.entry(Counter { cause, name, is_inbound_only, peer }).or_default() += value;
+        };
+        let text = ["snmp", "netstat", "snmp6", "xfrm_stat"].map(read_net).concat();
+        let named = parse_named(&text);
+        for (name, cause, is_inbound_only) in NAMED {
+            add(*cause, name, *is_inbound_only, None, named.get(*name).copied().unwrap_or(0));
+        }
+        add(Cause::ReceiveBufferFull, "drops in /proc/net/udp", true, None, socket_drops(status));
+        let conntrack = conntrack_drops(&read_net("stat/nf_conntrack"));
+        add(Cause::ConntrackFull, "drop in `conntrack -S`", false, None, conntrack);
+        let (rules, port) = (ruleset(), status.interface.listen_port.to_string());
+        for (rule, packets) in drop_rules(&rules) {
+            let names = |word: &str| rule.split([' ', ',']).any(|it| it == word);
+            let is_named =
+                |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| names(&it.ip().to_string()));
+            let peer = status.peers.iter().find(is_named);
+            if peer.is_some() || names(&port) {
+                add(Cause::DropRule, &format!("`{rule}`"), false, peer, packets);
+            }
+        }
+        for peer in &status.peers {
+            let label = DropReason::SendFailed.label();
+            let refused = peer.drops.get(label).copied().unwrap_or(0);
+            add(
+                Cause::SendRefused,
+                &format!("{label} in `hushwire status`"),
+                false,
+                Some(peer),
+                refused,
+            );
+        }
+        Self { time: Instant::now(), values }
+    }
+
+    /// Returns a failure for each kind of drop that has gone on since these values, and may hit the `affected` peers.
+    pub(super) fn explain(&self, status: &Status, affected: &[&PeerStatus]) -> Vec<Check> {
+        if affected.is_empty() {
+            return Vec::new();
+        }
+        thread::sleep(WINDOW.saturating_sub(self.time.elapsed()));
+        let Ok(status) = fetch_status(&status.interface.name) else { return Vec::new() };
+        let now = Self::read(&status);
+        let time = duration((now.time - self.time).as_secs_f64());
+        let failure = |(counter, value): (&Counter, &u64)| {
+            let rise = value.saturating_sub(*self.values.get(counter)?);
+            let is_hit = |peer: &&&PeerStatus| {
+                counter.peer.as_ref().is_none_or(|key| *key == peer.public_key)
+                    // The datagrams of a deaf peer do arrive.
+                    && !(counter.is_inbound_only && peer.trouble == Some(Trouble::Deaf))
+            };
+            let hit: Vec<_> = affected.iter().filter(is_hit).map(|peer| peer.label()).collect();
+            let peer = &hit.join(" and ");
+            let detail =
+                &format!("{rise} in {time} ({}), while the tunnel to {peer} fails", counter.name);
+            let context = Context { machine: THIS_MACHINE, peer, detail };
+            (rise >= DROP_THRESHOLD && !hit.is_empty())
+                .then(|| Check::failed(counter.cause, context))
+        };
+        let mut failures: Vec<_> = now.values.iter().filter_map(failure).collect();
+        failures.dedup_by_key(|it| it.cause);
+        failures
+    }
+}
+
+/// Returns a note if the kernel has ever dropped datagrams at hushwire's sockets. They count as lost for their peers.
+pub(crate) fn socket_drops_note(status: &Status) -> Option<String> {
+    let (count, port) = (socket_drops(status), udp_port(status));
+    (count > 0).then(|| {
+        format!(
+            "the kernel of this machine has dropped {count} datagrams at UDP port {port} so far"
+        )
+    })
+}
+
+fn udp_port(status: &Status) -> u16 {
+    status.interface.other_port.unwrap_or(status.interface.listen_port)
+}
+
+/// Returns the datagrams that the kernel has dropped at hushwire's UDP sockets, mostly for a full receive buffer.
+fn socket_drops(status: &Status) -> u64 {
+    let port = format!(":{:04X}", udp_port(status));
+    let drops = |line: &str| {
+        let mut fields = line.split_whitespace();
+        fields.nth(1).filter(|local| local.ends_with(&port))?;
+        fields.next_back()?.parse::<u64>().ok()
+    };
+    ["udp", "udp6"].map(read_net).concat().lines().filter_map(drops).sum()
+}
+
+fn read_net(file: &str) -> String {
+    fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default()
+}
+
+/// Parses both formats of `/proc/net`: a line of names and a line of values with the same prefix, or `name value`.
+fn parse_named(text: &str) -> BTreeMap<String, u64> {
+    let (mut values, mut lines) = (BTreeMap::new(), text.lines());
+    while let Some(line) = lines.next() {
+        let (prefix, names, numbers) = match line.split_once(':') {
+            Some((prefix, names)) => {
+                let numbers = lines.next().and_then(|it| it.split_once(':')).unwrap_or_default();
+                (prefix, names, numbers.1)
+            }
+            None => {
+                let (name, number) = line.split_once(char::is_whitespace).unwrap_or_default();
+                ("", name, number)
+            }
+        };
+        for (name, number) in names.split_whitespace().zip(numbers.split_whitespace()) {
+            values.extend(number.parse().map(|it| (format!("{prefix}{name}"), it)));
+        }
+    }
+    values
+}
+
+/// Sums the column `drop` of `/proc/net/stat/nf_conntrack`, which has a line of hexadecimal numbers for each CPU.
+fn conntrack_drops(table: &str) -> u64 {
+    let mut rows = table.lines().map(str::split_whitespace);
+    let column = rows.next().and_then(|mut names| names.position(|it| it == "drop"));
+    rows.filter_map(|mut row| u64::from_str_radix(row.nth(column?)?, 16).ok()).sum()
+}
+
+/// Returns the nftables rules, or nothing without nft(8) or the privileges.
+fn ruleset() -> String {
+    let mut nft = Command::new("nft");
+    let output = nft.args(["--terse", "list", "ruleset"]).stdin(Stdio::null()).output();
+    output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
+}
+
+/// Returns the rules of other programs that count and drop, each without its counter, and the counted packets.
+fn drop_rules(ruleset: &str) -> impl Iterator<Item = (String, u64)> {
+    let tables = ruleset.split("table ").filter(|it| !it.starts_with("inet hushwire_"));
+    tables.flat_map(str::lines).filter_map(|line| {
+        let (condition, rest) = line.trim().split_once("counter packets ")?;
+        let mut words = rest.split(' ');
+        let packets = words.next()?.parse().ok()?;
+        let verdict = words.find(|it| matches!(*it, "drop" | "reject"))?;
+        Some((format!("{condition}{verdict}"), packets))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_get_the_names_of_nstat() {
+        let text =
+            "Udp: InErrors InCsumErrors\nUdp: 7 3\nTcp: MaxConn\nTcp: -1\nXfrmInPolBlock    \t5\n";
+        let expected = [("UdpInCsumErrors", 3), ("UdpInErrors", 7), ("XfrmInPolBlock", 5)];
+        assert_eq!(
+            parse_named(text),
+            expected.map(|(name, value)| (name.to_owned(), value)).into()
+        );
+        assert_eq!(conntrack_drops("entries drop early_drop\n0f 0a 01\n0f 10 01\n"), 26);
+    }
+
+    #[test]
+    fn only_counted_drops_of_other_programs_are_read() {
+        let ruleset = "table inet hushwire_hush0 {\n\tip daddr 10.99.0.2 counter packets 1 bytes 60 drop\n}\n\
+            table ip filter {\n\tudp dport 51820 counter packets 9 bytes 540 drop\n\
+            \tudp dport 53 counter packets 4 bytes 240 accept\n\ttcp dport 22 drop\n}\n";
+        let rules: Vec<_> = drop_rules(ruleset).collect();
+        assert_eq!(rules, [("udp dport 51820 drop".to_owned(), 9)]);
+    }
+}

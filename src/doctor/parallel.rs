@@ -1,0 +1,20 @@
+//! Runs checks at the same time, since each can wait for seconds.
+
+use std::thread::{self, ScopedJoinHandle};
+
+/// Applies `work` to each item on a thread of its own, and returns the results in order.
+pub(super) fn map<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    work: impl Fn(I) -> T + Sync,
+) -> Vec<T> {
+    thread::scope(|scope| {
+        let work = &work;
+        let threads: Vec<_> = items.into_iter().map(|it| scope.spawn(move || work(it))).collect();
+        threads.into_iter().map(join).collect()
+    })
+}
+
+/// Returns the result of a thread, or passes its panic on.
+pub(super) fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}

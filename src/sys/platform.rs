@@ -1,0 +1,63 @@
+//! Detects a system container, where advice for a host or for Docker does not help.
+
+use std::fs;
+
+/// The kind of machine that this process runs on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Platform {
+    /// LXC, as under Proxmox, LXD or Incus.
+    Lxc,
+    Nspawn,
+    /// A host, a virtual machine, or an application container such as Docker's.
+    Other,
+}
+
+impl Platform {
+    /// Reads the name that a container manager passes to PID 1 (<https://systemd.io/CONTAINER_INTERFACE>).
+    pub(crate) fn detect() -> Self {
+        // Only root can read the environment, so systemd publishes the value.
+        let manager = fs::read_to_string("/run/systemd/container").ok().or_else(|| {
+            let environment = fs::read("/proc/1/environ").ok()?;
+            let mut variables = environment.split(|byte| *byte == 0);
+            let value = variables.find_map(|it| it.strip_prefix(b"container="))?;
+            String::from_utf8(value.to_vec()).ok()
+        });
+        match manager.as_deref().map(str::trim) {
+            Some("lxc" | "lxc-libvirt") => Self::Lxc,
+            Some("systemd-nspawn") => Self::Nspawn,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns how to get `/dev/net/tun`.
+    pub(crate) fn tun_fix(self) -> &'static str {
+        match self {
+            Self::Lxc => {
+                "this is an LXC container: on its host, add `lxc.cgroup2.devices.allow = c 10:200 rwm` and \
+                 `lxc.mount.entry = /dev/net/tun dev/net/tun none bind,create=file` to its configuration (Proxmox: \
+                 /etc/pve/lxc/ID.conf), then restart it"
+            }
+            Self::Nspawn => {
+                "this is a systemd-nspawn container: on its host, start it with `--bind=/dev/net/tun`"
+            }
+            Self::Other => {
+                "load the driver with `modprobe tun`, and give a container the device with \
+                 `docker run --device /dev/net/tun`"
+            }
+        }
+    }
+
+    /// Returns how to get `CAP_NET_ADMIN`.
+    pub(crate) fn net_admin_fix(self) -> &'static str {
+        match self {
+            Self::Lxc => {
+                "run as root, and on the host of this LXC container, check that lxc.cap.drop and lxc.cap.keep leave \
+                 it net_admin"
+            }
+            Self::Nspawn => {
+                "run as root, and on the host, start this container with `--capability=CAP_NET_ADMIN`"
+            }
+            Self::Other => "run as root, or in a container with `docker run --cap-add NET_ADMIN`",
+        }
+    }
+}
