@@ -1,14 +1,16 @@
 //! Reads the cluster status and the version from Alertmanager's HTTP API.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use serde::Deserialize;
 
-const API_TIMEOUT: Duration = Duration::from_millis(500);
-/// A reply has the whole configuration of Alertmanager.
-const REPLY_MAX: u64 = 16 << 20;
+use crate::sys::http::{self, Response};
+use crate::sys::timed_stream::TimedStream;
+
+const API_TIMEOUT: Duration = Duration::from_secs(1);
+const STATUS_PATH: &str = "/api/v2/status";
 
 /// The reply of Alertmanager's API to `/api/v2/status`.
 #[derive(Deserialize)]
@@ -38,46 +40,38 @@ pub(crate) struct Version {
     pub(crate) version: String,
 }
 
-/// Asks an Alertmanager for its status.
+/// Requests the status of the Alertmanager whose API listens on this address.
+///
+/// # Errors
+/// `PermissionDenied` if the API requires a password or TLS.
 pub(crate) fn ask(listener: SocketAddr) -> io::Result<Api> {
-    // On all addresses means IPv4 as well, and Docker's containers often have no IPv6.
-    let is_everywhere = listener.ip().is_unspecified();
-    let ip = if is_everywhere { Ipv4Addr::LOCALHOST.into() } else { listener.ip() };
+    // A wildcard listener accepts IPv4 too, and Docker's containers often have no IPv6.
+    let is_wildcard = listener.ip().is_unspecified();
+    let ip = if is_wildcard { Ipv4Addr::LOCALHOST.into() } else { listener.ip() };
     let address = SocketAddr::new(ip, listener.port());
-    let (_, body) = get(address, "/api/v2/status")?;
-    serde_json::from_str(&body).or_else(|_| {
-        // With --web.route-prefix, the first page redirects there.
-        let (head, _) = get(address, "/")?;
-        let prefix = head.lines().find_map(|line| line.strip_prefix("Location: "));
-        let prefix = prefix.ok_or(ErrorKind::InvalidData)?.trim_end_matches('/');
-        let (_, body) = get(address, &format!("{prefix}/api/v2/status"))?;
-        Ok(serde_json::from_str(&body)?)
+    serde_json::from_slice(&get(address, STATUS_PATH)?.body).or_else(|_| {
+        // With --web.route-prefix, the root redirects to the prefix.
+        let prefix = get(address, "/")?.location.ok_or(ErrorKind::InvalidData)?;
+        let path = format!("{}{STATUS_PATH}", prefix.trim_end_matches('/'));
+        Ok(serde_json::from_slice(&get(address, &path)?.body)?)
     })
 }
 
-/// Returns head and body of the reply to a GET request.
-fn get(address: SocketAddr, path: &str) -> io::Result<(String, String)> {
-    let mut stream = TcpStream::connect_timeout(&address, API_TIMEOUT)?;
-    stream.set_read_timeout(Some(API_TIMEOUT))?;
-    // A server that speaks TLS closes the connection after the first bytes.
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut reply = Vec::new();
-    let end = stream.take(REPLY_MAX).read_to_end(&mut reply);
-    end.map(|_| ()).or_else(|error| if reply.is_empty() { Err(error) } else { Ok(()) })?;
-    let reply = String::from_utf8_lossy(&reply);
-    let (head, body) = reply.split_once("\r\n\r\n").ok_or(ErrorKind::InvalidData)?;
-    let refused = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
-    if head.split(' ').nth(1) == Some("401") {
-        return refused("wants a password");
+fn get(address: SocketAddr, path: &str) -> io::Result<Response> {
+    let response = http::get(TimedStream::tcp(address, API_TIMEOUT)?, &address.to_string(), path)?;
+    let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
+    match response.status {
+        401 => denied("wants a password"),
+        400 if String::from_utf8_lossy(&response.body).contains("to an HTTPS server") => {
+            denied("speaks TLS")
+        }
+        _ => Ok(response),
     }
-    if body.contains("HTTP request to an HTTPS server") {
-        return refused("speaks TLS");
-    }
-    Ok((head.to_owned(), body.to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
     use std::net::TcpListener;
     use std::thread;
 

@@ -1,78 +1,33 @@
-//! A GET request to a Unix socket. Its time and the length of its reply have limits.
+//! The HTTP client: one GET request to the container engine or to Alertmanager, limited in time and size.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::net::UnixStream;
-use std::path::Path;
 
-use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
-use tokio::time::Instant;
+use super::timed_stream::TimedStream;
 
-/// The most bytes of a reply: a list of some thousand containers.
-const MOST: usize = 8 << 20;
+/// Enough for a list of some thousand containers, or a large Alertmanager configuration.
+const MAX_BODY_LEN: usize = 16 << 20;
+const MAX_HEAD_LEN: usize = 64 << 10;
+const MAX_HEADERS: usize = 64;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Reply {
+pub(crate) struct Response {
     pub(crate) status: u16,
+    /// The target of a redirect.
+    pub(crate) location: Option<String>,
     pub(crate) body: Vec<u8>,
 }
 
-/// Sends a request, and returns the reply if all of it comes before `end`.
+/// Sends a GET request and returns the response.
 ///
 /// # Errors
-/// `WouldBlock` or `TimedOut` if it comes too late.
-pub(crate) fn get(socket: &Path, path: &str, end: Instant) -> io::Result<Reply> {
-    let left = || {
-        let left = end.saturating_duration_since(Instant::now());
-        if left.is_zero() { Err(io::Error::from(ErrorKind::TimedOut)) } else { Ok(left) }
-    };
-    let stream = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    // A server that accepts no clients would make `connect` wait.
-    set_socket_timeout(&stream, Timeout::Send, Some(left()?))?;
-    connect(&stream, &SocketAddrUnix::new(socket)?)?;
-    let mut stream = UnixStream::from(stream);
-    // In this version, the reply is not cut into chunks, and ends with the connection.
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
-    let (mut reply, mut part) = (Vec::new(), [0; 4096]);
-    loop {
-        stream.set_read_timeout(Some(left()?))?;
-        let length = match stream.read(&mut part) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            length => length?,
-        };
-        reply.extend_from_slice(part.get(..length).unwrap_or_default());
-        if length == 0 || is_complete(&reply) {
-            return parse(&reply).ok_or_else(|| ErrorKind::InvalidData.into());
-        }
-        if reply.len() > MOST {
-            return Err(io::Error::other("the answer is too long"));
-        }
-    }
+/// `TimedOut` after the stream's deadline, and `InvalidData` if the server does not speak HTTP.
+pub(crate) fn get(mut stream: TimedStream, host: &str, path: &str) -> io::Result<Response> {
+    // HTTP/1.0 rules out chunked encoding.
+    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
+    read_response(stream)
 }
 
-/// Returns head and body, once the head is complete.
-fn split(reply: &[u8]) -> Option<(&str, &[u8])> {
-    let end = reply.windows(4).position(|bytes| bytes == b"\r\n\r\n")?;
-    Some((str::from_utf8(reply.get(..end)?).ok()?, reply.get(end + 4..)?))
-}
-
-/// Returns true if the body is as long as the head says. Some servers leave the connection open.
-fn is_complete(reply: &[u8]) -> bool {
-    let Some((head, body)) = split(reply) else { return false };
-    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
-    let length = fields.find(|(name, _)| name.eq_ignore_ascii_case("content-length"));
-    length
-        .and_then(|(_, length)| length.trim().parse().ok())
-        .is_some_and(|it: usize| body.len() >= it)
-}
-
-fn parse(reply: &[u8]) -> Option<Reply> {
-    let (head, body) = split(reply)?;
-    let status = head.strip_prefix("HTTP/")?.split(' ').nth(1)?.parse().ok()?;
-    Some(Reply { status, body: body.to_owned() })
-}
-
-/// Returns a text as a part of a URL (RFC 3986, section 2.1).
+/// Percent-encodes text for use in a URL (RFC 3986, section 2.1).
 pub(crate) fn escape(text: &str) -> String {
     let escape = |byte: u8| match byte {
         b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
@@ -81,4 +36,74 @@ pub(crate) fn escape(text: &str) -> String {
         _ => format!("%{byte:02X}"),
     };
     text.bytes().map(escape).collect()
+}
+
+fn read_response(mut stream: impl Read) -> io::Result<Response> {
+    let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
+    let (mut response, content_length) = loop {
+        let length = stream.read(&mut chunk)?;
+        received.extend(chunk.iter().take(length));
+        match parse_head(&received)? {
+            Some(head) => break head,
+            None if length == 0 || received.len() > MAX_HEAD_LEN => {
+                return Err(ErrorKind::InvalidData.into());
+            }
+            None => {}
+        }
+    };
+    // Some servers leave the connection open after the body.
+    let limit = content_length.unwrap_or(usize::MAX).min(MAX_BODY_LEN + 1);
+    let rest = limit.saturating_sub(response.body.len());
+    match stream.take(rest as u64).read_to_end(&mut response.body) {
+        // A server that rejects a request without reading all of it resets the connection.
+        Err(error) if error.kind() != ErrorKind::ConnectionReset => Err(error),
+        _ if response.body.len() > MAX_BODY_LEN => {
+            Err(io::Error::other("the response is too long"))
+        }
+        _ if content_length.is_some_and(|it| response.body.len() < it) => {
+            Err(ErrorKind::UnexpectedEof.into())
+        }
+        _ => Ok(response),
+    }
+}
+
+/// Returns the response so far and its `Content-Length`, once the head is complete.
+fn parse_head(bytes: &[u8]) -> io::Result<Option<(Response, Option<usize>)>> {
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+    let mut head = httparse::Response::new(&mut headers);
+    let parsed = head.parse(bytes).map_err(|_| ErrorKind::InvalidData)?;
+    let httparse::Status::Complete(head_len) = parsed else { return Ok(None) };
+    let header = |name| {
+        let header = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
+        str::from_utf8(header.value).ok()
+    };
+    let response = Response {
+        status: head.code.unwrap_or_default(),
+        location: header("location").map(str::to_owned),
+        body: bytes.get(head_len..).unwrap_or_default().to_vec(),
+    };
+    Ok(Some((response, header("content-length").and_then(|it| it.parse().ok()))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn body_ends_at_its_length_or_with_the_connection() {
+        let start = &b"HTTP/1.0 302 Found\r\nlocation: /am\r\nContent-Le"[..];
+        let endless = start.chain(&b"ngth: 3\r\n\r\n"[..]).chain(io::repeat(b'a'));
+        let expected = Response { status: 302, location: Some("/am".into()), body: b"aaa".into() };
+        assert_eq!(read_response(endless).unwrap(), expected);
+        assert_eq!(read_response(&b"HTTP/1.0 200 OK\r\n\r\nall"[..]).unwrap().body, b"all");
+    }
+
+    #[test]
+    fn truncated_or_endless_response_is_an_error() {
+        let truncated = &b"HTTP/1.0 200 OK\r\nContent-Length: 9\r\n\r\nshort"[..];
+        assert_eq!(read_response(truncated).unwrap_err().kind(), ErrorKind::UnexpectedEof);
+        for start in ["HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.0 200 OK\r\nServer: "] {
+            assert!(read_response(start.as_bytes().chain(io::repeat(b'a'))).is_err(), "{start}");
+        }
+    }
 }

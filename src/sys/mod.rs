@@ -28,6 +28,7 @@ pub mod sandbox;
 pub mod scheduler;
 pub(crate) mod signals;
 pub mod tcp;
+pub(crate) mod timed_stream;
 pub mod tun;
 pub mod udp;
 pub mod zone;

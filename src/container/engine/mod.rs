@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use crate::config::Netns;
 use crate::config::netns::{Container, Selector};
 use crate::sys::namespace::{Namespace, Process};
+use crate::sys::timed_stream::TimedStream;
 use crate::sys::{fd_passing, http};
 
 /// The longest time in which a command waits for Docker.
@@ -238,14 +239,17 @@ impl Docker<'_> {
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
         let (program, unit) = self.program();
         let socket = self.socket.display();
-        let reply = http::get(self.socket, path, self.end).map_err(|error| match error.kind() {
+        let stream =
+            TimedStream::unix(self.socket, self.end.saturating_duration_since(Instant::now()));
+        let reply = stream.and_then(|stream| http::get(stream, "localhost", path));
+        let reply = reply.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
                 "{program} does not run ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
             )),
             ErrorKind::PermissionDenied => Absent::Denied(format!(
                 "hushwire may not ask {program} ({socket}: {error}); see hushwire.service.d/container.conf"
             )),
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => Absent::Unknown(format!(
+            ErrorKind::TimedOut => Absent::Unknown(format!(
                 "{program} does not answer; look at `systemctl status {unit}`"
             )),
             _ => Absent::Unknown(format!(
