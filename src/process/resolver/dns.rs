@@ -1,29 +1,33 @@
-//! Asks the name servers of resolv.conf(5) one after the other, as glibc does.
+//! A DNS client that queries the servers of resolv.conf(5) in turn, as glibc does.
 //!
-//! The C library musl asks all of them at once and believes the first answer, also "no such name" of a server that knows
-//! other names. A container image without `getent` has only that library.
+//! musl queries them all at once and takes the first response, even an NXDOMAIN from a server for other zones. A container
+//! image without `getent` has only musl.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
 use std::fs;
-use std::io;
+use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-/// Time for an answer. There may be several servers, and only one that works.
+use crate::sys::timed_stream::TimedStream;
+
+/// The timeout per query. It is short, because the next server may be the one that works.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Types of records with an address (RFC 1035 section 3.2.2, RFC 3596 section 2.1).
-const KINDS: [u16; 2] = [1, 28];
+const RECORD_TYPES: [u16; 2] = [1, 28];
 /// The class of all records on the internet.
-const INTERNET: u16 = 1;
+const CLASS_IN: u16 = 1;
+/// The header flag TC.
+const TRUNCATED: u16 = 0x0200;
 
 /// Returns the addresses of a name from the first server that knows one.
 pub(super) fn addresses(name: &str) -> Vec<IpAddr> {
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let (servers, search) = parse(&text);
-    ask_all(&servers, &full_names(name, &search))
+    query_all(&servers, &full_names(name, &search))
 }
 
 /// Returns the servers and the search list of resolv.conf(5).
@@ -53,10 +57,11 @@ fn full_names(name: &str, search: &[&str]) -> Vec<String> {
     names
 }
 
-fn ask_all(servers: &[SocketAddr], names: &[String]) -> Vec<IpAddr> {
+fn query_all(servers: &[SocketAddr], names: &[String]) -> Vec<IpAddr> {
     for name in names {
         for server in servers {
-            let found = KINDS.map(|kind| ask(*server, name, kind).unwrap_or_default()).concat();
+            let found =
+                RECORD_TYPES.map(|kind| query(*server, name, kind).unwrap_or_default()).concat();
             if !found.is_empty() {
                 return found;
             }
@@ -65,10 +70,19 @@ fn ask_all(servers: &[SocketAddr], names: &[String]) -> Vec<IpAddr> {
     Vec::new()
 }
 
-/// Asks one server for the addresses of one kind.
-fn ask(server: SocketAddr, name: &str, kind: u16) -> io::Result<Vec<IpAddr>> {
+/// Queries one server for the records of one type, over TCP if the response does not fit a datagram.
+fn query(server: SocketAddr, name: &str, kind: u16) -> io::Result<Vec<IpAddr>> {
     let id = getrandom::u32().map_err(io::Error::other)? as u16;
-    let question = question(id, name, kind).ok_or(io::ErrorKind::InvalidInput)?;
+    let request = encode_query(id, name, kind).ok_or(io::ErrorKind::InvalidInput)?;
+    let mut response = over_udp(server, &request)?;
+    if number(&response, 2).is_some_and(|flags| flags & TRUNCATED != 0) {
+        // If TCP fails, the records that did fit are better than none.
+        response = over_tcp(server, &request).unwrap_or(response);
+    }
+    parse_response(&response, id, kind).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+fn over_udp(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -76,15 +90,25 @@ fn ask(server: SocketAddr, name: &str, kind: u16) -> io::Result<Vec<IpAddr>> {
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(server)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
-    socket.send(&question)?;
-    let mut buffer = [0; 4096];
-    let length = socket.recv(&mut buffer)?;
-    let answer = buffer.get(..length).unwrap_or_default();
-    records(answer, id, kind).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    socket.send(request)?;
+    let mut response = vec![0; 4096];
+    let length = socket.recv(&mut response)?;
+    response.truncate(length);
+    Ok(response)
 }
 
-/// Returns a question to a server that asks others (RFC 1035 section 4); `None` if no name can be so long.
-fn question(id: u16, name: &str, kind: u16) -> Option<Vec<u8>> {
+/// Each message has a length prefix (RFC 1035 section 4.2.2).
+fn over_tcp(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
+    let mut stream = TimedStream::tcp(server, TIMEOUT)?;
+    stream.write_all(&[&(request.len() as u16).to_be_bytes(), request].concat())?;
+    let mut length = [0; 2];
+    stream.read_exact(&mut length)?;
+    let mut response = vec![0; u16::from_be_bytes(length).into()];
+    stream.read_exact(&mut response).map(|()| response)
+}
+
+/// Encodes a recursive query (RFC 1035 section 4). Returns `None` if a label is too long.
+fn encode_query(id: u16, name: &str, kind: u16) -> Option<Vec<u8>> {
     let header = [id, 0x0100, 1, 0, 0, 0];
     let mut bytes: Vec<_> = header.into_iter().flat_map(u16::to_be_bytes).collect();
     for label in name.split('.').filter(|label| !label.is_empty()) {
@@ -92,32 +116,32 @@ fn question(id: u16, name: &str, kind: u16) -> Option<Vec<u8>> {
         bytes.extend(label.as_bytes());
     }
     bytes.push(0);
-    bytes.extend([kind, INTERNET].into_iter().flat_map(u16::to_be_bytes));
+    bytes.extend([kind, CLASS_IN].into_iter().flat_map(u16::to_be_bytes));
     Some(bytes)
 }
 
-/// Returns the addresses in an answer; `None` if it is malformed or answers another question.
-fn records(answer: &[u8], id: u16, kind: u16) -> Option<Vec<IpAddr>> {
-    let is_answer = number(answer, 0)? == id && number(answer, 2)? & 0x8000 != 0;
-    let (questions, records) = (number(answer, 4)?, number(answer, 6)?);
+/// Returns the addresses in a response, or `None` if it is malformed or belongs to another query.
+pub fn parse_response(response: &[u8], id: u16, kind: u16) -> Option<Vec<IpAddr>> {
+    let is_response = number(response, 0)? == id && number(response, 2)? & 0x8000 != 0;
+    let (questions, records) = (number(response, 4)?, number(response, 6)?);
     let mut at = 12;
     for _ in 0..questions {
-        at = after_name(answer, at)? + 4;
+        at = after_name(response, at)? + 4;
     }
     let mut found = Vec::new();
     for _ in 0..records {
-        at = after_name(answer, at)?;
+        at = after_name(response, at)?;
         let data = at + 10;
-        let end = data + usize::from(number(answer, at + 8)?);
-        let address = answer.get(data..end)?;
+        let end = data + usize::from(number(response, at + 8)?);
+        let address = response.get(data..end)?;
         // There may be other records before those with the address, such as the name that an alias stands for.
-        if number(answer, at)? == kind && number(answer, at + 2)? == INTERNET {
+        if number(response, at)? == kind && number(response, at + 2)? == CLASS_IN {
             let ipv4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
             found.extend(ipv4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from)).ok());
         }
         at = end;
     }
-    is_answer.then_some(found)
+    is_response.then_some(found)
 }
 
 fn number(bytes: &[u8], at: usize) -> Option<u16> {
@@ -139,8 +163,8 @@ fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// The answer to a question: an alias, then an IPv4 address if the server knows the name.
-    fn answer(question: &[u8], knows_it: bool) -> Vec<u8> {
+    /// The response to a question: an alias, then an IPv4 address if the server knows the name.
+    fn response(question: &[u8], knows_it: bool) -> Vec<u8> {
         let mut bytes = question.to_vec();
         let is_known = knows_it && question[question.len() - 3] == 1;
         bytes[2..4].copy_from_slice(&[0x81, if knows_it { 0x80 } else { 0x83 }]);
@@ -160,22 +184,43 @@ mod tests {
             std::thread::spawn(move || {
                 let mut buffer = [0; 512];
                 while let Ok((length, client)) = socket.recv_from(&mut buffer) {
-                    let _ = socket.send_to(&answer(&buffer[..length], knows_it), client);
+                    let _ = socket.send_to(&response(&buffer[..length], knows_it), client);
                 }
             });
             address
         });
-        let found = ask_all(&servers, &["machine2.corp.example".to_owned()]);
+        let found = query_all(&servers, &["machine2.corp.example".to_owned()]);
         assert_eq!(found, [IpAddr::from([192, 0, 2, 2])]);
     }
 
     #[test]
-    fn cut_answer_is_malformed() {
-        let whole = answer(&question(7, "a.example", 1).unwrap(), true);
-        assert_eq!(records(&whole, 7, 1), Some(vec![IpAddr::from([192, 0, 2, 2])]));
-        assert_eq!(records(&whole, 8, 1), None);
-        for length in 0..whole.len() {
-            assert_eq!(records(&whole[..length], 7, 1), None, "{length} bytes");
+    fn query_is_repeated_over_tcp_if_the_response_does_not_fit() {
+        let bind = || {
+            let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            Some((UdpSocket::bind(tcp.local_addr().unwrap()).ok()?, tcp))
+        };
+        let (udp, tcp) = (0..100).find_map(|_| bind()).unwrap();
+        let server = udp.local_addr().unwrap();
+        std::thread::spawn(move || {
+            let mut buffer = [0; 512];
+            let (length, client) = udp.recv_from(&mut buffer).unwrap();
+            buffer[2] = 0x83;
+            udp.send_to(&buffer[..length], client).unwrap();
+            let (mut client, _) = tcp.accept().unwrap();
+            client.read_exact(&mut buffer[..length + 2]).unwrap();
+            let response = response(&buffer[2..length + 2], true);
+            client.write_all(&[&[0, response.len() as u8], &response[..]].concat()).unwrap();
+        });
+        assert_eq!(query(server, "a.example", 1).unwrap(), [IpAddr::from([192, 0, 2, 2])]);
+    }
+
+    #[test]
+    fn truncated_response_is_malformed() {
+        let complete = response(&encode_query(7, "a.example", 1).unwrap(), true);
+        assert_eq!(parse_response(&complete, 7, 1), Some(vec![IpAddr::from([192, 0, 2, 2])]));
+        assert_eq!(parse_response(&complete, 8, 1), None);
+        for length in 0..complete.len() {
+            assert_eq!(parse_response(&complete[..length], 7, 1), None, "{length} bytes");
         }
     }
 

@@ -4,7 +4,7 @@
 //! program is static and has none of that. A name server can also answer late or never, or with a datagram that attacks the
 //! resolver. So each question has a process of its own, which has no key and no capability.
 
-mod dns;
+pub mod dns;
 
 use std::collections::BTreeSet;
 use std::io;
