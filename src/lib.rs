@@ -29,7 +29,7 @@
 //! - [`net`]: packet formats and offloads
 //! - [`text`]: line wrapping and timestamps
 //!
-//! The library exists for the binary and its tests. Only the paths of version 0.3 are stable; `compat.rs` keeps them.
+//! The library exists for the binary and its tests. Only the paths of version 0.3 are stable; `compat/` keeps them.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!

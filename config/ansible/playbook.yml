@@ -10,6 +10,9 @@
   become: true
   # Restart one Alertmanager after the other.
   serial: 1
+  vars:
+    # A restarted Alertmanager holds no alerts until Prometheus has resent them.
+    alert_resend_seconds: 130
   tasks:
     - name: Install Alertmanager
       ansible.builtin.apt:
@@ -46,6 +49,7 @@
 
     # Then the next Alertmanager may restart. A new cluster has all members only after the last one has started.
     - name: Wait for the cluster
-      ansible.builtin.command: hushwire wait --cluster --timeout 120
+      ansible.builtin.command: >-
+        hushwire wait --cluster --alert-resend {{ alert_resend_seconds }} --timeout {{ alert_resend_seconds | int + 120 }}
       when: cluster.rc | default(1) == 0
       changed_when: false

@@ -751,7 +751,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__wait)
-            opts="-h --peers --cluster --timeout --interface --config --label --help"
+            opts="-h --peers --cluster --timeout --interface --config --label --alert-resend --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -774,6 +774,10 @@ _hushwire() {
                     return 0
                     ;;
                 --label)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --alert-resend)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -78,11 +78,12 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l cluster -d 
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l watch -d 'Print the status each second until interrupted; with --json, as one line'
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l peers -d 'The number of peers that must be up' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s plus --alert-resend' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'The Alertmanagers\' --cluster.label [default: that of the Alertmanager here]' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers list each other and have the same silences: then the next one may restart'
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'Also wait until each Alertmanager has run this long, so that Prometheus has resent its alerts [default: 130, enough for an evaluation interval of up to 2m]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers have settled, reach each other, and have the same silences'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l at -d 'Print who did not hear whom around an earlier time, and why' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::listeners::{Listener, Program};
 use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
 const API_TIMEOUT: Duration = Duration::from_secs(1);
+/// Where the API is tried if the process is in another container.
+const DEFAULT_PORT: u16 = 9093;
 const STATUS_PATH: &str = "/api/v2/status";
 
 /// The reply of Alertmanager's API to `/api/v2/status`.
@@ -25,6 +28,9 @@ pub(crate) struct Cluster {
     /// The name of this member.
     #[serde(default)]
     pub(crate) name: String,
+    /// `settling`, `ready` or `disabled`.
+    #[serde(default)]
+    pub(crate) status: String,
     #[serde(default)]
     pub(crate) peers: Vec<Member>,
 }
@@ -38,6 +44,35 @@ pub(crate) struct Member {
 #[derive(Deserialize)]
 pub(crate) struct Version {
     pub(crate) version: String,
+}
+
+/// Requests the status of an Alertmanager by trying its TCP ports, or the default port if `program` is unknown.
+///
+/// # Errors
+/// `PermissionDenied` if the API requires a password or TLS, and `NotFound` if none responds.
+pub(crate) fn find(
+    listeners: &[Listener],
+    program: Option<&Program>,
+    gossip_port: u16,
+) -> io::Result<Api> {
+    let may_be_api = |it: &&Listener| {
+        // The API can have the port number of the gossip, on loopback.
+        let is_gossip = it.address.port() == gossip_port && !it.address.ip().is_loopback();
+        let is_its = match program {
+            Some(_) => it.program.as_ref() == program,
+            None => it.address.port() == DEFAULT_PORT,
+        };
+        it.is_tcp && is_its && !is_gossip
+    };
+    let mut failure = io::Error::new(ErrorKind::NotFound, "does not answer");
+    for listener in listeners.iter().filter(may_be_api) {
+        match ask(listener.address) {
+            Ok(api) => return Ok(api),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => failure = error,
+            Err(_) => {}
+        }
+    }
+    Err(failure)
 }
 
 /// Requests the status of the Alertmanager whose API listens on this address.

@@ -4,6 +4,9 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
 
 use super::flags::{Flags, LISTEN};
 use super::launcher::MODE_VARIABLE;
@@ -72,6 +75,15 @@ impl Process {
         let status = fs::read_to_string(self.path("status")).ok()?;
         let uids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
         uids.split_whitespace().next()?.parse().ok()
+    }
+
+    /// Returns the time since it started.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        // Field 22 of proc_pid_stat(5), in hundredths of a second since boot. Field 2 is the name, in parentheses.
+        let stat = fs::read_to_string(self.path("stat")).ok()?;
+        let ticks: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
+        let now = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
+        now.checked_sub(Duration::from_millis(ticks * 10))
     }
 
     /// Returns its arguments.

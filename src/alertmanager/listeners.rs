@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use crate::alertmanager::discover::Process;
 
@@ -27,6 +28,23 @@ impl Program {
     pub(crate) fn flag(&self, name: &str) -> Option<String> {
         Process { pid: self.pid.parse().ok()? }.flags().value(name)
     }
+
+    /// Returns the value of a flag that is a duration, such as `--cluster.probe-timeout`.
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        parse_duration(&self.flag(name)?)
+    }
+
+    /// Returns the time since its process started.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        Process { pid: self.pid.parse().ok()? }.age()
+    }
+}
+
+/// Returns the program that accepts TCP connections to an address, if this process may see it.
+pub(crate) fn owner(listeners: &[Listener], address: SocketAddr) -> Option<&Program> {
+    let accepts =
+        |it: SocketAddr| it == address || it.ip().is_unspecified() && it.port() == address.port();
+    listeners.iter().find(|it| it.is_tcp && accepts(it.address))?.program.as_ref()
 }
 
 /// Returns the listening sockets in the namespace of the calling thread.
@@ -85,9 +103,40 @@ fn programs() -> HashMap<String, Program> {
     all
 }
 
+/// Parses a duration as Go does, such as `500ms` or `1m30s`.
+pub(crate) fn parse_duration(mut text: &str) -> Option<Duration> {
+    let mut seconds = 0.0;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
+        let end = rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len());
+        let (unit, rest) = rest.split_at(end);
+        let unit = match unit {
+            "ms" => 0.001,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            _ => return None,
+        };
+        seconds += number.parse::<f64>().ok()? * unit;
+        text = rest;
+    }
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn duration_has_the_units_of_go() {
+        let cases = [("500ms", 500), ("1.5s", 1_500), ("1m30s", 90_000), ("1h0m1s", 3_601_000)];
+        for (text, expected) in cases {
+            assert_eq!(parse_duration(text), Some(Duration::from_millis(expected)), "{text}");
+        }
+        for text in ["500", "1 s", "-1s", "ms", "1d"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn own_listeners_are_found_with_their_program() {
@@ -111,11 +160,12 @@ mod tests {
         // On a busy machine, the kernel sets the arguments after `spawn` has returned.
         let is_started = || fs::read(format!("/proc/{}/cmdline", program.pid)).unwrap() != b"";
         let pauses = (0..10_000).take_while(|_| !is_started());
-        pauses.for_each(|_| std::thread::sleep(std::time::Duration::from_millis(1)));
+        pauses.for_each(|_| std::thread::sleep(Duration::from_millis(1)));
         let flag = |name| program.flag(name);
         assert_eq!(flag("--cluster.label").as_deref(), Some("a b"));
         assert_eq!(flag("--cluster.labels").as_deref(), Some("c"));
         assert_eq!(flag("--cluster"), None);
+        assert!(program.age().unwrap() < Duration::from_secs(600));
         drop(process.stdin.take());
         process.wait().unwrap();
     }

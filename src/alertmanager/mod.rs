@@ -10,10 +10,13 @@
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
 //! - [`strict`]: the users whose gossip must stay in the tunnel
-//! - [`discover`]: the running Alertmanagers; [`api`]: what one reports about its cluster
+//! - [`discover`], [`listeners`]: the running Alertmanagers and their sockets
+//! - [`api`], [`memberlist`]: clients of its HTTP API and its gossip port
+//! - [`convergence`]: whether the next member may restart
 
 pub(crate) mod api;
 pub(crate) mod attach;
+pub(crate) mod convergence;
 pub(crate) mod debian;
 pub(crate) mod discover;
 pub(crate) mod edit;

@@ -243,4 +243,9 @@ pub(crate) struct WaitOptions {
     /// The Alertmanagers' --cluster.label [default: that of the Alertmanager here]
     #[arg(long, value_name = "LABEL", requires = "cluster")]
     pub(crate) label: Option<String>,
+    /// Also wait until each Alertmanager has run this long, so that Prometheus has resent
+    /// its alerts [default: 130, enough for an evaluation interval of up to 2m]
+    #[arg(long, value_name = "SECONDS", requires = "cluster", num_args = 0..=1)]
+    #[arg(default_missing_value = "130", value_parser = seconds, allow_negative_numbers = true)]
+    pub(crate) alert_resend: Option<Duration>,
 }

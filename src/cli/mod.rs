@@ -238,15 +238,14 @@ Exit codes:
     /// Wait until the overlay is ready: for start scripts and health checks
     ///
     /// Returns when the interface is up with its addresses, and the given number of
-    /// peers are up. With --cluster, it also asks each Alertmanager for its members and
-    /// silences, by its gossip port. After the timeout, prints the conditions that are
-    /// not met.
+    /// peers are up. With --cluster, it also waits until the next Alertmanager may
+    /// restart. After the timeout, prints the conditions that are not met.
     #[command(
         verbatim_doc_comment,
         after_long_help = "\
 Examples, in a start script, and between two restarts of Alertmanager:
   hushwire wait --timeout 10 && exec alertmanager ...
-  hushwire wait --cluster --timeout 120
+  hushwire wait --cluster --alert-resend --timeout 300
 
 Exit codes:
   0  ready
@@ -480,12 +479,13 @@ pub struct Wait {
     #[arg(long, value_name = "N", default_value_t = 0)]
     #[arg(value_parser = count, allow_negative_numbers = true)]
     pub peers: usize,
-    /// Also wait until all Alertmanagers list each other and have the same silences:
-    /// then the next one may restart
+    /// Also wait until all Alertmanagers have settled, reach each other, and have the
+    /// same silences
     #[arg(long)]
     pub cluster: bool,
     /// Fail after this many seconds, such as 30 or 0.5. With this option, also wait for
     /// hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s
+    /// plus --alert-resend
     #[arg(long, value_name = "SECONDS", value_parser = seconds, allow_negative_numbers = true)]
     pub timeout: Option<Duration>,
     #[command(flatten)]

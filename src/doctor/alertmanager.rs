@@ -1,6 +1,6 @@
 //! Checks of the Alertmanager on this machine: where its gossip port is open, and what its API says about the cluster.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::{latency, parallel, stray};
-use crate::alertmanager::api::{Api, Cluster, ask};
+use crate::alertmanager::api::{self, Api, Cluster};
 use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::listeners::{self, Listener};
@@ -22,8 +22,6 @@ use crate::health::cause::{Cause, Context};
 use crate::health::status::Status;
 use crate::overlay;
 
-/// The port of Alertmanager's API, unless its process is visible.
-const API_PORT: u16 = 9093;
 /// The time that an Alertmanager which has just started gets to open its API.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -279,21 +277,7 @@ fn query_api(all: &[Listener], overlay: &[IpAddr], port: u16) -> Result<Api, Str
     let gossip =
         all.iter().find(|it| it.address.port() == port && overlay.contains(&it.address.ip()));
     let program = gossip.and_then(|it| it.program.as_ref());
-    let may_be_api = |it: &&Listener| match program {
-        Some(_) => it.program.as_ref() == program,
-        None => it.address.port() == API_PORT,
-    };
-    // The API can have the same port as the gossip, at another address.
-    let is_gossip = |it: &Listener| it.address.port() == port && !it.address.ip().is_loopback();
-    let mut reason = "does not answer".to_owned();
-    for listener in all.iter().filter(|it| it.is_tcp && !is_gossip(it)).filter(may_be_api) {
-        match ask(listener.address) {
-            Ok(api) => return Ok(api),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => reason = error.to_string(),
-            Err(_) => {}
-        }
-    }
-    Err(reason)
+    api::find(all, program, port).map_err(|error| error.to_string())
 }
 
 /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.

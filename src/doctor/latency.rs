@@ -8,6 +8,7 @@ use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::ping;
 use crate::alertmanager::discover::Process;
+use crate::alertmanager::listeners::parse_duration;
 use crate::health::cause::{Cause, Context};
 
 /// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
@@ -22,7 +23,7 @@ pub(super) fn check(
     alertmanager: Option<Process>,
 ) -> Option<Check> {
     let flags = alertmanager.map(|it| it.flags());
-    let flag = |name| parse(&flags.as_ref()?.value(name)?);
+    let flag = |name| parse_duration(&flags.as_ref()?.value(name)?);
     let interval = flag("--cluster.probe-interval").unwrap_or(PROBE_INTERVAL);
     let timeout = flag("--cluster.probe-timeout").unwrap_or(PROBE_TIMEOUT).min(interval);
     let farthest = members.iter().max_by_key(|it| it.round_trip)?;
@@ -65,40 +66,9 @@ fn flags_for(round_trip: Duration, interval: Duration) -> String {
     format!("{flag} --cluster.probe-interval={}ms", 2 * timeout)
 }
 
-/// Parses a duration as Go does, such as `500ms` or `1m30s`.
-fn parse(mut text: &str) -> Option<Duration> {
-    let mut seconds = 0.0;
-    while !text.is_empty() {
-        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
-        let end = rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len());
-        let (unit, rest) = rest.split_at(end);
-        let unit = match unit {
-            "ms" => 0.001,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * unit;
-        text = rest;
-    }
-    Duration::try_from_secs_f64(seconds).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn duration_has_the_units_of_go() {
-        let cases = [("500ms", 500), ("1.5s", 1_500), ("1m30s", 90_000), ("1h0m1s", 3_601_000)];
-        for (text, expected) in cases {
-            assert_eq!(parse(text), Some(Duration::from_millis(expected)), "{text}");
-        }
-        for text in ["500", "1 s", "-1s", "ms", "1d"] {
-            assert_eq!(parse(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn one_slow_measurement_is_no_latency() {

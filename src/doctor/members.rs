@@ -3,19 +3,15 @@
 //! Members stay apart if their labels differ, if only one uses TLS, or if they have the same name. The flags of a remote
 //! member are out of sight, but each of these shows in how its port responds.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::finding::{Check, THIS_MACHINE};
 use crate::alertmanager::api::Cluster;
-use crate::alertmanager::memberlist::{self, Member, Refusal};
+use crate::alertmanager::memberlist::{self, Error, Member};
 use crate::health::cause::{Cause, Context};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A TLS record with an empty ClientHello, and the start of the alert with which a TLS server refuses it.
-const EMPTY_CLIENT_HELLO: [u8; 9] = [0x16, 3, 1, 0, 4, 1, 0, 0, 0];
-const TLS_ALERT: [u8; 2] = [0x15, 3];
 
 /// The Alertmanager of this machine.
 pub(super) struct LocalMember<'a> {
@@ -101,29 +97,15 @@ impl LocalMember<'_> {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "this function tells a timeout from a refusal")]
 fn probe(address: SocketAddr, label: &str) -> Response {
-    let start = Instant::now();
-    let response =
-        memberlist::ask(&[Member { name: String::new(), address }], label, TIMEOUT).pop();
-    let is_prompt = start.elapsed() < TIMEOUT / 2;
-    match response {
-        Some(Ok(state)) => {
-            let own = state.alive.iter().find(|(it, _)| *it == address);
+    let member = Member { name: String::new(), address };
+    match memberlist::fetch_members(&[member], label, TIMEOUT).pop() {
+        Some(Ok(alive)) => {
+            let own = alive.iter().find(|(it, _)| *it == address);
             Response::State(own.map(|(_, name)| String::from_utf8_lossy(name).into_owned()))
         }
-        _ if speaks_tls(address) => Response::Tls,
-        Some(Err(Refusal::NoAnswer)) if is_prompt => Response::Closed,
+        Some(Err(Error::Tls)) => Response::Tls,
+        Some(Err(Error::Closed)) => Response::Closed,
         _ => Response::Nothing,
     }
-}
-
-fn speaks_tls(address: SocketAddr) -> bool {
-    let mut reply = [0; TLS_ALERT.len()];
-    let exchange = TcpStream::connect_timeout(&address, TIMEOUT).and_then(|mut stream| {
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.write_all(&EMPTY_CLIENT_HELLO)?;
-        stream.read_exact(&mut reply)
-    });
-    exchange.is_ok() && reply == TLS_ALERT
 }

@@ -40,8 +40,9 @@ pub(super) fn find(
     });
     let unlisted: Vec<_> = unlisted.collect();
     let label = fetch_label(&facts.interface).unwrap_or_default();
-    let states = netns.inside(|| memberlist::ask(&unlisted, &label, TIMEOUT)).unwrap_or_default();
-    all.extend(states.iter().flatten().flat_map(|state| &state.alive).map(|(address, _)| *address));
+    let states =
+        netns.inside(|| memberlist::fetch_members(&unlisted, &label, TIMEOUT)).unwrap_or_default();
+    all.extend(states.iter().flatten().flatten().map(|(address, _)| *address));
 
     // The firewall blocks the addresses of removed machines.
     let removed = Removed::listed(&Kept::of(&config.path, facts.kept.parent()));

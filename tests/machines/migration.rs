@@ -67,14 +67,7 @@ fn each_alert_is_notified_once_in_a_move_from_explicit_addresses() {
 #[test]
 fn each_alert_is_notified_once_in_a_move_from_a_cluster_with_tls() {
     let scratch = Scratch::new("tls");
-    let script = "
-        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout key -out cert \
-            -addext subjectAltName=IP:192.0.2.1,IP:192.0.2.2,IP:10.99.0.1,IP:10.99.0.2
-        files=\"cert_file: $PWD/cert, key_file: $PWD/key\"
-        echo \"{tls_server_config: {$files}, tls_client_config: {$files, ca_file: $PWD/cert}}\" >tls.yml";
-    need("openssl");
-    succeed(Command::new("sh").args(["-ec", script]).current_dir(scratch.path()));
-    let tls = format!("--cluster.tls-config={}/tls.yml", scratch.path().display());
+    let tls = tls_flag(&scratch);
     let flags = plaintext("listen").map(|flags| [flags, vec![tls.clone()]].concat());
     move_cluster(&Lab::new(2), &flags, &STEPS, ());
 }
@@ -90,6 +83,18 @@ fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
     ];
     let flags = flags.map(|flag| format!("--cluster.{flag}"));
     move_cluster(&lab, &[flags.to_vec(), flags.to_vec()], &STEPS, old_way);
+}
+
+/// Creates a certificate for the gossip of two machines, and returns the flag that uses it.
+pub(crate) fn tls_flag(scratch: &Scratch) -> String {
+    let script = "
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout key -out cert \
+            -addext subjectAltName=IP:192.0.2.1,IP:192.0.2.2,IP:10.99.0.1,IP:10.99.0.2
+        files=\"cert_file: $PWD/cert, key_file: $PWD/key\"
+        echo \"{tls_server_config: {$files}, tls_client_config: {$files, ca_file: $PWD/cert}}\" >tls.yml";
+    need("openssl");
+    succeed(Command::new("sh").args(["-ec", script]).current_dir(scratch.path()));
+    format!("--cluster.tls-config={}/tls.yml", scratch.path().display())
 }
 
 /// Starts HAProxy and socat on a machine, which is connected to machine `peer`.

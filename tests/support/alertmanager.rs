@@ -76,6 +76,16 @@ impl<'lab> Alertmanager<'lab> {
         self.wait_until_it_answers();
     }
 
+    /// Restarts Alertmanager with this snapshot of silences on its disk.
+    #[track_caller]
+    pub(crate) fn restart_with_silences(&mut self, snapshot: &[u8], flags: &[String]) {
+        self.process.kill();
+        std::fs::write(self.scratch.path().join("data/silences"), snapshot)
+            .expect("cannot write a file");
+        self.process = launch(self.machine, &[], &self.scratch, flags);
+        self.wait_until_it_answers();
+    }
+
     pub(crate) fn process(&mut self) -> &mut Process {
         &mut self.process
     }

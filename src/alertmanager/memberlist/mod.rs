@@ -1,8 +1,7 @@
-//! The members of the cluster, as each Alertmanager sees them, for `hushwire wait --cluster`.
+//! A read-only client of Alertmanager's gossip protocol, hashicorp/memberlist.
 //!
-//! Every Alertmanager answers a full exchange at its gossip port with all that it has. Ours brings no member, silence or
-//! notification, so that it changes nothing there.
-
+//! Every Alertmanager responds to a push/pull request on its gossip port with its full state. Ours pushes no member,
+//! silence or notification, so it changes nothing there.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -11,17 +10,19 @@
 mod state;
 mod wire;
 
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::SocketAddr;
+use std::time::Duration;
+use std::{panic, thread};
 
-use state::{Key, Version, question, read};
-pub use state::{LIMIT, State};
+pub use state::{Alive, Entry, Kind, read_state};
 
-/// The margin between the clocks of two machines, in seconds. Each deletes expired entries by its own.
-const CLOCK_MARGIN: i64 = 60;
+use crate::sys::timed_stream::TimedStream;
+
+const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A TLS record with an empty ClientHello, which a TLS server rejects with an alert.
+const TLS_PROBE: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
+const TLS_ALERT: [u8; 2] = *b"\x15\x03";
 
 /// An Alertmanager that must be in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,158 +33,129 @@ pub struct Member {
     pub address: SocketAddr,
 }
 
-/// The reason why a member has not told its state.
+/// What was observed instead of a member's state.
 #[derive(Debug)]
-pub enum Refusal {
-    /// It has taken the connection, and not answered: it wants TLS, or the label of its cluster.
-    NoAnswer,
-    /// The answer is longer than [`LIMIT`], or not that of an Alertmanager.
-    Unreadable,
-    Unreachable(io::Error),
+pub(crate) enum Error {
+    /// The connection could not be established.
+    Connect(io::Error),
+    /// It closed the connection without a response, as memberlist does for another cluster label.
+    Closed,
+    /// It accepted the connection, and sent nothing in time.
+    Timeout,
+    /// It sent nothing, and responded to a TLS record.
+    Tls,
+    /// The response began, but did not end. `TimedOut` if it was still arriving.
+    Truncated(io::Error),
+    /// The response is not memberlist's.
+    Malformed,
 }
 
-/// Asks all members at the same time, from the network namespace of the calling thread.
-pub fn ask(members: &[Member], label: &str, timeout: Duration) -> Vec<Result<State, Refusal>> {
+/// Requests the member list of each member.
+pub(crate) fn fetch_members(
+    members: &[Member],
+    label: &str,
+    timeout: Duration,
+) -> Vec<Result<Alive, Error>> {
+    // The state is read to its end, or the member would log a failed exchange.
+    fetch_states(members, label, timeout, |_, _| {})
+}
+
+/// Requests the full state of all members concurrently, from the network namespace of the calling thread.
+///
+/// `visit` receives each entry as it arrives, with the index of its member.
+pub(crate) fn fetch_states(
+    members: &[Member],
+    label: &str,
+    timeout: Duration,
+    visit: impl Fn(usize, Entry) + Sync,
+) -> Vec<Result<Alive, Error>> {
+    let visit = &visit;
     thread::scope(|scope| {
-        let ask = |member: &Member| {
-            let address = member.address;
-            scope.spawn(move || ask_one(address, label, timeout))
+        let spawn = |(index, &Member { address, .. }): (usize, &Member)| {
+            scope.spawn(move || match fetch(address, label, timeout, &mut |it| visit(index, it)) {
+                Err(Error::Closed | Error::Timeout) if speaks_tls(address) => Err(Error::Tls),
+                result => result,
+            })
         };
-        let threads: Vec<_> = members.iter().map(ask).collect();
-        let join = |thread: thread::ScopedJoinHandle<'_, _>| {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        };
-        threads.into_iter().map(join).collect()
+        let threads: Vec<_> = members.iter().enumerate().map(spawn).collect();
+        let results = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        results.map(|result| result.unwrap_or_else(|it| panic::resume_unwind(it))).collect()
     })
 }
 
-#[expect(clippy::disallowed_methods, reason = "this function measures its own timeout")]
-fn ask_one(address: SocketAddr, label: &str, timeout: Duration) -> Result<State, Refusal> {
-    let end = Instant::now() + timeout;
-    let mut stream = TcpStream::connect_timeout(&address, timeout).map_err(Refusal::Unreachable)?;
-    let (mut answer, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
-    let mut exchange = || -> io::Result<()> {
-        stream.write_all(&question(label))?;
-        loop {
-            let left = end.saturating_duration_since(Instant::now());
-            // Zero would mean no timeout.
-            stream.set_read_timeout(Some(left.max(Duration::from_millis(1))))?;
-            match stream.read(&mut buffer)? {
-                0 => return Ok(()),
-                _ if left.is_zero() => return Err(ErrorKind::TimedOut.into()),
-                length => answer.extend(buffer.iter().take(length)),
-            }
-            if answer.len() > LIMIT {
-                return Ok(());
-            }
-        }
-    };
-    match exchange() {
-        _ if answer.is_empty() => return Err(Refusal::NoAnswer),
-        Err(error) => return Err(Refusal::Unreachable(error)),
-        Ok(()) => {}
+fn fetch(
+    address: SocketAddr,
+    label: &str,
+    timeout: Duration,
+    visit: &mut dyn FnMut(Entry),
+) -> Result<Alive, Error> {
+    let mut stream = BufReader::new(TimedStream::tcp(address, timeout).map_err(Error::Connect)?);
+    let sent = stream.get_mut().write_all(&state::request(label));
+    match sent.and_then(|()| stream.fill_buf()) {
+        Err(error) if error.kind() == ErrorKind::TimedOut => return Err(Error::Timeout),
+        Err(_) | Ok([]) => return Err(Error::Closed),
+        Ok(_) => {}
     }
-    read(&answer).ok_or(Refusal::Unreadable)
+    read_state(stream, visit).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => Error::Malformed,
+        _ => Error::Truncated(error),
+    })
 }
 
-/// Returns in words what keeps the members from being one cluster with the same silences and notifications.
-///
-/// New entries are always on their way to some member, so each needs only those that the others had `before`.
-pub fn differences(now: &[(Member, State)], before: &[(Member, State)], time: i64) -> Vec<String> {
-    let mut differences = Vec::new();
-    // Each lists itself, so equal lists have all.
-    let all: BTreeSet<_> = now.iter().flat_map(|(_, state)| &state.alive).collect();
-    let label = |address: SocketAddr| {
-        let known = now.iter().find(|(it, _)| it.address == address);
-        known.map_or_else(|| address.to_string(), |(it, _)| it.name.clone())
-    };
-    for (Member { name, address }, state) in now {
-        let others = all.iter().filter(|(it, _)| it != address);
-        let missing = others.filter(|it| !state.alive.contains(it)).map(|(it, _)| label(*it));
-        // An Alertmanager that was killed stays in the lists for some seconds, under the name that it had.
-        let next = state.alive.iter().skip(1);
-        let twice = state.alive.iter().zip(next).filter(|((one, _), (next, _))| one == next);
-        let former = twice.map(|((it, _), _)| label(*it));
-        for (others, what) in [
-            (missing.collect::<BTreeSet<_>>(), "does not list"),
-            (former.collect(), "still lists the former one of"),
-        ] {
-            if !others.is_empty() {
-                let others: Vec<_> = others.into_iter().collect();
-                let others = others.join(" and ");
-                differences.push(format!("{name}'s Alertmanager {what} {others}"));
-            }
-        }
-        for (is_silence, one, many) in
-            [(true, "silence", "silences"), (false, "notification", "notifications")]
-        {
-            let lacks = |(key, version): &(&Key, &Version)| {
-                matches!(key, Key::Silence(_)) == is_silence
-                    && version.expires > time + CLOCK_MARGIN
-                    && state.entries.get(key).is_none_or(|own| own.changed < version.changed)
-            };
-            let count = |(other, its): &'_ (Member, State)| {
-                (its.entries.iter().filter(lacks).count(), other.name.clone())
-            };
-            if let Some((count @ 1.., other)) = before.iter().map(count).max() {
-                let what = if count == 1 { one } else { many };
-                differences.push(format!("{name} lacks {count} {what} that {other} has"));
-            }
-        }
-    }
-    differences
+/// Returns true if the port speaks TLS. Such a member ignores plaintext, so silence alone does not tell it from a slow one.
+fn speaks_tls(address: SocketAddr) -> bool {
+    let mut head = [0; 2];
+    let probed = TimedStream::tcp(address, TLS_PROBE_TIMEOUT).and_then(|mut stream| {
+        stream.write_all(TLS_PROBE)?;
+        stream.read_exact(&mut head)
+    });
+    probed.is_ok() && head == TLS_ALERT
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
 
-    /// Returns a member whose silences have these numbers and versions, and expire at these times.
-    fn member(number: u8, silences: &[(u8, i64, i64)]) -> (Member, State) {
-        let address = |number| SocketAddr::from(([10, 99, 0, number], 9094));
-        let entry = |&(id, version, expires): &(u8, i64, i64)| {
-            (Key::Silence(vec![id]), Version { changed: (version, 0), expires })
-        };
-        let state = State {
-            alive: [1, 2].map(|it| (address(it), vec![it])).into(),
-            entries: silences.iter().map(entry).collect(),
-        };
-        (Member { name: format!("machine{number}"), address: address(number) }, state)
+    /// Fetches from a server that passes each connection and its first byte to `serve`.
+    fn fetch_from(timeout: Duration, serve: fn(&mut TcpStream, u8)) -> Result<Alive, Error> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let member = Member { name: "machine1".into(), address: listener.local_addr().unwrap() };
+        thread::spawn(move || {
+            let mut open = Vec::new();
+            for mut client in listener.incoming().flatten() {
+                let mut request = [0; 100];
+                let _ = client.read(&mut request);
+                serve(&mut client, request[0]);
+                open.push(client);
+            }
+        });
+        fetch_members(&[member], "", timeout).remove(0)
+    }
+
+    fn respond(client: &mut TcpStream, bytes: &[u8]) {
+        let _ = client.write_all(bytes);
+        let _ = client.shutdown(std::net::Shutdown::Both);
     }
 
     #[test]
-    fn entries_that_are_new_or_expired_may_differ() {
-        let before = [member(1, &[(1, 1, 1000)]), member(2, &[(2, 1, 1000), (3, 1, 500)])];
-        assert_eq!(
-            differences(&before, &before, 500),
-            [
-                "machine1 lacks 1 silence that machine2 has",
-                "machine2 lacks 1 silence that machine1 has"
-            ]
-        );
-        let both = [(1, 1, 1000), (2, 1, 1000)];
-        let now = [member(1, &both), member(2, &[both[0], both[1], (4, 1, 1000)])];
-        assert_eq!(differences(&now, &before, 500), Vec::<String>::new());
-        // The second silence was changed on one of them.
-        let changed = [member(1, &both), member(2, &[both[0], (2, 2, 1000)])];
-        assert_eq!(
-            differences(&changed, &changed, 500),
-            ["machine1 lacks 1 silence that machine2 has"]
-        );
+    fn silent_member_is_not_taken_for_tls() {
+        let result = fetch_from(Duration::from_millis(500), |_, _| {});
+        assert!(matches!(result, Err(Error::Timeout)), "{result:?}");
     }
 
     #[test]
-    fn member_is_one_alertmanager_in_all_lists() {
-        let mut now = [member(1, &[]), member(2, &[])];
-        let second = now[1].0.address;
-        // The second one was killed, and has started again with another name.
-        now[1].1.alive.remove(&(second, vec![2]));
-        now[1].1.alive.insert((second, vec![3]));
-        assert_eq!(differences(&now, &now, 0), ["machine1's Alertmanager does not list machine2"]);
-        now[0].1.alive.insert((second, vec![3]));
-        let former = ["machine1's Alertmanager still lists the former one of machine2"];
-        assert_eq!(differences(&now, &now, 0), former);
-        now[0].1.alive.remove(&(second, vec![2]));
-        assert_eq!(differences(&now, &now, 0), Vec::<String>::new());
+    fn each_failure_is_told_apart() {
+        let fetch = |serve| format!("{:?}", fetch_from(Duration::from_secs(60), serve));
+        assert_eq!(fetch(|client, _| respond(client, b"")), "Err(Closed)");
+        assert_eq!(fetch(|client, _| respond(client, b"SSH-2.0")), "Err(Malformed)");
+        let truncated =
+            fetch(|client, _| respond(client, &state::tests::recorded_response()[..99]));
+        assert_eq!(truncated, "Err(Truncated(Kind(UnexpectedEof)))");
+        let tls = |client: &mut _, first| {
+            respond(client, if first == 0x16 { b"\x15\x03\x01\x00\x02\x02\x32" } else { b"" });
+        };
+        assert_eq!(fetch(tls), "Err(Tls)");
     }
 }

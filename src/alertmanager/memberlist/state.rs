@@ -1,197 +1,316 @@
-//! What an Alertmanager answers at its gossip port: the members that it knows, silences and notifications.
+//! The push/pull exchange of hashicorp/memberlist: an empty request, and Alertmanager's state as the response.
+//!
+//! The response is parsed as it arrives, in constant memory, so its size has no limit.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hasher};
+use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use super::wire::{Reader, Value, decompress};
+use super::wire::{Lzw, Reader, Value, malformed};
 
-/// The greatest length of an answer, compressed or not. Alertmanager refuses silences and notifications of over 20 MiB, and
-/// this leaves room for the members.
-pub const LIMIT: usize = 24 << 20;
-
-/// Types of messages, and a state of a member, in hashicorp/memberlist (net.go, state.go).
+/// Message types and the node state "alive", from memberlist's net.go and state.go.
 const PUSH_PULL: u8 = 6;
 const COMPRESSED: u8 = 9;
 const LABEL: u8 = 244;
 const ALIVE: u64 = 0;
 
-/// The state of one Alertmanager.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct State {
-    /// The gossip addresses and names of the members that it takes for alive. Alertmanager gets a new name at each start.
-    pub alive: BTreeSet<(SocketAddr, Vec<u8>)>,
-    pub entries: HashMap<Key, Version>,
+/// Bounds the memory for a member list.
+const MAX_MEMBERS: usize = 4096;
+
+/// The gossip addresses and names of the members that one Alertmanager considers alive.
+pub type Alive = BTreeSet<(SocketAddr, Vec<u8>)>;
+
+/// The two kinds of replicated state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    Silence,
+    /// An entry of the notification log.
+    Notification,
 }
 
-/// A silence or a notification.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Key {
-    Silence(Vec<u8>),
-    /// The group of alerts, and its receiver.
-    Notification(Vec<u8>, Vec<u8>),
-}
-
-/// The version of an entry, in Unix time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Version {
-    /// Seconds and nanoseconds.
-    pub changed: (i64, i64),
-    /// The second after which each member deletes the entry, at a time of its own.
+/// A silence or a notification, without its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Entry {
+    pub kind: Kind,
+    /// A digest of the silence's id, or of the notification's alert group and receiver.
+    pub key: u64,
+    /// The last change, in Unix nanoseconds.
+    pub updated: i64,
+    /// The Unix time after which each member deletes the entry, at its next garbage collection.
     pub expires: i64,
 }
 
-/// Returns the question that Alertmanager answers with its [`State`]: a full exchange, to which we bring nothing. `label`
-/// is that of its cluster, which may be empty.
-pub fn question(label: &str) -> Vec<u8> {
-    let mut question = Vec::new();
+/// Returns a push/pull request that pushes nothing. `label` is the cluster label, and may be empty.
+pub(super) fn request(label: &str) -> Vec<u8> {
+    let mut request = Vec::new();
     if let Ok(length @ 1..) = u8::try_from(label.len()) {
-        question.extend([LABEL, length]);
-        question.extend(label.as_bytes());
+        request.extend([LABEL, length]);
+        request.extend(label.as_bytes());
     }
-    question.push(PUSH_PULL);
-    question.extend(b"\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2");
-    question
+    request.push(PUSH_PULL);
+    request.extend(b"\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2");
+    request
 }
 
-/// Reads an answer. Returns `None` if it is not complete, or not that of an Alertmanager.
-pub fn read(answer: &[u8]) -> Option<State> {
-    let mut answer = Reader(answer);
-    let mut kind = answer.byte()?;
-    let plain;
-    if kind == COMPRESSED {
-        plain = decompress(answer.structure()?.get(&b"Buf"[..])?.bytes()?, LIMIT)?;
-        answer = Reader(&plain);
-        kind = answer.byte()?;
+/// Parses a push/pull response, passes each entry to `visit`, and returns the members.
+///
+/// # Errors
+/// `UnexpectedEof` if the response is truncated, `InvalidData` if it is malformed, or the error of the stream.
+pub fn read_state(response: impl BufRead, visit: &mut dyn FnMut(Entry)) -> io::Result<Alive> {
+    let mut reader = Reader::new(response);
+    let mut message_type = reader.byte()?;
+    let (mut plain, mut decompressed);
+    let stream: &mut dyn BufRead = if message_type == COMPRESSED {
+        let end = compressed_payload(&mut reader)?;
+        decompressed = BufReader::new(Lzw::new(reader.into_stream(end)));
+        message_type = Reader::new(&mut decompressed).byte()?;
+        &mut decompressed
+    } else {
+        plain = reader.into_stream(u64::MAX);
+        &mut plain
+    };
+    if message_type != PUSH_PULL {
+        return Err(malformed());
     }
-    if kind != PUSH_PULL {
-        return None;
-    }
-    let header = answer.structure()?;
-    let number = |name: &[u8]| header.get(name)?.number();
-    let mut state = State::default();
-    for _ in 0..number(b"Nodes")? {
-        let member = answer.structure()?;
-        let field = |name: &[u8]| member.get(name).copied();
-        if field(b"State")?.number()? == ALIVE {
-            let address = address(field(b"Addr")?.bytes()?)?;
-            let port = field(b"Port")?.number()?.try_into().ok()?;
-            let name = field(b"Name")?.bytes()?.to_vec();
-            state.alive.insert((SocketAddr::new(address, port), name));
+    push_pull(&mut Reader::new(stream), visit)
+}
+
+/// Advances to the payload of a compressed message, and returns its end.
+fn compressed_payload(reader: &mut Reader<impl BufRead>) -> io::Result<u64> {
+    for _ in 0..reader.map_len()? {
+        match reader.map_field()? {
+            (name, Value::Bytes { end }) if name == b"Buf" => return Ok(end),
+            (_, value) => reader.skip(value)?,
         }
     }
-    let mut parts = Reader(answer.take(number(b"UserStateLen")?.try_into().ok()?)?);
-    while !parts.0.is_empty() {
-        let part = Message::read(parts.field()?.1.bytes()?)?;
-        let entry = match part.bytes(1) {
-            b"sil" => silence,
-            b"nfl" => notification,
-            _ => continue,
-        };
-        let mut entries = Reader(part.bytes(2));
-        while !entries.0.is_empty() {
-            let with_expiry = Message::read(entries.with_length()?)?;
-            let (key, changed) = entry(&Message::read(with_expiry.bytes(1))?)?;
-            let (expires, _) = with_expiry.time(2)?;
-            state.entries.insert(key, Version { changed, expires });
+    Err(malformed())
+}
+
+fn push_pull(reader: &mut Reader<impl BufRead>, visit: &mut dyn FnMut(Entry)) -> io::Result<Alive> {
+    let (mut nodes, mut state_len) = (None, None);
+    reader.map(|_, name, value| {
+        match (name, value) {
+            (b"Nodes", Value::Number(number)) => nodes = Some(number),
+            (b"UserStateLen", Value::Number(number)) => state_len = Some(number),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    let mut alive = Alive::new();
+    for _ in 0..nodes.ok_or_else(malformed)? {
+        alive.extend(alive_node(reader)?);
+        if alive.len() > MAX_MEMBERS {
+            return Err(malformed());
         }
     }
-    Some(state)
+    // `FullState` of Alertmanager's cluster.proto.
+    let end = reader.end_of(state_len.ok_or_else(malformed)?)?;
+    reader.message(end, |reader, field, value| match (field, value) {
+        (1, Value::Bytes { end }) => part(reader, end, visit),
+        _ => Ok(()),
+    })?;
+    Ok(alive)
 }
 
-fn silence(silence: &Message<'_>) -> Option<(Key, (i64, i64))> {
-    Some((Key::Silence(silence.bytes(1).to_vec()), silence.time(5)?))
+/// Reads one node, and returns its address and name if it is alive.
+fn alive_node(reader: &mut Reader<impl BufRead>) -> io::Result<Option<(SocketAddr, Vec<u8>)>> {
+    let (mut ip, mut port, mut state, mut member_name) = (None, None, None, Vec::new());
+    reader.map(|reader, name, value| {
+        match (name, value) {
+            (b"Addr", Value::Bytes { end }) => ip = ip_address(&reader.string(end)?),
+            (b"Name", Value::Bytes { end }) => member_name = reader.string(end)?,
+            (b"Port", Value::Number(number)) => port = u16::try_from(number).ok(),
+            (b"State", Value::Number(number)) => state = Some(number),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    if state.ok_or_else(malformed)? != ALIVE {
+        return Ok(None);
+    }
+    Ok(Some((ip.zip(port).ok_or_else(malformed)?.into(), member_name)))
 }
 
-fn notification(entry: &Message<'_>) -> Option<(Key, (i64, i64))> {
-    let (group, receiver) = (entry.bytes(1).to_vec(), entry.bytes(2).to_vec());
-    Some((Key::Notification(group, receiver), entry.time(5)?))
-}
-
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
     match <[u8; 4]>::try_from(bytes) {
         Ok(ipv4) => Some(ipv4.into()),
         Err(_) => Some(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical()),
     }
 }
 
-/// A message of Protocol Buffers. A field that is missing has the value 0, or no bytes.
-struct Message<'a>(Vec<(u64, Value<'a>)>);
-
-impl<'a> Message<'a> {
-    fn read(bytes: &'a [u8]) -> Option<Self> {
-        let (mut message, mut fields) = (Reader(bytes), Vec::new());
-        while !message.0.is_empty() {
-            fields.push(message.field()?);
+/// Reads a `Part` of cluster.proto: its name, then length-prefixed entries. Skips unknown parts.
+fn part(
+    reader: &mut Reader<impl BufRead>,
+    end: u64,
+    visit: &mut dyn FnMut(Entry),
+) -> io::Result<()> {
+    let mut kind = None;
+    reader.message(end, |reader, field, value| {
+        match (field, value, kind) {
+            (1, Value::Bytes { end }, _) => {
+                kind = match &reader.string(end)?[..] {
+                    b"sil" => Some(Kind::Silence),
+                    b"nfl" => Some(Kind::Notification),
+                    _ => None,
+                };
+            }
+            (2, Value::Bytes { end }, Some(kind)) => {
+                while reader.is_before(end) {
+                    let end = reader.delimited(end)?;
+                    visit(entry(reader, end, kind)?);
+                }
+            }
+            _ => {}
         }
-        Some(Self(fields))
-    }
+        Ok(())
+    })
+}
 
-    fn get(&self, number: u64) -> Option<Value<'a>> {
-        self.0.iter().find(|(it, _)| *it == number).map(|(_, value)| *value)
-    }
+/// Reads a `MeshSilence` of silence.proto or a `MeshEntry` of nflog.proto. Both number the fields below alike.
+fn entry(reader: &mut Reader<impl BufRead>, end: u64, kind: Kind) -> io::Result<Entry> {
+    let (mut key, mut updated, mut expires) = (DefaultHasher::new(), (0, 0), 0);
+    key.write_u8(kind as u8);
+    reader.message(end, |reader, field, value| match (field, value) {
+        (1, Value::Bytes { end }) => reader.message(end, |reader, field, value| {
+            match (field, value, kind) {
+                // The silence's id, or the notification's group key and receiver.
+                (1, Value::Bytes { end }, _) | (2, Value::Bytes { end }, Kind::Notification) => {
+                    key.write_u64(field);
+                    reader.chunks(end, |chunk| chunk.iter().for_each(|byte| key.write_u8(*byte)))
+                }
+                (5, Value::Bytes { end }, _) => timestamp(reader, end).map(|time| updated = time),
+                _ => Ok(()),
+            }
+        }),
+        (2, Value::Bytes { end }) => timestamp(reader, end).map(|(seconds, _)| expires = seconds),
+        _ => Ok(()),
+    })?;
+    let updated = updated.0.saturating_mul(1_000_000_000).saturating_add(updated.1);
+    Ok(Entry { kind, key: key.finish(), updated, expires })
+}
 
-    fn bytes(&self, number: u64) -> &'a [u8] {
-        self.get(number).and_then(Value::bytes).unwrap_or_default()
-    }
-
-    /// Returns seconds and nanoseconds.
-    fn time(&self, number: u64) -> Option<(i64, i64)> {
-        let time = Message::read(self.bytes(number))?;
-        let part = |number| time.get(number).and_then(Value::number).unwrap_or_default();
-        Some((part(1).cast_signed(), part(2).cast_signed()))
-    }
+/// Reads a `google.protobuf.Timestamp` as seconds and nanoseconds.
+fn timestamp(reader: &mut Reader<impl BufRead>, end: u64) -> io::Result<(i64, i64)> {
+    let mut time = (0, 0);
+    reader.message(end, |_, field, value| {
+        match (field, value) {
+            (1, Value::Number(seconds)) => time.0 = seconds.cast_signed(),
+            (2, Value::Number(nanoseconds)) => time.1 = nanoseconds.cast_signed(),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(time)
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
+    use std::io::ErrorKind;
+
     use base64ct::{Base64, Encoding};
 
     use super::*;
 
-    /// The answer of Alertmanager 0.25 on 127.0.0.1, with one silence.
-    const ANSWER: &str = "\
+    /// The response of Alertmanager 0.25 on 127.0.0.1, with one silence.
+    const RESPONSE: &str = "\
     CYKkQWxnbwCjQnVm2gDxAA0MIqXkTRo3wko5eUOmzJwArKrMKSNnCp0wdMowKeMmziFSQciQkUPqDwAAAVYlcTMmjBw3GNO8cROA\
     VJMyF0GRchKmTRldMGI0CaLkiJEaNYzgqDHECZYgOaLAaEJEiRQoSGiQgvJGDp1mIwyVsoixDIBRVua4MRWggICTABQUUDDAjRk2\
     CtDQnZOGjYQwYBRYUUDCjJkaOGgcHtNCRpgZNVrQCDPGTAvKOGK0gAFDBgwyY0DLyFFjjAQDEgKE0RBAjIYFCFpdipXNAARn0VI1\
     EWEAASBXmUg9UAFbNm3buHULCUBHSQDTvQF1myU8IA==";
 
-    #[test]
-    fn answer_of_alertmanager_is_read() {
-        let state = read(&Base64::decode_vec(ANSWER).unwrap()).unwrap();
-        let alive: Vec<_> = state.alive.iter().map(|(address, _)| address.to_string()).collect();
-        assert_eq!(alive, ["127.0.0.1:9094"]);
-        let silence = Key::Silence(b"ff584f5c-2a35-4acf-ac81-0020dcdc295c".to_vec());
-        // It ends in the year 2100, and is deleted after five days more.
-        assert_eq!(state.entries[&silence].expires, 4_102_444_800 + 5 * 86_400);
+    pub(crate) fn recorded_response() -> Vec<u8> {
+        Base64::decode_vec(RESPONSE).unwrap()
+    }
+
+    fn read(response: impl BufRead) -> io::Result<(Alive, Vec<Entry>)> {
+        let mut entries = Vec::new();
+        read_state(response, &mut |entry| entries.push(entry)).map(|alive| (alive, entries))
+    }
+
+    /// Encodes protobuf bytes with their length, and with a tag unless `field` is 0.
+    fn delimited(field: u8, bytes: &[u8]) -> Vec<u8> {
+        let (mut encoded, mut length) =
+            (Vec::from_iter((field > 0).then_some(field << 3 | 2)), bytes.len());
+        while length >= 0x80 {
+            encoded.push(length as u8 | 0x80);
+            length >>= 7;
+        }
+        [&encoded, &[length as u8][..], bytes].concat()
+    }
+
+    /// Returns an uncompressed response with one part, whose entries have these fields.
+    fn response(part: &[u8], entries: &[&[(u8, &[u8])]]) -> Vec<u8> {
+        let entry = |fields: &&[(u8, &[u8])]| {
+            let fields: Vec<_> = fields.iter().flat_map(|it| delimited(it.0, it.1)).collect();
+            delimited(0, &delimited(1, &fields))
+        };
+        let data: Vec<_> = entries.iter().flat_map(entry).collect();
+        let state = delimited(1, &[delimited(1, part), delimited(2, &data)].concat());
+        let length = (state.len() as u32).to_be_bytes();
+        [&b"\x06\x82\xa5Nodes\x00\xacUserStateLen\xce"[..], &length, &state].concat()
     }
 
     #[test]
-    fn damaged_answer_does_no_harm() {
-        let compressed = Base64::decode_vec(ANSWER).unwrap();
-        let fields = Reader(&compressed[1..]).structure().unwrap();
-        let plain = decompress(fields[&b"Buf"[..]].bytes().unwrap(), LIMIT).unwrap();
+    fn response_of_alertmanager_is_parsed_in_pieces_of_any_size() {
+        let response = recorded_response();
+        let (alive, entries) = read(&response[..]).unwrap();
+        let addresses: Vec<_> = alive.iter().map(|(address, _)| address.to_string()).collect();
+        assert_eq!(addresses, ["127.0.0.1:9094"]);
+        let [Entry { kind: Kind::Silence, updated: 1.., expires, .. }] = entries[..] else {
+            panic!("{entries:?}");
+        };
+        // It ends in the year 2100, and is retained for five days.
+        assert_eq!(expires, 4_102_444_800 + 5 * 86_400);
+        assert_eq!(read(BufReader::with_capacity(1, &response[..])).unwrap(), (alive, entries));
+    }
+
+    #[test]
+    fn truncated_response_is_not_called_malformed() {
+        let response = recorded_response();
+        // The last two bytes are LZW's end code.
+        for length in 0..response.len() - 2 {
+            let error = read(&response[..length]).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::UnexpectedEof, "{length} bytes");
+        }
+        assert_eq!(read(&b"HTTP/1.1 400"[..]).unwrap_err().kind(), ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn key_of_a_notification_includes_its_receiver() {
+        let entries: &[&[(u8, &[u8])]] = &[&[(1, b"id"), (2, b"a")], &[(1, b"id"), (2, b"b")]];
+        let keys = |part| {
+            let (_, entries) = read(&response(part, entries)[..]).unwrap();
+            entries.iter().map(|entry| entry.key).collect::<BTreeSet<_>>().len()
+        };
+        assert_eq!([keys(b"nfl"), keys(b"sil"), keys(b"new")], [2, 1, 0]);
+    }
+
+    #[test]
+    fn large_compressed_state_is_accepted() {
+        let plain = response(b"sil", &[&[(1, b"a"), (9, &vec![b'x'; 32 << 20])], &[(1, b"b")]]);
+        let payload = weezl::encode::Encoder::new(weezl::BitOrder::Lsb, 8).encode(&plain).unwrap();
+        let length = (payload.len() as u32).to_be_bytes();
+        let compressed = [&b"\x09\x82\xa4Algo\x00\xa3Buf\xdb"[..], &length, &payload].concat();
+        assert_eq!(read(&compressed[..]).unwrap().1.len(), 2);
+    }
+
+    #[test]
+    fn corrupt_response_does_not_panic() {
+        let compressed = recorded_response();
+        let mut reader = Reader::new(&compressed[1..]);
+        let (end, mut plain) = (compressed_payload(&mut reader).unwrap(), Vec::new());
+        io::copy(&mut Lzw::new(reader.into_stream(end)), &mut plain).unwrap();
         let mut random = fastrand::Rng::with_seed(1);
-        for whole in [compressed, plain] {
+        for valid in [compressed, plain] {
             for _ in 0..20_000 {
-                let mut damaged = whole.clone();
+                let mut corrupt = valid.clone();
                 for _ in 0..random.usize(1..4) {
-                    let at = random.usize(..damaged.len());
-                    damaged[at] = random.u8(..);
+                    corrupt[random.usize(..valid.len())] = random.u8(..);
                 }
-                damaged.truncate(random.usize(1..=2 * whole.len()));
-                let members = read(&damaged).map_or(0, |state| state.alive.len());
-                assert!(members <= 1, "{damaged:02x?}");
+                let members = read(&corrupt[..]).map_or(0, |(alive, _)| alive.len());
+                assert!(members <= 1, "{corrupt:02x?}");
             }
         }
-    }
-
-    #[test]
-    fn small_answer_with_a_large_content_is_refused() {
-        let zeros = vec![0; LIMIT + 1];
-        let compressed =
-            weezl::encode::Encoder::new(weezl::BitOrder::Lsb, 8).encode(&zeros).unwrap();
-        assert!(compressed.len() < 100_000);
-        assert_eq!(decompress(&compressed, LIMIT), None);
-        assert_eq!(decompress(&compressed, LIMIT + 1), Some(zeros));
     }
 }

@@ -1,118 +1,207 @@
-//! The encodings in an answer of Alertmanager: LZW, MessagePack and Protocol Buffers, as far as it uses them.
+//! Streaming decoders for the encodings in a push/pull response: LZW, MessagePack and Protocol Buffers.
 //!
-//! The bytes come from a peer: nothing here may panic, or use more memory than its limit.
+//! The bytes come from a peer. Nothing here may panic, or allocate by a length that the peer chooses.
 
-use std::collections::HashMap;
+use std::io::{self, BufRead, ErrorKind, Read};
 
 use weezl::decode::Decoder;
 use weezl::{BitOrder, LzwStatus};
 
-/// Decompresses `bytes`. Returns `None` if they are damaged, or longer than `limit` afterwards.
-pub(super) fn decompress(mut bytes: &[u8], limit: usize) -> Option<Vec<u8>> {
-    let mut decoder = Decoder::new(BitOrder::Lsb, 8);
-    let (mut plain, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
-    loop {
-        let done = decoder.decode_bytes(bytes, &mut buffer);
-        plain.extend_from_slice(buffer.get(..done.consumed_out)?);
-        bytes = bytes.get(done.consumed_in..)?;
-        match done.status {
-            _ if plain.len() > limit => return None,
-            Ok(LzwStatus::Done) => return Some(plain),
-            Ok(LzwStatus::Ok) => {}
-            _ => return None,
+/// MessagePack strings are truncated to this length. They hold field names, member names and addresses.
+const MAX_STRING_LEN: u64 = 255;
+
+pub(super) fn malformed() -> io::Error {
+    ErrorKind::InvalidData.into()
+}
+
+/// Decompresses the LZW variant of Go's `compress/lzw`.
+pub(super) struct Lzw<R> {
+    compressed: R,
+    decoder: Decoder,
+}
+
+impl<R> Lzw<R> {
+    pub(super) fn new(compressed: R) -> Self {
+        Self { compressed, decoder: Decoder::new(BitOrder::Lsb, 8) }
+    }
+}
+
+impl<R: BufRead> Read for Lzw<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while !self.decoder.has_ended() && !buffer.is_empty() {
+            let input = self.compressed.fill_buf()?;
+            let result = self.decoder.decode_bytes(input, buffer);
+            let is_exhausted = input.is_empty();
+            self.compressed.consume(result.consumed_in);
+            match result.status.map_err(|_| malformed())? {
+                _ if result.consumed_out > 0 => return Ok(result.consumed_out),
+                LzwStatus::NoProgress if is_exhausted => break,
+                LzwStatus::NoProgress if result.consumed_in == 0 => return Err(malformed()),
+                _ => {}
+            }
+        }
+        Ok(0)
+    }
+}
+
+/// The head of a value in either encoding. False and nil count as 0, strings and nested messages as bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Value {
+    Number(u64),
+    /// Bytes follow, up to this position of the stream.
+    Bytes {
+        end: u64,
+    },
+}
+
+/// Reads values from a stream. Fails with `UnexpectedEof` if it ends early, and with `InvalidData` on bad syntax.
+pub(super) struct Reader<R> {
+    stream: R,
+    position: u64,
+}
+
+impl<R: BufRead> Reader<R> {
+    pub(super) fn new(stream: R) -> Self {
+        Self { stream, position: 0 }
+    }
+
+    /// Returns the rest of the stream up to `end`.
+    pub(super) fn into_stream(self, end: u64) -> impl BufRead {
+        self.stream.take(end.saturating_sub(self.position))
+    }
+
+    /// Returns the position after `length` more bytes.
+    pub(super) fn end_of(&self, length: u64) -> io::Result<u64> {
+        self.position.checked_add(length).ok_or_else(malformed)
+    }
+
+    pub(super) fn is_before(&self, end: u64) -> bool {
+        self.position < end
+    }
+
+    pub(super) fn byte(&mut self) -> io::Result<u8> {
+        let byte = *self.stream.fill_buf()?.first().ok_or(ErrorKind::UnexpectedEof)?;
+        self.stream.consume(1);
+        self.position += 1;
+        Ok(byte)
+    }
+
+    /// Passes the bytes up to `end` to `visit`, in pieces of any size.
+    pub(super) fn chunks(&mut self, end: u64, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+        while let left @ 1.. = end.checked_sub(self.position).ok_or_else(malformed)? {
+            let buffered = self.stream.fill_buf()?;
+            let chunk = usize::try_from(left).ok().and_then(|left| buffered.get(..left));
+            let chunk = chunk.unwrap_or(buffered);
+            let length @ 1.. = chunk.len() else { return Err(ErrorKind::UnexpectedEof.into()) };
+            visit(chunk);
+            self.stream.consume(length);
+            self.position += length as u64;
+        }
+        Ok(())
+    }
+
+    pub(super) fn skip_to(&mut self, end: u64) -> io::Result<()> {
+        self.chunks(end, |_| {})
+    }
+
+    /// Returns the first [`MAX_STRING_LEN`] of the bytes up to `end`, and skips the rest.
+    pub(super) fn string(&mut self, end: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let kept_end = end.min(self.position.saturating_add(MAX_STRING_LEN));
+        self.chunks(kept_end, |chunk| bytes.extend(chunk))?;
+        self.skip_to(end).map(|()| bytes)
+    }
+
+    /// Reads the head of a MessagePack map, and returns its number of fields.
+    pub(super) fn map_len(&mut self) -> io::Result<u8> {
+        let head = self.byte()?;
+        if head & 0xf0 == 0x80 { Ok(head & 0x0f) } else { Err(malformed()) }
+    }
+
+    /// Reads the name of a field in a MessagePack map, and the head of its value.
+    pub(super) fn map_field(&mut self) -> io::Result<(Vec<u8>, Value)> {
+        let Value::Bytes { end } = self.msgpack_value()? else { return Err(malformed()) };
+        Ok((self.string(end)?, self.msgpack_value()?))
+    }
+
+    /// Calls `visit` for each field of a MessagePack map, and skips what it leaves unread.
+    pub(super) fn map(
+        &mut self,
+        mut visit: impl FnMut(&mut Self, &[u8], Value) -> io::Result<()>,
+    ) -> io::Result<()> {
+        for _ in 0..self.map_len()? {
+            let (name, value) = self.map_field()?;
+            visit(self, &name, value)?;
+            self.skip(value)?;
+        }
+        Ok(())
+    }
+
+    /// Calls `visit` for each field of the protobuf message that ends at `end`, and skips what it leaves unread.
+    pub(super) fn message(
+        &mut self,
+        end: u64,
+        mut visit: impl FnMut(&mut Self, u64, Value) -> io::Result<()>,
+    ) -> io::Result<()> {
+        while self.is_before(end) {
+            let tag = self.varint()?;
+            let value = match tag & 7 {
+                0 => Value::Number(self.varint()?),
+                1 => Value::Number(self.big_endian(8)?.swap_bytes()),
+                2 => Value::Bytes { end: self.delimited(end)? },
+                5 => Value::Number(self.big_endian(4)?.swap_bytes() >> 32),
+                _ => return Err(malformed()),
+            };
+            visit(self, tag >> 3, value)?;
+            self.skip(value)?;
+        }
+        // Fails if the last field has overrun the message.
+        self.skip_to(end)
+    }
+
+    /// Reads a protobuf length prefix, and returns where its bytes end. They must fit before `limit`.
+    pub(super) fn delimited(&mut self, limit: u64) -> io::Result<u64> {
+        let length = self.varint()?;
+        Some(self.end_of(length)?).filter(|end| *end <= limit).ok_or_else(malformed)
+    }
+
+    /// Skips the unread bytes of a value.
+    pub(super) fn skip(&mut self, value: Value) -> io::Result<()> {
+        match value {
+            Value::Number(_) => Ok(()),
+            Value::Bytes { end } => self.skip_to(end),
         }
     }
-}
 
-/// A value of a field. Strings count as bytes, false and nothing as 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
-}
-
-impl<'a> Value<'a> {
-    pub(super) fn number(self) -> Option<u64> {
-        if let Self::Number(number) = self { Some(number) } else { None }
-    }
-
-    pub(super) fn bytes(self) -> Option<&'a [u8]> {
-        if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
-    }
-}
-
-/// Bytes that are read from their beginning. Each function returns `None` if too few are left, or others are expected.
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
-
-impl<'a> Reader<'a> {
-    pub(super) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    pub(super) fn byte(&mut self) -> Option<u8> {
-        self.take(1)?.first().copied()
-    }
-
-    /// Reads a number of some bytes, the most significant one first.
-    fn number(&mut self, length: usize) -> Option<u64> {
-        Some(self.take(length)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
-    }
-
-    /// Reads a structure in MessagePack, which is a map with the names of its fields.
-    pub(super) fn structure(&mut self) -> Option<HashMap<&'a [u8], Value<'a>>> {
-        let count = self.byte().filter(|first| first & 0xf0 == 0x80)? & 0x0f;
-        (0..count).map(|_| Some((self.value()?.bytes()?, self.value()?))).collect()
-    }
-
-    /// Reads a value in MessagePack.
-    fn value(&mut self) -> Option<Value<'a>> {
+    fn msgpack_value(&mut self) -> io::Result<Value> {
         let length = match self.byte()? {
-            small @ ..0x80 => return Some(Value::Number(small.into())),
-            0xc0 | 0xc2 => return Some(Value::Number(0)),
-            0xc3 => return Some(Value::Number(1)),
-            // With and without a sign: a negative number would be refused as too large.
-            number @ 0xcc..=0xd3 => {
-                return self.number(1 << (number & 3)).map(Value::Number);
-            }
+            small @ ..0x80 => return Ok(Value::Number(small.into())),
+            0xc0 | 0xc2 => return Ok(Value::Number(0)),
+            0xc3 => return Ok(Value::Number(1)),
+            // Signed or unsigned: memberlist sends no negative number.
+            head @ 0xcc..=0xd3 => return self.big_endian(1 << (head & 3)).map(Value::Number),
             short @ 0xa0..0xc0 => u64::from(short & 0x1f),
-            0xc4 | 0xd9 => self.number(1)?,
-            0xc5 | 0xda => self.number(2)?,
-            0xc6 | 0xdb => self.number(4)?,
-            _ => return None,
+            0xc4 | 0xd9 => self.big_endian(1)?,
+            0xc5 | 0xda => self.big_endian(2)?,
+            0xc6 | 0xdb => self.big_endian(4)?,
+            _ => return Err(malformed()),
         };
-        self.take(length.try_into().ok()?).map(Value::Bytes)
+        Ok(Value::Bytes { end: self.end_of(length)? })
     }
 
-    /// Reads the field of a message in Protocol Buffers, with its number.
-    pub(super) fn field(&mut self) -> Option<(u64, Value<'a>)> {
-        let key = self.varint()?;
-        let value = match key & 7 {
-            0 => Value::Number(self.varint()?),
-            1 => Value::Bytes(self.take(8)?),
-            2 => Value::Bytes(self.with_length()?),
-            5 => Value::Bytes(self.take(4)?),
-            _ => return None,
-        };
-        Some((key >> 3, value))
+    fn big_endian(&mut self, length: u8) -> io::Result<u64> {
+        (0..length).try_fold(0, |number, _| Ok(number << 8 | u64::from(self.byte()?)))
     }
 
-    /// Reads bytes in Protocol Buffers, behind their length.
-    pub(super) fn with_length(&mut self) -> Option<&'a [u8]> {
-        let length = self.varint()?.try_into().ok()?;
-        self.take(length)
-    }
-
-    fn varint(&mut self) -> Option<u64> {
+    fn varint(&mut self) -> io::Result<u64> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
             number |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
-                return Some(number);
+                return Ok(number);
             }
         }
-        None
+        Err(malformed())
     }
 }

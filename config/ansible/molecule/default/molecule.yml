@@ -10,6 +10,8 @@ ansible:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/inventory.yml
         - --extra-vars=hushwire_package=${HUSHWIRE_PACKAGE}
+        # These machines have no Prometheus.
+        - --extra-vars=alert_resend_seconds=15
   env:
     ANSIBLE_ROLES_PATH: ${MOLECULE_PROJECT_DIRECTORY}/roles
   playbooks:

@@ -3,8 +3,10 @@
 //! Nothing in hushwire uses them. An old path below a module that still exists is re-exported in that module.
 
 #[doc(hidden)]
+pub mod members;
+
+#[doc(hidden)]
 pub use crate::{
-    alertmanager::memberlist as members,
     cli::commands,
     container::{driver as docker, engine as containers},
     control::{listener, metrics, uapi},

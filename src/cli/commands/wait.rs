@@ -2,23 +2,21 @@
 //!
 //! It polls the control socket, so that a running hushwire needs no list of waiting clients.
 
-mod cluster;
-
 use std::io::Write;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::{Environment, Failure, interface_name, unanswered};
+use super::{Environment, Failure, interface_name, read_or_kept, remark, unanswered};
+use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::Wait;
 use crate::cli::additions::WaitOptions;
+use crate::config;
 use crate::control::uapi::fetch_status_within;
+use crate::doctor::OverlayNetns;
 use crate::health::status::{PeerStatus, Status};
-use cluster::Cluster;
 
 /// Time between two requests. It is short against the 0.5 s after which a probe of memberlist fails.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The same between two questions to the Alertmanagers, which answer with all that they have.
-const CLUSTER_INTERVAL: Duration = Duration::from_millis(500);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[allow(clippy::disallowed_methods, reason = "this command measures its own timeout")]
@@ -29,9 +27,11 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
-    let (started, timeout) = (Instant::now(), arguments.timeout.unwrap_or(DEFAULT_TIMEOUT));
+    let resend = options.alert_resend.unwrap_or_default();
+    let timeout = arguments.timeout.unwrap_or(DEFAULT_TIMEOUT.saturating_add(resend));
+    let started = Instant::now();
     let left = || timeout.saturating_sub(started.elapsed());
-    let mut cluster = None;
+    let (mut cluster, mut progress) = (None, Progress::default());
     loop {
         // The last request is sent when no time is left, and needs some as well.
         let reply = fetch_status_within(&interface, left().max(INTERVAL));
@@ -46,16 +46,22 @@ pub(super) fn run(
                 continue;
             }
         };
-        let (mut missing, mut interval) = (missing(&status, arguments.peers), INTERVAL);
+        let missing = missing(&status, arguments.peers);
         if missing.is_empty() && arguments.cluster {
             let cluster = match &mut cluster {
                 Some(cluster) => cluster,
-                none => none.insert(Cluster::new(&status, options.label.clone(), environment)?),
+                none => none.insert(convergence(&status, options, environment)?),
             };
-            missing = cluster.look(&status, left())?;
-            interval = CLUSTER_INTERVAL;
+            let next = poll(cluster, &status, left())?;
+            // A member that has responded before is not to blame if the timeout interrupts it.
+            if !(next.is_cut_short && progress.is_complete) {
+                progress = next;
+            }
+        } else {
+            progress = Progress { missing, pause: INTERVAL, ..Progress::default() };
         }
-        if missing.is_empty() {
+        if progress.missing.is_empty() {
+            progress.unchecked.iter().for_each(|what| remark(format!("not checked: {what}")));
             let up = status.peers.iter().filter(|peer| peer.up).count();
             write!(out, "{interface} is up; {up} of {} peers are up", status.peers.len())?;
             if arguments.cluster {
@@ -68,11 +74,35 @@ pub(super) fn run(
             return Err(Failure::failed(format_args!(
                 "{interface} is not ready after {} s: {}",
                 timeout.as_secs_f64(),
-                missing.join("; ")
+                progress.missing.join("; ")
             )));
         }
-        sleep(interval.min(left));
+        sleep(progress.pause.min(left));
     }
+}
+
+/// Starts the cluster checks with the configuration of the running hushwire.
+fn convergence(
+    status: &Status,
+    options: &WaitOptions,
+    environment: &Environment,
+) -> Result<Convergence, Failure> {
+    let Some(running) = &status.configuration else {
+        let text = "--cluster needs a configuration file, and this interface has none";
+        return Err(Failure::failed(text));
+    };
+    let parse = |text: &str| config::parse(text, &running.path, &environment.config);
+    let (config, _) = read_or_kept(&running.path, environment, parse)?;
+    Ok(Convergence::new(config, options.label.clone(), options.alert_resend.unwrap_or_default()))
+}
+
+fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Progress, Failure> {
+    let netns = OverlayNetns::of(&status.interface, Some(cluster.config()));
+    let progress = netns.inside(|| cluster.poll(status, left)).map_err(|error| {
+        let text = "cannot ask Alertmanager in the network namespace of the interface";
+        Failure::failed(format_args!("{text}: {error}; run this as root"))
+    })?;
+    progress.map_err(Failure::failed)
 }
 
 /// Returns the conditions that are not met yet: the interface is up, and this many peers are up.

@@ -1,0 +1,109 @@
+//! Checks that all members reach each other: by their member lists, and by the tunnel between each pair.
+//!
+//! The lists alone do not prove it. memberlist probes through a third member, so two members that cannot reach each other
+//! stay listed until that third one restarts.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use crate::alertmanager::memberlist::{Alive, Member};
+use crate::health::cluster::Machine;
+
+/// Returns how the member lists differ.
+pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
+    let mut differences = Vec::new();
+    // Each member lists itself, so equal lists are complete.
+    let all: BTreeSet<_> = lists.iter().flat_map(|(_, alive)| *alive).collect();
+    let label = |address: SocketAddr| {
+        let known = lists.iter().find(|(it, _)| it.address == address);
+        known.map_or_else(|| address.to_string(), |(it, _)| it.name.clone())
+    };
+    for (Member { name, address }, alive) in lists {
+        let others = all.iter().filter(|(it, _)| it != address);
+        let missing = others.filter(|it| !alive.contains(it)).map(|(it, _)| label(*it));
+        // A killed Alertmanager stays listed under its old name for some seconds.
+        let neighbours = alive.iter().zip(alive.iter().skip(1));
+        let former = neighbours.filter(|(a, b)| a.0 == b.0).map(|((it, _), _)| label(*it));
+        for (others, what) in [
+            (missing.collect::<BTreeSet<_>>(), "does not list"),
+            (former.collect(), "still lists the former one of"),
+        ] {
+            if !others.is_empty() {
+                let others = Vec::from_iter(others).join(" and ");
+                differences.push(format!("{name}'s Alertmanager {what} {others}"));
+            }
+        }
+    }
+    differences
+}
+
+/// The pairs of machines whose tunnel is not known to carry gossip.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Pairs {
+    pub(super) broken: Vec<String>,
+    /// Neither end has reported, as before version 0.3.
+    pub(super) unknown: Vec<String>,
+}
+
+/// Judges each pair of machines by the reports of both ends.
+pub(super) fn pairs(machines: &[&Machine]) -> Pairs {
+    let mut pairs = Pairs::default();
+    for (index, a) in machines.iter().enumerate() {
+        for b in &machines[index + 1..] {
+            let both = format!("{} and {}", a.label(), b.label());
+            let views: Vec<_> = a.view_of(b).into_iter().chain(b.view_of(a)).collect();
+            let is_down = views.iter().any(|view| view.down_for.is_some());
+            if is_down || a.hears(b) == Some(false) || b.hears(a) == Some(false) {
+                pairs.broken.push(format!("the tunnel between {both} is down"));
+            } else if views.iter().filter_map(|view| view.trouble).any(|it| it.is_host_firewall()) {
+                pairs.broken.push(format!("a host firewall drops gossip between {both}"));
+            } else if views.is_empty() {
+                pairs.unknown.push(both);
+            }
+        }
+    }
+    pairs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::members;
+    use super::*;
+    use crate::health::cluster::Cluster;
+    use crate::health::cluster::tests::{numbered, say};
+    use crate::tunnel::Trouble;
+
+    #[test]
+    fn restarted_member_must_replace_its_old_name_in_all_lists() {
+        let members = members(2);
+        let differences = |names: [&[u8]; 2]| {
+            let lists = names.map(|names| {
+                let second = names.iter().map(|name| (members[1].address, vec![*name]));
+                second.chain([(members[0].address, vec![1])]).collect::<Alive>()
+            });
+            list_differences(&Vec::from_iter(members.iter().zip(&lists)))
+        };
+        assert_eq!(differences([&[2], &[3]]), ["machine1's Alertmanager does not list machine2"]);
+        assert_eq!(
+            differences([&[2, 3], &[3]]),
+            ["machine1's Alertmanager still lists the former one of machine2"]
+        );
+        assert_eq!(differences([&[3], &[3]]), [""; 0]);
+    }
+
+    #[test]
+    fn report_of_one_end_decides_a_pair() {
+        let judge = |cluster: &Cluster| pairs(&Vec::from_iter(&cluster.machines));
+        let mut cluster = numbered(3);
+        cluster.machines[2].report = None;
+        assert_eq!(judge(&cluster), Pairs::default());
+        say(&mut cluster, 2, 3, Trouble::Silent);
+        assert_eq!(judge(&cluster).broken, ["the tunnel between machine2 and machine3 is down"]);
+        say(&mut cluster, 2, 3, Trouble::FirewallIn);
+        let firewall = ["a host firewall drops gossip between machine2 and machine3"];
+        assert_eq!(judge(&cluster).broken, firewall);
+        cluster.machines[1].report = None;
+        let unknown = vec!["machine2 and machine3".to_owned()];
+        assert_eq!(judge(&cluster), Pairs { broken: vec![], unknown });
+    }
+}

@@ -1,0 +1,285 @@
+//! Decides whether the next Alertmanager may restart, for `hushwire wait --cluster`.
+//!
+//! That holds when all members reach each other ([`connectivity`]), have the same silences and notifications
+//! ([`replication`]), and can notify ([`warmup`]). The checks change nothing in the cluster.
+
+pub(crate) mod connectivity;
+mod replication;
+mod warmup;
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use replication::Replication;
+use warmup::{Api, Local, Warmup};
+
+use super::api;
+use super::listeners::{self, Listener, Program};
+use super::memberlist::{self, Alive, Error, Member};
+use crate::config::Config;
+use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::health::cluster::Machine;
+use crate::health::status::{PeerStatus, Status};
+
+/// Bounds for the time of one exchange. The upper one is three times what Alertmanager allows its peers.
+const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bounds for the pause between polls. Each poll makes every member serialize its full state.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Alertmanager's defaults. It settles after five polls, ten gossip intervals apart.
+const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+const SETTLE_INTERVALS: u32 = 50;
+
+/// The result of one poll.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The conditions that are not met.
+    pub(crate) missing: Vec<String>,
+    /// What could not be checked.
+    pub(crate) unchecked: Vec<String>,
+    /// True if a member was still busy when the time of the command ran out.
+    pub(crate) is_cut_short: bool,
+    /// True if every member has sent its state.
+    pub(crate) is_complete: bool,
+    /// The time until the next poll.
+    pub(crate) pause: Duration,
+}
+
+/// The state of the checks, across polls.
+pub(crate) struct Convergence {
+    config: Config,
+    /// The cluster label, if the user has given one.
+    label: Option<String>,
+    replication: Replication,
+    warmup: Warmup,
+}
+
+impl Convergence {
+    /// `resend` is how long each member must have run, so that Prometheus has resent its alerts.
+    pub(crate) fn new(config: Config, label: Option<String>, resend: Duration) -> Self {
+        Self { config, label, replication: Replication::default(), warmup: Warmup::new(resend) }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Checks the cluster once. Must be called in the network namespace of the interface.
+    ///
+    /// # Errors
+    /// Waiting cannot help: there is no member, or the gossip uses TLS.
+    pub(crate) fn poll(&mut self, status: &Status, left: Duration) -> Result<Progress, String> {
+        let (members, mut missing) = self.members(status);
+        if members.is_empty() && missing.is_empty() {
+            return Err(format!(
+                "no machine in {} has an Alertmanager",
+                self.config.path.display()
+            ));
+        }
+        let listeners = listeners::all();
+        let own = self.own_address();
+        let program = own.and_then(|own| listeners::owner(&listeners, own));
+        let label = self.label(program, &status.interface.name)?;
+        let local = own.map(|own| local(&listeners, own));
+
+        if !missing.is_empty() {
+            self.replication = Replication::default();
+        }
+        let (timeout, mut results) =
+            (left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT), vec![]);
+        let lacking = self.replication.missing(&members, status.time as i64, |visit| {
+            let label = label.as_deref().unwrap_or_default();
+            results = memberlist::fetch_states(&members, label, timeout, visit);
+            results.iter().all(Result::is_ok)
+        });
+        let is_complete = lacking.is_some();
+        let is_cut_short = left < MAX_POLL_INTERVAL && results.iter().any(is_timeout);
+        let mut lists = Vec::new();
+        for (member, result) in members.iter().zip(&results) {
+            match result {
+                Ok(alive) => lists.push((member, alive)),
+                Err(error) => missing.push(describe(member, error, label.as_deref(), timeout)),
+            }
+        }
+        missing.extend(self.strays(&lists, &listeners));
+        let mut differences = connectivity::list_differences(&lists);
+        differences.extend(lacking.into_iter().flatten());
+        // Each line begins with the name of its member.
+        differences.sort_by_key(|line| line.split([' ', '\'']).next().map(str::to_owned));
+        missing.extend(differences);
+
+        let pairs = self.pairs(&members, &status.interface.name);
+        missing.extend(pairs.broken);
+        let unknown = pairs.unknown.iter();
+        let mut unchecked: Vec<_> =
+            unknown.map(|both| format!("the tunnel between {both}: neither reports")).collect();
+        if local.as_ref().is_some_and(|it| !matches!(it.api, Api::Ready | Api::Settling)) {
+            unchecked.push("Alertmanager's `ready`: its API is not readable".to_owned());
+        }
+
+        let pending =
+            self.warmup.pending(status.time, &lists, local.as_ref(), settle_time(program));
+        let idle = pending.iter().map(|it| it.left).min().filter(|_| missing.is_empty());
+        let pause = idle.unwrap_or_default().clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+        missing.extend(pending.into_iter().map(|it| it.text));
+        Ok(Progress { missing, unchecked, is_cut_short, is_complete, pause })
+    }
+
+    /// Returns the gossip address of the Alertmanager on this machine.
+    fn own_address(&self) -> Option<SocketAddr> {
+        let ip = self.config.own_address().filter(|_| self.config.interface.has_alertmanager)?;
+        Some(SocketAddr::new(ip, self.config.gossip_port()))
+    }
+
+    /// Returns the members that can be queried, and why the others cannot.
+    fn members(&self, status: &Status) -> (Vec<Member>, Vec<String>) {
+        let config = &self.config;
+        let name = config.interface.machine.as_deref().unwrap_or("this machine").to_owned();
+        let mut members =
+            Vec::from_iter(self.own_address().map(|address| Member { name, address }));
+        let mut missing = Vec::new();
+        for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
+            let name = peer.name.clone().unwrap_or_else(|| peer.public_key.to_string());
+            let is_same =
+                |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
+            match (status.peers.iter().find(is_same), config.address_of(peer)) {
+                (None, _) => missing.push(format!(
+                    "the running hushwire does not know {name}, which is in the file: run `hushwire reload`"
+                )),
+                (Some(peer), _) if !peer.up => {
+                    missing.push(format!("{name} is {}", peer.describe(status.time)));
+                }
+                (_, Some(ip)) => {
+                    members.push(Member { name, address: (ip, config.gossip_port()).into() });
+                }
+                // `hushwire alertmanager-flags` leaves it out as well.
+                (_, None) => {}
+            }
+        }
+        (members, missing)
+    }
+
+    /// Returns the cluster label: the user's, that on the local Alertmanager's command line, or that in its gossip.
+    fn label(&self, program: Option<&Program>, interface: &str) -> Result<Option<String>, String> {
+        let flag = |name| program.map(|it| it.flag(name).unwrap_or_default());
+        if flag("--cluster.tls-config").is_some_and(|file| !file.is_empty()) {
+            let text = "Alertmanager has --cluster.tls-config, so that only members with a certificate can ask it";
+            return Err(text.to_owned());
+        }
+        Ok(self
+            .label
+            .clone()
+            .or_else(|| flag("--cluster.label"))
+            .or_else(|| fetch_label(interface)))
+    }
+
+    /// Names the members outside the overlay, unless the local Alertmanager listens on all addresses, as in a migration.
+    fn strays(&self, lists: &[(&Member, &Alive)], listeners: &[Listener]) -> Vec<String> {
+        let is_wildcard =
+            |it: SocketAddr| it.ip().is_unspecified() && it.port() == self.config.gossip_port();
+        if listeners.iter().any(|it| is_wildcard(it.address)) {
+            return Vec::new();
+        }
+        let all = lists.iter().flat_map(|(_, alive)| *alive).map(|(address, _)| address);
+        let strays: BTreeSet<_> = all.filter(|it| !self.config.is_in_overlay(it.ip())).collect();
+        strays.iter().map(|address| format!("member {address} is outside the overlay")).collect()
+    }
+
+    /// Queries the machines of these members for the state of their tunnels.
+    fn pairs(&self, members: &[Member], interface: &str) -> connectivity::Pairs {
+        let is_member = |machine: &&Machine| {
+            let Ok(key) = machine.public_key.parse() else { return false };
+            let ip = match self.config.peers.iter().find(|peer| peer.has_key(&key)) {
+                Some(peer) => self.config.address_of(peer),
+                None if self.config.interface.public_key == Some(key) => self.config.own_address(),
+                None => None,
+            };
+            members.iter().any(|member| Some(member.address.ip()) == ip)
+        };
+        let query = || match fetch_cluster(interface) {
+            Ok(cluster) => {
+                connectivity::pairs(&Vec::from_iter(cluster.machines.iter().filter(is_member)))
+            }
+            Err(_) => connectivity::Pairs { broken: vec![], unknown: vec!["the peers".to_owned()] },
+        };
+        // A report can be lost or late.
+        Some(query()).filter(|pairs| pairs.unknown.is_empty()).unwrap_or_else(query)
+    }
+}
+
+fn local(listeners: &[Listener], address: SocketAddr) -> Local {
+    let program = listeners::owner(listeners, address);
+    let api = match api::find(listeners, program, address.port()) {
+        Ok(api) if api.cluster.status == "settling" => Api::Settling,
+        Ok(api) if api.cluster.status == "ready" => Api::Ready,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Api::Protected,
+        _ if program.is_some() => Api::Silent,
+        _ => Api::NotFound,
+    };
+    Local { address, api, age: program.and_then(Program::age) }
+}
+
+/// Returns the time that an Alertmanager with the flags of the local one takes to settle.
+fn settle_time(program: Option<&Program>) -> Duration {
+    let flag = |name, default| program.and_then(|it| it.duration(name)).unwrap_or(default);
+    let interval = flag("--cluster.gossip-interval", GOSSIP_INTERVAL);
+    interval.saturating_mul(SETTLE_INTERVALS).min(flag("--cluster.settle-timeout", SETTLE_TIMEOUT))
+}
+
+fn is_timeout(result: &Result<Alive, Error>) -> bool {
+    match result {
+        Err(Error::Connect(error) | Error::Truncated(error)) => error.kind() == ErrorKind::TimedOut,
+        _ => matches!(result, Err(Error::Timeout)),
+    }
+}
+
+fn describe(member: &Member, error: &Error, label: Option<&str>, timeout: Duration) -> String {
+    let (Member { name, address }, seconds) = (member, timeout.as_secs_f64().round());
+    let observed = match error {
+        Error::Connect(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            return format!("{name}: nothing listens on {address}");
+        }
+        Error::Connect(error) if error.kind() == ErrorKind::TimedOut => "does not answer".into(),
+        Error::Connect(error) => format!("cannot be reached: {error}"),
+        Error::Timeout => format!("accepts the connection, but sends nothing within {seconds} s"),
+        Error::Truncated(error) if error.kind() == ErrorKind::TimedOut => {
+            format!("is still sending its state after {seconds} s")
+        }
+        Error::Truncated(_) => "closes the connection in the middle of its state".into(),
+        Error::Tls => "speaks TLS (--cluster.tls-config), and cannot be queried".into(),
+        Error::Malformed => "responds, but not with Alertmanager's gossip protocol".into(),
+        Error::Closed => match label {
+            None => {
+                "closes the connection without a response (with a --cluster.label, pass --label)"
+                    .into()
+            }
+            Some("") => {
+                "closes the connection without a response, as it does if it has a --cluster.label"
+                    .into()
+            }
+            Some(label) => format!(
+                "closes the connection without a response, as it does if its --cluster.label is not {label:?}"
+            ),
+        },
+    };
+    format!("{name}: {address} {observed}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns machine1, machine2 and so on.
+    pub(super) fn members(count: usize) -> Vec<Member> {
+        let member = |number| Member {
+            name: format!("machine{number}"),
+            address: ([10, 99, 0, number], 9094).into(),
+        };
+        (1..=count as u8).map(member).collect()
+    }
+}

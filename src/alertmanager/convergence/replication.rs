@@ -1,0 +1,228 @@
+//! Checks that every member has every silence and notification, in bounded memory.
+//!
+//! New entries are always on their way to some member. So a first pass records a baseline, and later passes check that
+//! each member has caught up with it. A state that exceeds [`MAX_ENTRIES`] is compared one key range at a time.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::RangeInclusive;
+use std::sync::{Mutex, PoisonError};
+
+use crate::alertmanager::memberlist::{Entry, Kind, Member};
+
+/// The entries in one baseline, at about 40 bytes each.
+const MAX_ENTRIES: usize = 200_000;
+/// Entries that expire within this many seconds are ignored: each member deletes them by its own clock.
+const CLOCK_MARGIN: i64 = 60;
+
+/// Receives an entry and the index of the member that has it.
+pub(super) type Visit<'a> = &'a (dyn Fn(usize, Entry) + Sync);
+
+/// The comparison of the members' states, across polls.
+#[derive(Default)]
+pub(super) struct Replication {
+    /// Present while some member lags behind it.
+    baseline: Option<Baseline>,
+}
+
+impl Replication {
+    /// Returns what each member lacks at the Unix time `now`.
+    ///
+    /// `pass` streams the entries of all members, and returns false if one has failed. Then the result is `None`.
+    pub(super) fn missing(
+        &mut self,
+        members: &[Member],
+        now: i64,
+        mut pass: impl FnMut(Visit<'_>) -> bool,
+    ) -> Option<Vec<String>> {
+        let horizon = now + CLOCK_MARGIN;
+        // A failed pass drops the baseline: a member that was away may return with other entries.
+        let (mut baseline, mut first_key) = (self.baseline.take(), 0);
+        loop {
+            let current = match baseline.take() {
+                Some(baseline) => baseline,
+                None => match Baseline::record(members.len(), first_key, horizon, &mut pass)? {
+                    (_, Checksums::Equal) => return Some(Vec::new()),
+                    (baseline, Checksums::Different) => baseline,
+                },
+            };
+            let missing = current.compare(members, horizon, &mut pass)?;
+            if !missing.is_empty() {
+                self.baseline = Some(current);
+                return Some(missing);
+            }
+            let Some(next) = current.keys.end().checked_add(1) else { return Some(Vec::new()) };
+            first_key = next;
+        }
+    }
+}
+
+/// The newest version of each entry in a range of keys.
+struct Baseline {
+    keys: RangeInclusive<u64>,
+    entries: BTreeMap<u64, Newest>,
+}
+
+struct Newest {
+    updated: i64,
+    expires: u32,
+    /// The index of a member that has this version.
+    holder: u16,
+    kind: Kind,
+}
+
+/// Whether all members had identical entries, which spares the second pass.
+enum Checksums {
+    Equal,
+    Different,
+}
+
+/// Numbers of entries, by kind and holder.
+type Counts = BTreeMap<(Kind, u16), usize>;
+
+impl Baseline {
+    fn record(
+        members: usize,
+        first_key: u64,
+        horizon: i64,
+        pass: &mut impl FnMut(Visit<'_>) -> bool,
+    ) -> Option<(Self, Checksums)> {
+        let empty = Self { keys: first_key..=u64::MAX, entries: BTreeMap::new() };
+        let (baseline, sums) =
+            fold(pass, (empty, vec![0_u64; members]), |(baseline, sums), member, entry| {
+                if entry.expires > horizon {
+                    let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(entry);
+                    sums[member] = sums[member].wrapping_add(digest);
+                    baseline.insert(member as u16, entry);
+                }
+            })?;
+        let are_equal = sums.iter().all(|sum| *sum == sums[0]);
+        Some((baseline, if are_equal { Checksums::Equal } else { Checksums::Different }))
+    }
+
+    fn insert(&mut self, holder: u16, Entry { kind, key, updated, expires }: Entry) {
+        // The holder breaks ties, so that the order of arrival does not matter.
+        let is_newer = |old: &Newest| (updated, holder) > (old.updated, old.holder);
+        if !self.keys.contains(&key) || !self.entries.get(&key).is_none_or(is_newer) {
+            return;
+        }
+        let expires = expires.try_into().unwrap_or(u32::MAX);
+        self.entries.insert(key, Newest { updated, expires, holder, kind });
+        if self.entries.len() > MAX_ENTRIES
+            && let Some((evicted, _)) = self.entries.pop_last()
+        {
+            self.keys = *self.keys.start()..=evicted - 1;
+        }
+    }
+
+    fn compare(
+        &self,
+        members: &[Member],
+        horizon: i64,
+        pass: &mut impl FnMut(Visit<'_>) -> bool,
+    ) -> Option<Vec<String>> {
+        let is_due = |it: &&Newest| i64::from(it.expires) > horizon;
+        let mut all = Counts::new();
+        for newest in self.entries.values().filter(is_due) {
+            *all.entry((newest.kind, newest.holder)).or_default() += 1;
+        }
+        let lacking = fold(pass, vec![all; members.len()], |lacking, member, entry| {
+            if let Some(newest) = self.entries.get(&entry.key).filter(is_due)
+                && entry.updated >= newest.updated
+                && let Some(count) = lacking[member].get_mut(&(newest.kind, newest.holder))
+            {
+                *count = count.saturating_sub(1);
+            }
+        })?;
+        let describe = |(member, counts)| {
+            [Kind::Silence, Kind::Notification].map(|kind| describe(member, kind, counts, members))
+        };
+        Some(members.iter().zip(&lacking).flat_map(describe).flatten().collect())
+    }
+}
+
+/// Runs one pass, and accumulates its entries in `state`.
+fn fold<T: Send>(
+    pass: &mut impl FnMut(Visit<'_>) -> bool,
+    state: T,
+    step: impl Fn(&mut T, usize, Entry) + Sync,
+) -> Option<T> {
+    let state = Mutex::new(state);
+    let is_complete = pass(&|member, entry| {
+        step(&mut state.lock().unwrap_or_else(PoisonError::into_inner), member, entry);
+    });
+    state.into_inner().ok().filter(|_| is_complete)
+}
+
+fn describe(member: &Member, kind: Kind, lacking: &Counts, members: &[Member]) -> Option<String> {
+    let (mut total, mut holders) = (0, Vec::new());
+    for ((_, holder), count) in lacking.iter().filter(|(it, count)| it.0 == kind && **count > 0) {
+        total += count;
+        holders.push(members.get(usize::from(*holder))?.name.as_str());
+    }
+    let noun = if kind == Kind::Silence { "silence" } else { "notification" };
+    let plural = if total == 1 { "" } else { "s" };
+    let verb = if holders.len() == 1 { "has" } else { "have" };
+    let (name, holders) = (&member.name, holders.join(" and "));
+    (total > 0).then(|| format!("{name} lacks {total} {noun}{plural} that {holders} {verb}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::members;
+    use super::*;
+
+    fn silence(key: u64, updated: i64, expires: i64) -> Entry {
+        Entry { kind: Kind::Silence, key, updated, expires }
+    }
+
+    /// Returns what is missing at time 500, and the number of passes.
+    fn poll(replication: &mut Replication, states: &[&[Entry]]) -> (Vec<String>, usize) {
+        let mut passes = 0;
+        let missing = replication.missing(&members(states.len()), 500, |visit| {
+            for (member, state) in states.iter().enumerate() {
+                state.iter().for_each(|entry| visit(member, *entry));
+            }
+            passes += 1;
+            true
+        });
+        (missing.unwrap(), passes)
+    }
+
+    #[test]
+    fn new_and_expiring_entries_may_differ() {
+        let [one, two, new] = [1, 2, 4].map(|key| silence(key, 1, 1000));
+        let replication = &mut Replication::default();
+        assert_eq!(
+            poll(replication, &[&[one], &[two, silence(3, 1, 500)]]).0,
+            [
+                "machine1 lacks 1 silence that machine2 has",
+                "machine2 lacks 1 silence that machine1 has"
+            ]
+        );
+        assert_eq!(poll(replication, &[&[one, two], &[one, two, new]]), (vec![], 1));
+    }
+
+    #[test]
+    fn outdated_version_counts_as_missing() {
+        let notification = Entry { kind: Kind::Notification, ..silence(2, 1, 1000) };
+        let states: [&[_]; 2] = [&[silence(1, 1, 1000)], &[silence(1, 2, 1000), notification]];
+        assert_eq!(
+            poll(&mut Replication::default(), &states).0,
+            [
+                "machine1 lacks 1 silence that machine2 has",
+                "machine1 lacks 1 notification that machine2 has"
+            ]
+        );
+    }
+
+    #[test]
+    fn state_beyond_the_limit_is_compared_completely() {
+        let all: Vec<_> = (0..MAX_ENTRIES as u64 + 10).map(|key| silence(key, 1, 1000)).collect();
+        let replication = &mut Replication::default();
+        let (missing, _) = poll(replication, &[&all, &all[..all.len() - 1]]);
+        assert_eq!(missing, ["machine2 lacks 1 silence that machine1 has"]);
+        assert_eq!(replication.baseline.take().unwrap().entries.len(), 10);
+        assert_eq!(poll(replication, &[&all, &all]), (vec![], 1));
+    }
+}
