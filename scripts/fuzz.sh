@@ -7,7 +7,7 @@
 set -euo pipefail
 
 readonly USAGE='usage: scripts/fuzz.sh [SECONDS [TARGET...]]'
-readonly TARGETS=(datagrams control_socket configuration packets questions offload)
+readonly TARGETS=(datagrams control_socket configuration packets questions offload memberlist dns)
 # A counter for each edge, a table of the edges, and the operands of comparisons.
 readonly COVERAGE='-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4
   -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table
@@ -81,7 +81,7 @@ max_len() {
   case $1 in
     control_socket) echo 12000 ;;
     configuration) echo 4096 ;;
-    packets) echo 1024 ;;
+    packets | memberlist) echo 1024 ;;
     *) echo 512 ;;
   esac
 }
