@@ -8,7 +8,7 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-const COMMANDS: [&str; 12] = [
+const COMMANDS: [&str; 17] = [
     "up",
     "check",
     "reload",
@@ -16,6 +16,11 @@ const COMMANDS: [&str; 12] = [
     "wait",
     "doctor",
     "init",
+    "init-site",
+    "exec",
+    "attach",
+    "detach",
+    "install-launcher",
     "alertmanager-flags",
     "firewall",
     "genkey",

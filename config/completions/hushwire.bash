@@ -52,6 +52,9 @@ _hushwire() {
             hushwire,init)
                 cmd="hushwire__subcmd__init"
                 ;;
+            hushwire,init-site)
+                cmd="hushwire__subcmd__init__subcmd__site"
+                ;;
             hushwire,install-launcher)
                 cmd="hushwire__subcmd__install__subcmd__launcher"
                 ;;
@@ -106,6 +109,9 @@ _hushwire() {
             hushwire__subcmd__help,init)
                 cmd="hushwire__subcmd__help__subcmd__init"
                 ;;
+            hushwire__subcmd__help,init-site)
+                cmd="hushwire__subcmd__help__subcmd__init__subcmd__site"
+                ;;
             hushwire__subcmd__help,install-launcher)
                 cmd="hushwire__subcmd__help__subcmd__install__subcmd__launcher"
                 ;;
@@ -131,7 +137,7 @@ _hushwire() {
 
     case "${cmd}" in
         hushwire)
-            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach install-launcher help"
+            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -357,7 +363,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help)
-            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach install-launcher help"
+            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -538,6 +544,20 @@ _hushwire() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hushwire__subcmd__help__subcmd__init__subcmd__site)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hushwire__subcmd__help__subcmd__install__subcmd__launcher)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -646,6 +666,24 @@ _hushwire() {
                     return 0
                     ;;
                 --strict)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hushwire__subcmd__init__subcmd__site)
+            opts="-h --address --udp-only --rotate --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --address)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

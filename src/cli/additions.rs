@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
+use ipnet::IpNet;
 
-use super::{Arguments, ConfigFile, seconds};
+use super::{Arguments, ConfigFile, seconds, single_address};
 use crate::alertmanager::flags::Migration;
+use crate::config::PeerEndpoint;
 
 /// The parsed command line, for main.rs.
 #[doc(hidden)]
@@ -112,6 +114,25 @@ Exit codes:
     )]
     Detach(Detach),
 
+    /// Make the keys and peer blocks of a Kubernetes site
+    ///
+    /// Writes a private key for each replica to the directory NAME, which becomes the
+    /// Secret "hushwire". Prints the public peer blocks, for the Helm chart at all
+    /// sites. Existing keys are kept, so run it again to add a replica or to change an
+    /// endpoint.
+    #[command(
+        verbatim_doc_comment,
+        after_long_help = "\
+Example, for two replicas:
+  hushwire init-site west --address 172.29.94.10 \\
+      west.example.org:31820 west.example.org:31821 > west.toml
+
+Exit codes:
+  0  done
+  1  the arguments conflict, or a key cannot be read or written"
+    )]
+    InitSite(InitSite),
+
     /// Make a decision for the package's scripts
     #[command(hide = true, subcommand)]
     MaintainerScript(Script),
@@ -200,6 +221,37 @@ pub(crate) struct Detach {
     /// Use the service's own cluster flags again, which may mean plaintext gossip
     #[arg(long)]
     pub(crate) restore: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct InitSite {
+    /// The name of the site; its peers are NAME-0, NAME-1 and so on
+    #[arg(value_parser = site_name)]
+    pub(crate) name: String,
+    /// The endpoint of each replica, in order, as all peers reach it
+    #[arg(required = true, value_name = "HOST:PORT")]
+    pub(crate) endpoints: Vec<PeerEndpoint>,
+    /// The overlay address of the first replica; the others count up from it
+    #[arg(long, value_parser = single_address)]
+    pub(crate) address: IpNet,
+    /// Add no TCP fallback, for a load balancer that cannot mix UDP and TCP
+    #[arg(long)]
+    pub(crate) udp_only: bool,
+    /// Start a key rotation: make new keys, and rename the present ones to *.old
+    ///
+    /// The blocks list both public keys until you delete those files.
+    #[arg(long)]
+    pub(crate) rotate: bool,
+}
+
+/// Checks a name that becomes part of the names of Services.
+fn site_name(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let has_valid_ends = text.starts_with(|c: char| c.is_ascii_lowercase()) && !text.ends_with('-');
+    match has_valid_ends && text.len() <= 40 && text.chars().all(is_allowed) {
+        true => Ok(text.to_owned()),
+        false => Err("use up to 40 lowercase letters, digits and inner hyphens, a letter first"),
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -77,14 +77,17 @@ pub(crate) fn key_paths(
 
 /// Returns the paths that a key may have among the credentials.
 ///
-/// The second one begins with the host name, so that one Kubernetes Secret can hold the keys of all replicas.
+/// On a host whose name ends in `-N`, such as a pod of a StatefulSet, the second is `N.FILE`. So one Kubernetes Secret
+/// can hold the keys of all replicas.
 fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = PathBuf> {
     environment.credentials_directory.iter().flat_map(move |directory| {
         let host = sys::host_name();
-        let of_host = format!("{}.{}", host.split('.').next().unwrap_or_default(), file.display());
+        let ordinal = host.split('.').next().and_then(|name| name.rsplit_once('-'));
+        let ordinal = ordinal.and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
+        let of_replica = ordinal.map(|ordinal| format!("{ordinal}.{}", file.display()));
         // A name with `..` could leave the directory of the credentials.
-        let paths = [directory.join(file), directory.join(of_host)];
-        paths.into_iter().filter(move |path| path.parent() == Some(directory))
+        let paths = [Some(directory.join(file)), of_replica.map(|name| directory.join(name))];
+        paths.into_iter().flatten().filter(move |path| path.parent() == Some(directory))
     })
 }
 
@@ -98,7 +101,7 @@ fn find<K: FromStr<Err = KeyError>>(
         if let Some(service) = &environment.service {
             service.check_key(file, &path)?;
         }
-        return read(&path);
+        return read_key(&path);
     }
     let copied = environment.service.as_ref().and_then(|service| service.source(file));
     let path = configuration.with_file_name(copied.unwrap_or(file));
@@ -121,10 +124,11 @@ fn find<K: FromStr<Err = KeyError>>(
     if let Some(service) = &environment.service {
         service.check_key(file, &path)?;
     }
-    read(&path)
+    read_key(&path)
 }
 
-fn read<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
+/// Reads a key file, whatever its mode.
+pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
     let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
     // Some editors write a byte order mark.
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&text).trim_ascii();

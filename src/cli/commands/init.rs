@@ -3,8 +3,11 @@
 //! The key file stays only if its block was printed. An existing key is the identity of this machine and is never
 //! changed.
 
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::Path;
+
+use ipnet::IpNet;
 
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
@@ -39,7 +42,8 @@ pub(super) fn run(
         true => String::new(),
         false => filter(arguments, options),
     };
-    let text = format!("{filter}{}", block(arguments, &key.public_key()));
+    let Init { name, endpoint, address, .. } = arguments;
+    let text = filter + &block(name, &[key.public_key()], endpoint, address);
     // Here a closed standard output is an error: without its block the key is of no use.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
         Failure::failed(format_args!(
@@ -100,24 +104,37 @@ fn has_filter(config: &Path) -> bool {
     config::plain(&text).lines().any(|line| line.trim_start().starts_with("[filter]"))
 }
 
-/// Returns the `[[peer]]` block. No value needs escaping: the parsers of the arguments allow no such character.
-fn block(arguments: &Init, public_key: &PublicKey) -> String {
-    let allowed_ips: Vec<_> =
-        arguments.address.iter().map(|prefix| format!("\"{prefix}\"")).collect();
-    let endpoint = match &arguments.endpoint[..] {
+/// Returns a `[[peer]]` block. No value needs escaping: the parsers of the arguments allow no such character.
+pub(super) fn block(
+    name: &str,
+    public_keys: &[PublicKey],
+    endpoints: &[String],
+    addresses: &[IpNet],
+) -> String {
+    let endpoint = match endpoints {
         [] => String::new(),
-        [one] => format!("endpoint = \"{one}\"\n"),
-        all => format!("endpoint = [\"{}\"]\n", all.join("\", \"")),
+        _ => format!("endpoint = {}\n", one_or_list(endpoints)),
     };
+    let (public_key, allowed_ips) = (one_or_list(public_keys), list(addresses));
     format!(
         "[[peer]]\n\
-         name = \"{}\"\n\
-         public_key = \"{public_key}\"\n\
+         name = \"{name}\"\n\
+         public_key = {public_key}\n\
          {endpoint}\
-         allowed_ips = [{}]\n",
-        arguments.name,
-        allowed_ips.join(", "),
+         allowed_ips = {allowed_ips}\n"
     )
+}
+
+fn one_or_list(values: &[impl Display]) -> String {
+    match values {
+        [one] => format!("\"{one}\""),
+        _ => list(values),
+    }
+}
+
+fn list(values: &[impl Display]) -> String {
+    let quoted: Vec<_> = values.iter().map(|value| format!("\"{value}\"")).collect();
+    format!("[{}]", quoted.join(", "))
 }
 
 fn not_written(path: &Path, error: NotWritten) -> Failure {

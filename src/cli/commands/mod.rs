@@ -13,6 +13,7 @@ mod exec;
 mod firewall;
 mod history;
 mod init;
+mod init_site;
 mod keyfile;
 mod keys;
 mod package;
@@ -111,6 +112,7 @@ pub fn run_line(
             AddedCommand::Exec(arguments) => exec::run(&arguments, environment, out),
             AddedCommand::Attach(arguments) => attach::attach(&arguments, environment, out),
             AddedCommand::Detach(arguments) => attach::detach(&arguments, out),
+            AddedCommand::InitSite(arguments) => init_site::run(&arguments, out),
             AddedCommand::MaintainerScript(script) => package::run(&script, environment, out),
             AddedCommand::InstallLauncher { directory } => exec::install_launcher(&directory, out),
         };

@@ -1,0 +1,110 @@
+//! `hushwire init-site`: the files that it writes, and the blocks that it prints.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use hushwire::config::parse_for_all;
+use hushwire::tunnel::PrivateKey;
+use tempfile::TempDir;
+
+const TWO: &str = "west --address 172.29.94.10 a.example.org:31820 [2001:db8::1]:31821";
+
+/// Runs the command in a directory. Returns its output, or its error message.
+fn init_site(directory: &TempDir, arguments: &str) -> Result<String, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hushwire"));
+    command.arg("init-site").args(arguments.split(' ')).current_dir(directory);
+    let output = command.output().unwrap();
+    if !output.status.success() {
+        return Err(String::from_utf8(output.stderr).unwrap());
+    }
+    let blocks = String::from_utf8(output.stdout).unwrap();
+    parse_for_all(&blocks, Path::new("west.toml")).unwrap();
+    Ok(blocks)
+}
+
+fn public_key(directory: &TempDir, file: &str) -> String {
+    let text = fs::read_to_string(directory.path().join("west").join(file)).unwrap();
+    text.trim().parse::<PrivateKey>().unwrap().public_key().to_string()
+}
+
+#[test]
+fn each_replica_gets_a_secret_key_and_a_public_block() {
+    let directory = TempDir::new().unwrap();
+    let blocks = init_site(&directory, TWO).unwrap();
+    let [first, second] = ["0.private.key", "1.private.key"].map(|it| public_key(&directory, it));
+    let expected = format!(
+        r#"[[peer]]
+name = "west-0"
+public_key = "{first}"
+endpoint = ["a.example.org:31820", "tcp:a.example.org:31820"]
+allowed_ips = ["172.29.94.10/32"]
+
+[[peer]]
+name = "west-1"
+public_key = "{second}"
+endpoint = ["[2001:db8::1]:31821", "tcp:[2001:db8::1]:31821"]
+allowed_ips = ["172.29.94.11/32"]
+"#
+    );
+    assert_eq!(blocks, expected);
+    for path in ["west", "west/0.private.key"] {
+        assert_eq!(directory.path().join(path).metadata().unwrap().permissions().mode() & 0o77, 0);
+    }
+    assert!(!init_site(&directory, &format!("{TWO} --udp-only")).unwrap().contains("tcp:"));
+}
+
+#[test]
+fn another_replica_leaves_the_existing_ones_unchanged() {
+    let directory = TempDir::new().unwrap();
+    let two = init_site(&directory, TWO).unwrap();
+    let three = init_site(&directory, &format!("{TWO} a.example.org:31822")).unwrap();
+    assert!(three.strip_prefix(&two).unwrap().contains("172.29.94.12/32"), "{three}");
+}
+
+#[test]
+fn rotation_lists_both_keys_until_the_old_files_are_deleted() {
+    let directory = TempDir::new().unwrap();
+    init_site(&directory, TWO).unwrap();
+    let old = public_key(&directory, "0.private.key");
+    let during = init_site(&directory, &format!("{TWO} --rotate")).unwrap();
+    let new = public_key(&directory, "0.private.key");
+    assert!(during.contains(&format!("public_key = [\"{old}\", \"{new}\"]")), "{during}");
+
+    let error = init_site(&directory, &format!("{TWO} --rotate")).unwrap_err();
+    assert!(error.contains("a key rotation is in progress"), "{error}");
+    assert_eq!(init_site(&directory, TWO), Ok(during));
+
+    fs::remove_file(directory.path().join("west/0.private.key.old")).unwrap();
+    assert!(init_site(&directory, TWO).unwrap().contains(&format!("public_key = \"{new}\"")));
+}
+
+#[test]
+fn invalid_arguments_are_refused_before_a_file_is_written() {
+    let directory = TempDir::new().unwrap();
+    for (arguments, expected) in [
+        ("West --address 172.29.94.10 a:1", "lowercase letters"),
+        ("../west --address 172.29.94.10 a:1", "lowercase letters"),
+        ("west --address 172.29.94.0/24 a:1", "network"),
+        ("west --address 172.29.94.254 a:1 a:2", "choose a lower --address"),
+        ("west --address 172.29.94.10 a:1 a:1", "a:1 is given twice"),
+        ("west --address 172.29.94.10 a:1 tcp:a:1", "leave out tcp:"),
+        ("west --address 172.29.94.10 a", "HOST:PORT"),
+    ] {
+        let error = init_site(&directory, arguments).unwrap_err();
+        assert!(error.contains(expected), "{arguments}: {error}");
+    }
+    assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
+}
+
+#[test]
+fn invalid_key_file_is_reported_and_kept() {
+    let directory = TempDir::new().unwrap();
+    init_site(&directory, TWO).unwrap();
+    let path = directory.path().join("west/1.private.key");
+    fs::write(&path, "ENC[encrypted at rest]").unwrap();
+    let error = init_site(&directory, TWO).unwrap_err();
+    assert!(error.contains("west/1.private.key has no valid key"), "{error}");
+    assert_eq!(fs::read_to_string(path).unwrap(), "ENC[encrypted at rest]");
+}
