@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use crate::alertmanager::listeners::{self, Listener};
+use crate::alertmanager::listeners;
 use crate::config::{Config, Netns};
 use crate::container::engine::{self, Absent};
 use crate::control::metrics;
@@ -90,29 +90,31 @@ fn metrics(config: &Config, running: Option<&Status>) -> Option<String> {
     let address = config.metrics?;
     // The socket closes at once.
     let error = metrics::listen(address, None).err()?;
-    is_taken(&error, address.port(), running).then(|| without_metrics(&error))
+    Some(without_metrics(&error)).filter(|it| is_taken(it, &error, address.port(), running))
 }
 
 /// Returns the ports for connections of peers that another program than the running hushwire has.
 fn tcp(config: &Config, running: Option<&Status>) -> Vec<String> {
-    let ports = config.interface.tcp_ports.iter();
-    let errors = ports.filter_map(|port| Some((*port, tcp::listen(*port, 0).err()?)));
-    let taken = errors.filter(|(port, error)| is_taken(error, *port, running));
-    taken.map(|(_, error)| without_tcp(&error)).collect()
+    let conflict = |port: &u16| {
+        let error = tcp::listen(*port, 0).err()?;
+        Some(without_tcp(&error)).filter(|it| is_taken(it, &error, *port, running))
+    };
+    config.interface.tcp_ports.iter().filter_map(conflict).collect()
 }
 
 /// Returns true if an attempt to listen has failed because another program than the running hushwire has the TCP port.
-fn is_taken(error: &io::Error, port: u16, running: Option<&Status>) -> bool {
+fn is_taken(conflict: &String, error: &io::Error, port: u16, running: Option<&Status>) -> bool {
+    let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
+    let Some(running) = running.filter(|_| is_in_use) else { return is_in_use };
+    let mut listeners = listeners::all().into_iter();
+    let owner = listeners.find(|it| it.is_tcp && it.address.port() == port).map(|it| it.program);
+    if owner == Some(None) {
+        // Without CAP_SYS_PTRACE, as in a container, the owner is hidden. hushwire reports a port that it did not get.
+        return running.configuration.as_ref().is_some_and(|it| it.conflicts.contains(conflict));
+    }
     // Version 0.2 gives its worker as `pid`.
-    let parent = |it: &Status| it.parent.as_ref().map_or(it.pid, |parent| parent.pid);
-    let ours = running.map(|it| [it.pid, it.worker_pid, parent(it)]);
-    let is_ours = |it: &Listener| {
-        let program = it.program.as_ref().filter(|_| it.is_tcp && it.address.port() == port);
-        program.is_some_and(|it| {
-            ours.is_some_and(|ours| ours.iter().any(|pid| it.pid == pid.to_string()))
-        })
-    };
-    error.kind() == io::ErrorKind::AddrInUse && !listeners::all().iter().any(is_ours)
+    let ours = [running.pid, running.worker_pid, running.parent.as_ref().map_or(0, |it| it.pid)];
+    owner.flatten().is_none_or(|owner| ours.iter().all(|pid| owner.pid != pid.to_string()))
 }
 
 fn port(port: u16) -> Option<String> {

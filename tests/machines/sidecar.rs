@@ -34,14 +34,14 @@ fn sidecar_waits_for_its_files_and_follows_their_changes() {
     let identities = Identity::all(3, Family::V4, &[Family::V4]);
     logs("cannot be read");
     write("hushwire.toml", &shared_file(GOSSIP_ONLY, &identities[..2]));
-    logs("pod-0.private.key");
-    write("pod-0.private.key", "not a key");
+    logs("0.private.key");
+    write("0.private.key", "not a key");
     logs("has no valid key");
-    write("pod-0.private.key", &identities[0].private_key.to_base64());
+    write("0.private.key", &identities[0].private_key.to_base64());
     shows("\"machine\":\"machine1\"");
 
     // The Secret arrives before the ConfigMap.
-    write("pod-0.private.key", &identities[2].private_key.to_base64());
+    write("0.private.key", &identities[2].private_key.to_base64());
     logs("reload refused");
     write("hushwire.toml", &shared_file(GOSSIP_ONLY, &identities));
     shows("\"machine\":\"machine3\"");
@@ -51,13 +51,15 @@ fn sidecar_waits_for_its_files_and_follows_their_changes() {
 }
 
 #[test]
-fn doctor_needs_no_raw_socket_and_prints_kubectl_commands() {
+fn doctor_needs_no_extra_capability_and_prints_kubectl_commands() {
     let lab = Lab::new(2);
-    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    identities[0].endpoint = Some("192.0.2.1:51820, tcp:192.0.2.1:51820".to_owned());
+    let tunnels = Tunnel::start_all(&lab, &identities);
     let _peer = Alertmanager::start(lab.machine(2), &tunnels[1].alertmanager_flags());
     lab.machine(1).sysctl("net/ipv4/ping_group_range", "0 0");
     let script = "hostname pod-0; KUBERNETES_SERVICE_HOST=127.0.0.1 POD_NAMESPACE=alerting \
-        setpriv --bounding-set=-net_raw \"$0\" doctor --config \"$1\"";
+        setpriv --bounding-set=-net_raw,-sys_ptrace \"$0\" doctor --config \"$1\"";
     let config = tunnels[0].config_path().display().to_string();
     let (said, _) = wait_for("the size to be checked", seconds(30), || {
         let output =
@@ -67,4 +69,5 @@ fn doctor_needs_no_raw_socket_and_prints_kubectl_commands() {
             .filter(|said| said.contains("✓ the largest gossip datagram"))
     });
     assert!(said.contains("\n      kubectl -n alerting logs pod-0 -c alertmanager\n"), "{said}");
+    assert!(!said.contains("Address in use"), "{said}");
 }
