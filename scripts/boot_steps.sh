@@ -528,7 +528,6 @@ quadlet() {
   configure
   mkdir -p "$units" "$tree/etc/alertmanager"
   cp config/pod/podman/*.{pod,container} "$units"
-  sed -i 's/listen-address=10.99.0.1/listen-address=10.99.0.2/; s/peer=10.99.0.2/peer=10.99.0.1/' "$units/alertmanager.container"
   cp "$BOOT/alertmanager.yml" "$tree/etc/alertmanager/"
   # This host may have the controller for podman's default limit in version 1 of the control groups.
   printf '[containers]\npids_limit = 0\n' >"$tree/etc/containers/containers.conf"
@@ -538,6 +537,7 @@ quadlet() {
     cp --parents --dereference hushwire $(ldd hushwire | grep -o "/lib[^ ]*") /root/hushwire
     tar --create --directory /root/hushwire . |
       podman import --quiet --change "ENTRYPOINT [\"/hushwire\"]" --change "CMD [\"up\"]" - localhost/hushwire
+    install -D /usr/bin/prometheus-alertmanager /root/image/bin/alertmanager
     tar --create --directory /root/image . |
       podman import --quiet --change "ENTRYPOINT [\"/usr/bin/prometheus-alertmanager\"]" \
         --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' >/dev/null

@@ -1,28 +1,35 @@
-# Alertmanager owns the network namespace, and hushwire joins it. After a restart of Alertmanager, hushwire is in
-# a dead namespace: it ends after 2 s, and its restart policy puts it into the new one.
-#
-# The sysctl lets Alertmanager bind its overlay address before that is there. Until then, its first attempts
-# to reach peers leave by the default route, in clear. network-driver.yml has no such gap.
+# Alertmanager with a hushwire sidecar. Alertmanager owns the network namespace, so no failure of the sidecar can stop it or
+# cut it off. After Alertmanager's container restarts, the sidecar exits, and its restart policy moves it to the new namespace.
 #
 #   docker load --input hushwire-*-image.*.tar            # the image, once
 #   hushwire init ...                                     # key and file in /etc/hushwire, see README.md
-#   docker compose -f alertmanager-owns.yml up --detach   # OVERLAY and PEER: by the environment or .env
+#   docker compose -f alertmanager-owns.yml up --detach
 services:
+  # Copies the binary for Alertmanager's entrypoint, and exits.
+  launcher:
+    image: hushwire
+    command: [install-launcher, /opt/hushwire]
+    network_mode: none
+    cap_drop: [ALL]
+    volumes: ["launcher:/opt/hushwire"]
+
   alertmanager:
     image: prom/alertmanager
     restart: unless-stopped
-    sysctls:
-      net.ipv4.ip_nonlocal_bind: 1
-      # For an IPv6 overlay address. The container does not start with it if the machine has no IPv6.
-      #net.ipv6.ip_nonlocal_bind: 1
-    ports: ["51820:51820/udp", "9093:9093"]
+    depends_on:
+      launcher:
+        condition: service_completed_successfully
+    entrypoint: [/opt/hushwire/hushwire, exec, --wait=5, --, /bin/alertmanager]
+    # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
-      - --cluster.listen-address=${OVERLAY:-10.99.0.1}:9094
-      - --cluster.peer=${PEER:-10.99.0.2}:9094
+      - --storage.path=/alertmanager
+    ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
+    volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro"]
 
   hushwire:
     image: hushwire
+    command: [up, --sidecar]
     restart: always
     network_mode: service:alertmanager
     depends_on: [alertmanager]
@@ -34,6 +41,7 @@ services:
     tmpfs: [/var/run]
     volumes: ["/etc/hushwire:/etc/hushwire:ro", "hushwire:/var/lib/hushwire"]
 
-# The last configuration that worked: hushwire starts with it if the file has errors.
 volumes:
+  launcher: {}
+  # The last good configuration, and the gossip addresses for the launcher. No key.
   hushwire: {}

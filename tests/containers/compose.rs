@@ -4,13 +4,13 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use crate::Member;
 use crate::driver::driver;
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::{Scratch, http, seconds, wait_for};
+use crate::{Member, MissingKey, wait_until_alone};
 
 /// A Compose file of `config/`, with another directory for hushwire's key and configuration.
 struct Project<'lab> {
@@ -95,17 +95,19 @@ fn sidecar_follows_its_alertmanager_into_a_new_namespace() {
 }
 
 #[test]
-fn alertmanager_in_the_namespace_of_its_sidecar_can_restart() {
+fn alertmanager_starts_without_a_key_and_joins_after_the_fix() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
     let docker = docker(&lab);
-    let project = Project::new(&docker, "pod/sidecar-owns.yml", &identities);
-    member.sees_joining("docker-compose up", || project.up());
-    member.sees_joining("docker restart of the Alertmanager", || {
-        project.restart(&docker, "alertmanager");
-    });
-    member.sees_joining("docker-compose restart", || drop(project.compose(&["restart"])));
+    let project = Project::new(&docker, "pod/alertmanager-owns.yml", &identities);
+    let key = MissingKey::new(project.files.path());
+    project.up();
+    wait_until_alone(lab.machine(1));
+    // The waiting sidecar must follow it into the new namespace.
+    project.restart(&docker, "alertmanager");
+    wait_until_alone(lab.machine(1));
+    member.sees_joining("the key is there", || key.restore());
 }
 
 #[test]

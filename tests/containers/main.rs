@@ -26,10 +26,15 @@ mod pod;
 mod support;
 mod waiting;
 
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
 use support::alertmanager::{Alertmanager, members};
 use support::lab::{Family, Lab};
+use support::machine::Machine;
 use support::tunnel::{Identity, Tunnel, shared_file};
-use support::{seconds, wait_for};
+use support::{http, seconds, wait_for};
 
 /// The member on machine2, which runs without containers.
 struct Member<'lab> {
@@ -74,4 +79,30 @@ impl<'lab> Member<'lab> {
     fn losses(&self) -> f64 {
         self.alertmanager.metric("alertmanager_cluster_peers_left_total")
     }
+}
+
+/// A private key that was moved out of the way.
+struct MissingKey(PathBuf);
+
+impl MissingKey {
+    fn new(directory: &Path) -> Self {
+        let key = directory.join("private.key");
+        fs::rename(&key, key.with_extension("away")).expect("cannot rename the key");
+        Self(key)
+    }
+
+    fn restore(self) {
+        fs::rename(self.0.with_extension("away"), &self.0).expect("cannot rename the key");
+    }
+}
+
+/// Waits until the published API of a container's Alertmanager reports that it has no gossip port.
+#[track_caller]
+fn wait_until_alone(machine: &Machine) {
+    let web = SocketAddr::from(([127, 0, 0, 1], 9093));
+    let (status, _) = wait_for("the published API to answer", seconds(30), || {
+        let response = http::request(machine, web, "GET", "/api/v2/status", "").ok();
+        response.filter(|(code, _)| *code == 200).map(|(_, body)| body)
+    });
+    assert!(status.contains(r#""status":"disabled""#), "{status}");
 }

@@ -11,6 +11,7 @@ use crate::support::machine::Machine;
 use crate::support::process::need;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
+use crate::{MissingKey, wait_until_alone};
 
 /// Settings of podman for a namespace without systemd, with limits that every host allows.
 const SETTINGS: &str = "[containers]\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=4096:4096\"]\n\
@@ -79,7 +80,7 @@ impl Drop for Podman<'_> {
 }
 
 #[test]
-fn pod_rejoins_after_a_restart_of_either_container_and_after_a_boot() {
+fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
     let podman = Podman::with_images(machine, &[ALERTMANAGER, "localhost/hushwire"]);
@@ -100,7 +101,10 @@ fn pod_rejoins_after_a_restart_of_either_container_and_after_a_boot() {
     let script = script.replace(here, &format!("{there}:/etc/hushwire"));
     fs::write(podman.path("pod.sh"), script).expect("cannot write a file");
     let path = format!("PATH={}:/usr/sbin:/usr/bin:/sbin:/bin", podman.scratch.path().display());
+    let key = MissingKey::new(files.path());
     machine.run("env", &[&path, "sh", &podman.path("pod.sh")]);
+    wait_until_alone(machine);
+    key.restore();
     member.wait_for_members(&members(2, Family::V4), seconds(40));
 
     for container in ["alertmanager-app", "hushwire"] {

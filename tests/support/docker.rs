@@ -21,7 +21,6 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
 
 use super::machine::Machine;
 use super::process::{need, succeed};
-use super::tunnel::HUSHWIRE;
 use super::{Scratch, seconds, wait_for};
 
 /// The image that [`Docker::alertmanager_image`] makes.
@@ -206,7 +205,10 @@ impl<'lab> Docker<'lab> {
     #[track_caller]
     pub(crate) fn hushwire_image(&self, name: &str) {
         let changes = ["ENTRYPOINT [\"/hushwire\"]", "CMD [\"up\"]"];
-        self.image(name, &[(Path::new(HUSHWIRE), "/hushwire")], &changes);
+        // Only the static binary also runs as the launcher in Alertmanager's container.
+        let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/image/hushwire");
+        assert!(binary.exists(), "run scripts/image.sh first");
+        self.image(name, &[(&binary, "/hushwire")], &changes);
     }
 
     /// Runs Alertmanager in a container in the background. `options` are for `docker run`.

@@ -1,13 +1,14 @@
 #!/bin/sh
-# The same pod without quadlet, for podman 4.3 and later: run once as root. OVERLAY and PEER by the environment.
+# The same pod without Quadlet, for podman 4.3 and later: run once as root.
 # To start the pod at each boot, run `systemctl enable podman-restart`.
 set -eu
-podman pod create --name alertmanager --publish 51820:51820/udp --publish 9093:9093
+podman run --rm --network none --volume hushwire-launcher:/opt/hushwire localhost/hushwire install-launcher /opt/hushwire
+podman pod create --name alertmanager --publish 51820:51820/udp --publish 51820:51820/tcp --publish 9093:9093
+podman run --detach --pod alertmanager --name alertmanager-app --restart always \
+  --volume hushwire-launcher:/opt/hushwire:ro --volume hushwire:/var/lib/hushwire:ro \
+  --entrypoint /opt/hushwire/hushwire docker.io/prom/alertmanager exec --wait=5 -- /bin/alertmanager \
+  --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager
 podman run --detach --pod alertmanager --name hushwire --restart always \
   --cap-drop ALL --cap-add NET_ADMIN --device /dev/net/tun \
   --security-opt no-new-privileges --read-only --tmpfs /var/run \
-  --volume /etc/hushwire:/etc/hushwire:ro --volume hushwire:/var/lib/hushwire localhost/hushwire
-until podman exec hushwire /hushwire wait --timeout 1; do sleep 1; done
-podman run --detach --pod alertmanager --name alertmanager-app --restart always \
-  docker.io/prom/alertmanager --config.file=/etc/alertmanager/alertmanager.yml \
-  --cluster.listen-address="${OVERLAY:-10.99.0.1}:9094" --cluster.peer="${PEER:-10.99.0.2}:9094"
+  --volume /etc/hushwire:/etc/hushwire:ro --volume hushwire:/var/lib/hushwire localhost/hushwire up --sidecar
