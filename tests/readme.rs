@@ -17,10 +17,11 @@ use tempfile::TempDir;
 const README: &str = include_str!("../README.md");
 
 /// All README files with their folders.
-const PAGES: [(&str, &str); 9] = [
+const PAGES: [(&str, &str); 10] = [
     ("", README),
     ("config/ansible", include_str!("../config/ansible/README.md")),
     ("config/docker", include_str!("../config/docker/README.md")),
+    ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
     ("config/migration", include_str!("../config/migration/README.md")),
     ("config/pod", include_str!("../config/pod/README.md")),
     ("config/prometheus", include_str!("../config/prometheus/README.md")),
@@ -78,21 +79,6 @@ fn quick_start_works_and_prints_the_shown_text() {
     }
     let flags = hushwire("machine1", &["alertmanager-flags".to_owned()]);
     assert!(README.contains(flags.trim()), "{flags}");
-}
-
-#[test]
-fn page_makes_the_files_of_two_kubernetes_clusters() {
-    let directory = TempDir::new().unwrap();
-    let blocks = blocks(include_str!("../config/pod/README.md"), "sh");
-    let block = blocks.iter().find(|block| block.starts_with("hushwire init")).unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_hushwire"));
-    let define = format!("hushwire() {{ '{}' \"$@\"; }}\n", program.display());
-    run(Command::new("sh").args(["-ec", &(define + block)]).current_dir(&directory));
-    for cluster in ["west", "east"] {
-        let config = directory.path().join(cluster).join("hushwire.toml");
-        fs::copy(directory.path().join("hushwire.toml"), &config).unwrap();
-        run(Command::new(program).args(["check", "--config"]).arg(config));
-    }
 }
 
 #[test]

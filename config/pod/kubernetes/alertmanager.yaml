@@ -1,21 +1,14 @@
-# Alertmanagers whose gossip crosses clusters or nodes through hushwire, a native sidecar (Kubernetes 1.29 and
-# later; 1.28 for the label with the pod's index).
+# Two Alertmanagers with hushwire in one Kubernetes cluster, without Helm. config/kubernetes/README.md has the
+# requirements, and the setup for several clusters.
 #
-# What you should know before:
-# - The pod security standards "baseline" and "restricted" refuse this pod: NET_ADMIN, a hostPath and a
-#   hostPort are not in them. The namespace below is "privileged" for that reason; nothing in the pod is.
-# - /dev/net/tun is a hostPath. The container runtime must allow the device (10:200), as runc does but for
-#   1.2.0 to 1.2.3; elsewhere take a device plugin for it.
-# - Underlay endpoints are nodes, by hostPort: one Alertmanager a node, and UDP 51820 open between the nodes.
-#
-# Make a key for each pod (`hushwire genkey`), put them into the Secret under the pods' names, their public
-# keys and the nodes into the ConfigMap, and `kubectl apply -f alertmanager.yaml`. Later, Kubernetes brings a changed
-# ConfigMap into the pods within about a minute: then run `/hushwire reload` in each. For a new key, delete the pod.
+# Make a key for each pod with `hushwire genkey`, and put it into the Secret. Put its public key, from
+# `hushwire pubkey`, into the ConfigMap. Set the image, then `kubectl apply -f alertmanager.yaml`.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: alerting
   labels:
+    # The lower levels refuse NET_ADMIN and a hostPath.
     pod-security.kubernetes.io/enforce: privileged
 ---
 apiVersion: v1
@@ -27,19 +20,20 @@ data:
   hushwire.toml: |
     [filter]
     allow = ["tcp/9094", "udp/9094", "icmp"]
-    network = "10.99.0.0/24"
+    network = "172.29.94.0/24"
+    strict = true
 
     [[peer]]
     name = "alertmanager-0"
     public_key = "/tTvX/DYTetB+NAo3KrvaW50gfA7CXQVuRjXcp2ufQg="
-    endpoint = "node1.example.org:51820"
-    allowed_ips = ["10.99.0.100/32"]
+    endpoint = ["alertmanager-0.alertmanager:51820", "tcp:alertmanager-0.alertmanager:51820"]
+    allowed_ips = ["172.29.94.10/32"]
 
     [[peer]]
     name = "alertmanager-1"
     public_key = "Bn2v43Bk2iy/n1AVpHE8JcS+GfQohgd3xW+gqi++HzM="
-    endpoint = "node2.example.org:51820"
-    allowed_ips = ["10.99.0.101/32"]
+    endpoint = ["alertmanager-1.alertmanager:51820", "tcp:alertmanager-1.alertmanager:51820"]
+    allowed_ips = ["172.29.94.11/32"]
 ---
 apiVersion: v1
 kind: Secret
@@ -70,6 +64,8 @@ metadata:
   namespace: alerting
 spec:
   clusterIP: None
+  # The endpoints above must resolve before Alertmanager is ready.
+  publishNotReadyAddresses: true
   selector:
     app: alertmanager
   ports:
@@ -95,75 +91,36 @@ spec:
     spec:
       affinity:
         podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - labelSelector:
-                matchLabels:
-                  app: alertmanager
-              topologyKey: kubernetes.io/hostname
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                labelSelector:
+                  matchLabels:
+                    app: alertmanager
+                topologyKey: kubernetes.io/hostname
       initContainers:
-        # A sidecar, by its restartPolicy: it is started before the others and goes on beside them. The others
-        # wait for its startupProbe, and so for the overlay address.
-        - name: hushwire
-          image: hushwire
-          imagePullPolicy: IfNotPresent
-          restartPolicy: Always
-          args: ["up"]
-          env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            # The directory of the key.
-            - name: CREDENTIALS_DIRECTORY
-              value: /keys
-          ports:
-            - name: underlay
-              containerPort: 51820
-              hostPort: 51820
-              protocol: UDP
-          startupProbe:
-            exec:
-              command: ["/hushwire", "wait", "--timeout", "1"]
-            periodSeconds: 1
-            timeoutSeconds: 3
-            failureThreshold: 60
+        - name: hushwire-launcher
+          image: &image hushwire:0.4.0 # in your registry
+          args: [install-launcher, /opt/hushwire]
+          resources: &resources
+            requests: {cpu: 10m, memory: 16Mi}
+            limits: {memory: 128Mi}
           securityContext:
-            runAsUser: 0
+            runAsUser: 65534
+            runAsNonRoot: true
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
-              drop: ["ALL"]
-              add: ["NET_ADMIN"]
+              drop: [ALL]
           volumeMounts:
-            # All of the ConfigMap: a single file of it (subPath) would never change in a running pod.
-            - name: configuration
-              mountPath: /etc/hushwire
-              readOnly: true
-            - name: keys
-              mountPath: /keys/private.key
-              subPathExpr: $(POD_NAME)
-              readOnly: true
-            - name: run
-              mountPath: /var/run
-            - name: kept
-              mountPath: /var/lib/hushwire
-            - name: tun
-              mountPath: /dev/net/tun
+            - {name: hushwire-launcher, mountPath: /opt/hushwire}
       containers:
         - name: alertmanager
           image: prom/alertmanager
-          # The pod's index completes its overlay address: 10.99.0.100, 10.99.0.101.
+          command: [/opt/hushwire/hushwire, exec, --wait=5, --, /bin/alertmanager]
           args:
             - --config.file=/etc/alertmanager/alertmanager.yml
             - --storage.path=/alertmanager
-            - --cluster.listen-address=10.99.0.10$(POD_INDEX):9094
-            - --cluster.peer=10.99.0.100:9094
-            - --cluster.peer=10.99.0.101:9094
-          env:
-            - name: POD_INDEX
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
           ports:
             - name: web
               containerPort: 9093
@@ -172,33 +129,58 @@ spec:
               path: /-/ready
               port: web
           volumeMounts:
-            - name: alertmanager
-              mountPath: /etc/alertmanager
-              readOnly: true
-            - name: data
-              mountPath: /alertmanager
+            - {name: alertmanager, mountPath: /etc/alertmanager, readOnly: true}
+            - {name: data, mountPath: /alertmanager}
+            - {name: hushwire-launcher, mountPath: /opt/hushwire, readOnly: true}
+            - {name: hushwire-state, mountPath: /var/lib/hushwire, readOnly: true}
+        # An ordinary container without probes, so that Alertmanager never waits for it.
+        - name: hushwire
+          image: *image
+          args: [up, --sidecar]
+          env:
+            # The pod NAME-N finds its key there as N.private.key.
+            - name: CREDENTIALS_DIRECTORY
+              value: /etc/hushwire
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+          # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
+          lifecycle:
+            preStop:
+              sleep:
+                seconds: 3
+          resources: *resources
+          securityContext:
+            runAsUser: 0
+            runAsNonRoot: false
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+              add: [NET_ADMIN]
+          volumeMounts:
+            - {name: hushwire-config, mountPath: /etc/hushwire, readOnly: true}
+            - {name: hushwire-state, mountPath: /var/lib/hushwire}
+            - {name: hushwire-run, mountPath: /var/run}
+            - {name: hushwire-tun, mountPath: /dev/net}
       volumes:
-        - name: configuration
-          configMap:
-            name: hushwire
-        - name: keys
-          secret:
-            secretName: hushwire-keys
-            defaultMode: 0400
-        - name: run
-          emptyDir:
-            medium: Memory
-        # The last configuration that worked: hushwire starts with it if the ConfigMap has errors.
-        - name: kept
-          hostPath:
-            path: /var/lib/hushwire
-            type: DirectoryOrCreate
-        - name: tun
-          hostPath:
-            path: /dev/net/tun
-            type: CharDevice
-        - name: alertmanager
-          configMap:
-            name: alertmanager
-        - name: data
-          emptyDir: {}
+        - {name: alertmanager, configMap: {name: alertmanager}}
+        - {name: data, emptyDir: {}}
+        # Optional, and a directory for the device: nothing that is missing keeps the pod from starting.
+        - name: hushwire-config
+          projected:
+            defaultMode: 256 # 0400
+            sources:
+              - configMap: {name: hushwire, optional: true}
+              - secret:
+                  name: hushwire-keys
+                  optional: true
+                  items:
+                    - {key: alertmanager-0, path: 0.private.key}
+                    - {key: alertmanager-1, path: 1.private.key}
+        - name: hushwire-tun
+          hostPath: {path: /dev/net, type: DirectoryOrCreate}
+        - {name: hushwire-launcher, emptyDir: {}}
+        - {name: hushwire-state, emptyDir: {}}
+        - {name: hushwire-run, emptyDir: {medium: Memory}}

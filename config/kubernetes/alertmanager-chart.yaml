@@ -1,0 +1,76 @@
+# Values for the chart prometheus-community/alertmanager. README.md has the other steps.
+#
+# Helm replaces lists. If your values set one of these lists too, join them.
+command: [/opt/hushwire/hushwire, exec, --wait=5, --replace-peer-name, --, /bin/alertmanager]
+extraArgs:
+  # Members with different labels ignore each other.
+  cluster.label: hushwire
+podLabels:
+  hushwire: member
+extraInitContainers:
+  - name: hushwire-launcher
+    image: &image hushwire:0.4.0 # in your registry
+    args: [install-launcher, /opt/hushwire]
+    resources: &resources
+      requests: {cpu: 10m, memory: 16Mi}
+      limits: {memory: 128Mi}
+    securityContext:
+      runAsUser: 65534
+      runAsNonRoot: true
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities:
+        drop: [ALL]
+    volumeMounts:
+      - {name: hushwire-launcher, mountPath: /opt/hushwire}
+extraContainers:
+  # An ordinary container without probes, so that Alertmanager never waits for it.
+  - name: hushwire
+    image: *image
+    args: [up, --sidecar]
+    env:
+      # The pod NAME-N finds its key there as N.private.key.
+      - name: CREDENTIALS_DIRECTORY
+        value: /etc/hushwire
+      - name: POD_NAMESPACE
+        valueFrom:
+          fieldRef:
+            fieldPath: metadata.namespace
+    ports:
+      - name: hushwire
+        containerPort: 9586
+    # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
+    lifecycle:
+      preStop:
+        sleep:
+          seconds: 3
+    resources: *resources
+    securityContext:
+      runAsUser: 0
+      runAsNonRoot: false
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities:
+        drop: [ALL]
+        add: [NET_ADMIN]
+    volumeMounts:
+      - {name: hushwire-config, mountPath: /etc/hushwire, readOnly: true}
+      - {name: hushwire-state, mountPath: /var/lib/hushwire}
+      - {name: hushwire-run, mountPath: /var/run}
+      - {name: hushwire-tun, mountPath: /dev/net}
+extraVolumeMounts:
+  - {name: hushwire-launcher, mountPath: /opt/hushwire, readOnly: true}
+  - {name: hushwire-state, mountPath: /var/lib/hushwire, readOnly: true}
+extraVolumes:
+  # Optional, and a directory for the device: nothing that is missing keeps the pod from starting.
+  - name: hushwire-config
+    projected:
+      defaultMode: 256 # 0400
+      sources:
+        - configMap: {name: hushwire, optional: true}
+        - secret: {name: hushwire, optional: true}
+  - name: hushwire-tun
+    hostPath: {path: /dev/net, type: DirectoryOrCreate}
+  - {name: hushwire-launcher, emptyDir: {}}
+  - {name: hushwire-state, emptyDir: {}}
+  - {name: hushwire-run, emptyDir: {medium: Memory}}

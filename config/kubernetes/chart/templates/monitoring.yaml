@@ -1,0 +1,48 @@
+{{- if .Values.podMonitor.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: hushwire
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "hushwire.labels" . | fromYaml | merge dict .Values.podMonitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- toYaml .Values.podSelector | nindent 6 }}
+  podMetricsEndpoints:
+    - port: hushwire
+      relabelings:
+        # The alert rules expect this job, and an instance that outlives the pod's address.
+        - targetLabel: job
+          replacement: hushwire
+        - targetLabel: instance
+          sourceLabels: [__meta_kubernetes_pod_label_apps_kubernetes_io_pod_index]
+          replacement: {{ .Values.site }}-$1
+{{- end }}
+{{- if .Values.prometheusRule.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: hushwire
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "hushwire.labels" . | fromYaml | merge dict .Values.prometheusRule.labels | toYaml | nindent 4 }}
+spec:
+  {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+{{- end }}
+{{- if .Values.dashboard.enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: hushwire-dashboard
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "hushwire.labels" . | fromYaml | merge dict .Values.dashboard.labels | toYaml | nindent 4 }}
+data:
+  hushwire.json: |
+    {{- .Files.Get "files/dashboard.json" | nindent 4 }}
+{{- end }}
