@@ -47,6 +47,7 @@ main() {
     part 'containers' containers
     part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
     part 'booted system' as_root scripts/boot.sh --short
+    part 'Kubernetes' kubernetes
     part 'fuzz' fuzz
     part 'bench, shortly' env HUSHWIRE=target/image/hushwire scripts/bench.sh --quick start
   fi
@@ -101,7 +102,8 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/boot_attach.sh || return 1
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,kubernetes,unpack-unstable}.sh \
+    tests/kubernetes/*.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings &&
     cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings
 }
@@ -166,7 +168,7 @@ verify() {
     { echo "$said" >&2; return 1; }
 }
 
-# Checks the examples for Kubernetes against published types, which come from the npm registry.
+# Checks the operator's resource against its published type, which comes from the npm registry.
 manifests() {
   npm --prefix tests/kubernetes install --silent --ignore-scripts --no-package-lock &&
     npm --prefix tests/kubernetes test --silent
@@ -189,6 +191,11 @@ packages() {
 
 as_root() {
   if ((EUID == 0)); then "$@"; else echo "NOT RUN, because it needs root: $*"; fi
+}
+
+# The script exits with 77, and says why, on a machine that cannot run the clusters.
+kubernetes() {
+  as_root scripts/kubernetes.sh || (($? == 77))
 }
 
 # Each test starts Docker or podman, which needs root.

@@ -10,20 +10,9 @@ PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
 . scripts/common.sh
 
 readonly TREE=$PWD/target/unstable
-rm -rf "$TREE"
-mkdir -p "$TREE"/{cache,lists}
-echo 'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian unstable main' \
-  >"$TREE/sources"
-# apt with this source alone, and without the state of this host.
-apt=(apt-get --quiet=2 -o APT::Sandbox::User=root -o Dir::Etc::SourceList="$TREE/sources" -o Dir::Etc::SourceParts=-
-  -o Dir::State::Lists="$TREE/lists" -o Dir::State::Status=/dev/null -o Dir::Cache="$TREE/cache")
-"${apt[@]}" update
 packages=(prometheus-alertmanager)
 [[ ${1-} == --launcher ]] || packages+=(docker.io docker-cli containerd)
-(cd "$TREE" && "${apt[@]}" download "${packages[@]}")
-for package in "$TREE"/*.deb; do
-  dpkg --extract "$package" "$TREE"
-done
+scripts/unpack-unstable.sh "$TREE" "${packages[@]}"
 PATH=$TREE/usr/bin:$TREE/usr/sbin:$PATH
 prometheus-alertmanager --version | sed -n 1p
 

@@ -1,0 +1,53 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: alertmanager}
+spec:
+  serviceName: alertmanager-headless
+  replicas: {{ .Values.replicaCount }}
+  selector: {matchLabels: {app: alertmanager}}
+  template:
+    metadata:
+      labels: {{ merge (dict "app" "alertmanager") (default dict .Values.podLabels) | toJson }}
+    spec:
+      securityContext: {fsGroup: 65534}
+      initContainers: {{ toJson .Values.extraInitContainers }}
+      containers:
+        - name: alertmanager
+          image: prom/alertmanager
+          command: {{ toJson .Values.command }}
+          args:
+            - --storage.path=/alertmanager
+            - --config.file=/etc/alertmanager/alertmanager.yml
+            - --cluster.advertise-address=[$(POD_IP)]:9094
+            - --cluster.listen-address=0.0.0.0:9094
+            {{- range until (int .Values.replicaCount) }}
+            - --cluster.peer=alertmanager-{{ . }}.alertmanager-headless:9094
+            {{- end }}
+            {{- range $flag, $value := .Values.extraArgs }}
+            - --{{ $flag }}={{ $value }}
+            {{- end }}
+          env:
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+          livenessProbe: {httpGet: {path: /, port: 9093}}
+          readinessProbe: {httpGet: {path: /, port: 9093}, periodSeconds: 2}
+          securityContext: {runAsUser: 65534, runAsGroup: 65534, runAsNonRoot: true}
+          volumeMounts:
+            - {name: config, mountPath: /etc/alertmanager}
+            - {name: storage, mountPath: /alertmanager}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
+      volumes:
+        - {name: config, configMap: {name: receiver}}
+        - {name: storage, emptyDir: {}}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: alertmanager-headless}
+spec: {clusterIP: None, selector: {app: alertmanager}}

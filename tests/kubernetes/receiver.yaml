@@ -1,0 +1,34 @@
+# What each test site has beside hushwire: a webhook receiver, Alertmanager's configuration, and its web Service.
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: receiver}
+data:
+  alertmanager.yml: |
+    route: {receiver: webhook, group_by: [alertname], group_wait: 0s}
+    receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook"}]}]
+  hook: |
+    #!/bin/sh
+    head -c "$CONTENT_LENGTH" >>/alertmanager/notifications
+    printf 'Content-Type: text/plain\r\n\r\n'
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: receiver, labels: {app: receiver}}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+    - name: receiver
+      image: prom/alertmanager
+      command: [httpd, -f, -p, "8080", -h, /www]
+      volumeMounts: [{name: hook, mountPath: /www/cgi-bin}]
+  volumes: [{name: hook, configMap: {name: receiver, defaultMode: 0755}}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: receiver}
+spec: {selector: {app: receiver}, ports: [{port: 8080}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {selector: {app: alertmanager}, ports: [{port: 9093}]}
