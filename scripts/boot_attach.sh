@@ -277,6 +277,15 @@ hard_coded_addresses() {
   unit other <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address=192.0.2.2:9094"
   restart suse
   is_member
+  unit needy <<END
+ExecStartPre=+/usr/bin/hushwire check
+ExecStart=/usr/local/bin/alertmanager $BASICS
+[Unit]
+Requires=hushwire.service
+END
+  refuses 'Requires=hushwire.service Replace' dpkg --remove hushwire
+  said 'hushwire check Remove the call'
+  forget needy
   succeeds dpkg --remove hushwire
   listens ''
   forget suse

@@ -65,7 +65,9 @@ impl Plan {
             if web.is_some_and(|flag| mentions(flag, addresses)) {
                 self.obstacles
                     .push(format!("{line}\nGive its API an address outside the overlay."));
-            } else if line.text.contains("hushwire wait") && !line.text.contains("=-") {
+            } else if requires_unit(&line.text) {
+                self.obstacles.push(format!("{line}\nReplace this dependency with Wants=."));
+            } else if requires_binary(&line.text) {
                 self.obstacles.push(format!("{line}\nRemove the call of hushwire."));
             } else if depends && !obeys {
                 self.obstacles
@@ -140,9 +142,67 @@ fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
     process.may_gossip() && process.flags().addresses().iter().any(|flag| mentions(flag, addresses))
 }
 
+/// Returns true if a line of a unit keeps it from starting once hushwire's units are gone.
+fn requires_unit(line: &str) -> bool {
+    let (key, units) = line.split_once('=').unwrap_or_default();
+    ["Requires", "Requisite", "BindsTo"].contains(&key.trim_end())
+        && units.split_whitespace().any(|unit| unit.starts_with("hushwire"))
+}
+
+/// Returns true if a line of a unit or script fails without the binary. The launch script stands in for `exec`.
+fn requires_binary(line: &str) -> bool {
+    const COMMANDS: [&str; 6] =
+        ["alertmanager-flags", "check", "doctor", "install-launcher", "status", "wait"];
+    let is_harmless = line.starts_with("Description")
+        || line.starts_with("Exec")
+            && line.split_once('=').is_some_and(|(_, it)| ignores_failure(it))
+        || line.contains("||");
+    let words: Vec<_> = line.split_whitespace().collect();
+    let is_call = |pair: &[&str]| {
+        // The exit status of a substitution within an argument list is ignored.
+        let is_argument = pair[0].trim_start_matches('"').starts_with(['$', '`']);
+        pair[0].ends_with("hushwire")
+            && !is_argument
+            && COMMANDS.iter().any(|command| pair[1].starts_with(command))
+    };
+    !is_harmless && words.windows(2).any(is_call)
+}
+
+/// Returns true if a command of a unit has `-` among its prefixes.
+fn ignores_failure(command: &str) -> bool {
+    command.trim_start_matches([' ', '+', '!', ':', '@']).starts_with('-')
+}
+
 /// Returns true if a text has one of the addresses, with or without a port.
 fn mentions(text: &str, addresses: &BTreeSet<IpAddr>) -> bool {
     let tokens = text.split(|c: char| !c.is_ascii_hexdigit() && c != '.' && c != ':');
     let mut hosts = tokens.flat_map(|token| [token, token.split(':').next().unwrap_or_default()]);
     hosts.any(|host| host.parse().is_ok_and(|address| addresses.contains(&address)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_that_fail_without_hushwire_are_recognized() {
+        for (line, fails) in [
+            ("Requires=network.target hushwire.service", true),
+            ("BindsTo = hushwire@office.service", true),
+            ("Wants=hushwire.service", false),
+            ("BindsTo=alertmanager-netns.service", false),
+            ("ExecStartPre=+/usr/bin/hushwire check", true),
+            ("ExecStartPost=hushwire wait --cluster --timeout=-1", true),
+            ("ExecStartPre=/bin/sh -c 'hushwire alertmanager-flags >/run/flags'", true),
+            ("ExecStartPre=+-/usr/bin/hushwire wait", false),
+            ("ExecStart=/usr/bin/hushwire exec -- alertmanager", false),
+            ("Description=Alertmanager, after hushwire wait", false),
+            ("flags=\"$(hushwire alertmanager-flags)\"", true),
+            ("until hushwire wait; do sleep 1; done", true),
+            ("hushwire wait --timeout 5 || true", false),
+            ("exec alertmanager $(/usr/bin/hushwire alertmanager-flags)", false),
+        ] {
+            assert_eq!(requires_unit(line) || requires_binary(line), fails, "{line}");
+        }
+    }
 }
