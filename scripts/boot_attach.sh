@@ -98,6 +98,8 @@ debian_unit() {
   refuses "$DEFAULTS, line 1, sets --cluster.listen-address" hushwire doctor
   said "hushwire attach $DEBIAN.service"
   refuses "$DEBIAN.service" hushwire attach alertmanagr
+  refuses 'dbus.service runs no Alertmanager' hushwire attach dbus
+  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'another service has a record'
   succeeds hushwire attach "$DEBIAN"
   is_member
   has_argument "$DEBIAN" 1s

@@ -108,19 +108,22 @@ fn wrapper_advice(service: &Service) -> String {
                 head.trim_end_matches(|c: char| !c.is_whitespace() && !"'\"=".contains(c))
             });
             format!(
-                "In {}, line {}, replace\n    {}\nwith\n    {before}{prefix} {command}",
+                "In {}, line {}, replace\n    {}\nwith\n    {before}{prefix} {command}\nThen repeat this command.",
                 line.file.display(),
                 line.number,
                 line.text
             )
         }
         None => {
-            format!("Where it starts Alertmanager, put this in front of the binary:\n    {prefix}")
+            // The changed line may stay out of sight, so that repeating the command would fail again.
+            format!(
+                "Where it starts Alertmanager, put this in front of the binary:\n    {prefix}\nThen restart the service."
+            )
         }
     };
     format!(
-        "{} does not start Alertmanager directly.\n{change}\nThen repeat this command. That script runs `hushwire exec`, \
-         and also works\nwithout hushwire.",
+        "{} does not start Alertmanager directly.\n{change}\nThe launch script runs `hushwire exec`, \
+         and also works without hushwire.",
         service.name()
     )
 }

@@ -119,6 +119,15 @@ impl Service {
         self.command().first().is_some_and(|program| record::is_alertmanager(program))
     }
 
+    /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that are out of sight.
+    pub(crate) fn may_run_alertmanager(&self) -> bool {
+        let mentions = |text: &str| text.to_lowercase().contains("alertmanager");
+        self.is_direct()
+            || mentions(self.name())
+            || self.process().is_some()
+            || self.lines().iter().any(|line| mentions(&line.text))
+    }
+
     /// Returns true if a record decides its flags: it is direct, or its wrapper calls the launch script.
     pub(crate) fn obeys_record(&self) -> bool {
         !self.is_container()

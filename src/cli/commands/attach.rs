@@ -1,11 +1,11 @@
 //! `hushwire attach` and `hushwire detach`: put the Alertmanager of a systemd service on the overlay, and take it off.
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use super::{Environment, Failure, enable_command, read_or_kept, remark, running_with};
 use crate::alertmanager::attach::{self, Applied};
 use crate::alertmanager::debian;
-use crate::alertmanager::systemd::record::Mode;
+use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cli::additions::{Attach, Detach, UnitChoice};
 use crate::config::{self, strict::Strict};
@@ -80,7 +80,14 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
     }
     // The operator may just have edited the unit.
     systemd::systemctl(&["daemon-reload"]).map_err(Failure::failed)?;
-    Service::load(&choice.unit).map_err(|error| {
+    // A record would make the generator wrap whatever service was named by mistake.
+    let service = Service::load(&choice.unit).and_then(|service| {
+        if service.may_run_alertmanager() || record::read(service.name()).is_some() {
+            return Ok(service);
+        }
+        Err(io::Error::other(format!("{} runs no Alertmanager", service.name())))
+    });
+    service.map_err(|error| {
         let known: Vec<_> = Service::all().iter().map(|it| format!("\n  {}", it.name())).collect();
         let hint = if known.is_empty() { "" } else { "; these run an Alertmanager:" };
         Failure::failed(format_args!("{error}{hint}{}", known.concat()))
