@@ -240,6 +240,16 @@ END
   refuses 'rolled back' hushwire attach closed
   listens ''
   forget closed
+
+  # Another Alertmanager has the gossip port.
+  restart "$DEBIAN"
+  listens 10.99.0.2:9094
+  unit second <<<"ExecStart=/usr/local/bin/am $BASICS --web.listen-address=:9193 --cluster.listen-address=127.0.0.1:9194"
+  restart second
+  refuses 'cannot join the overlay (cannot bind 10.99.0.2:9094' hushwire attach second
+  until_true 60 on sh -c "ss -Hltn 'sport = 9194' | grep ." || fail 'it is not back on its own flags'
+  forget second
+  succeeds systemctl stop "$DEBIAN"
 }
 
 # suse_unit FLAGS: writes a unit in the style of SUSE's.

@@ -5,12 +5,14 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::discover::Process;
 use super::flags::{self, LISTEN};
 use super::launcher::shell_line;
 use super::systemd::record::{self, LAUNCH, Mode};
 use super::systemd::{Service, systemctl};
 use super::{api, debian};
 use crate::config::Config;
+use crate::sys::command::run;
 
 /// A restarted Alertmanager counts as running once it is seen this many times in a row, within the maximum.
 const STABLE_POLLS: usize = 10;
@@ -25,11 +27,21 @@ pub(crate) enum Applied {
     Pending,
 }
 
+/// Whether to restart a service that should be running, and what counts as success.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Restart {
+    No,
+    /// Alertmanager must stay up.
+    Yes,
+    /// Alertmanager must stay up, and must not have fallen back to running alone.
+    OnOverlay,
+}
+
 /// Gives a service another record, or none, and restarts it if it should be running.
 pub(crate) fn apply(
     service: &Service,
     mode: Option<Mode<'_>>,
-    restart: bool,
+    restart: Restart,
 ) -> io::Result<Applied> {
     let name = service.name();
     if service.is_container() && mode.is_some() {
@@ -47,17 +59,18 @@ pub(crate) fn apply(
     activate(service, mode, restart, is_same).or_else(|error| {
         record::write(name, before.as_deref())?;
         systemctl(&["daemon-reload"])?;
-        if restart && service.should_run() && service.process().is_none() {
+        if restart != Restart::No && service.should_run() && service.process().is_none_or(is_alone)
+        {
             let _ = service.restart();
         }
-        Err(io::Error::other(format!("{error}; rolled back, see `journalctl -u {name}`")))
+        Err(io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`.")))
     })
 }
 
 fn activate(
     service: &Service,
     mode: Option<Mode<'_>>,
-    restart: bool,
+    restart: Restart,
     is_same: bool,
 ) -> io::Result<Applied> {
     let name = service.name();
@@ -75,7 +88,7 @@ fn activate(
     if is_same && service.process().is_some_and(|it| it.launch_mode().as_deref() == expected) {
         return Ok(Applied::Unchanged);
     }
-    if !restart || !service.should_run() {
+    if restart == Restart::No || !service.should_run() {
         return Ok(Applied::Pending);
     }
     if name == debian::UNIT {
@@ -90,12 +103,29 @@ fn activate(
         count = if process.is_some() && process == last { count + 1 } else { 0 };
         last = process;
         if count == STABLE_POLLS {
+            if restart == Restart::OnOverlay && process.is_some_and(is_alone) {
+                let reason =
+                    reason_for_running_alone(name).map(|it| format!(" ({it})")).unwrap_or_default();
+                return Err(io::Error::other(format!("{name} cannot join the overlay{reason}")));
+            }
             return Ok(Applied::Restarted);
         } else if now.has_failed() {
             break;
         }
     }
     Err(io::Error::other(format!("{name} does not stay up")))
+}
+
+fn is_alone(process: Process) -> bool {
+    process.launch_mode().is_some_and(|mode| mode == "alone")
+}
+
+/// Returns the reason in the launcher's last log line, if the service logs to the journal.
+fn reason_for_running_alone(name: &str) -> Option<String> {
+    let log = run("journalctl", &["--output=cat", "--lines=200", "--unit", name]).ok()?;
+    let line = log.lines().rfind(|line| line.starts_with("hushwire: "))?;
+    let (reason, _) = line.split_once('(')?.1.split_once("): set ")?;
+    Some(reason.to_owned())
 }
 
 /// Returns the line to change in a wrapper, whose arguments for Alertmanager nobody else can see.

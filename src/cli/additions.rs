@@ -93,7 +93,7 @@ Example:
 
 Exit codes:
   0  done
-  1  refused, or rolled back because the service did not stay up
+  1  refused, or rolled back because Alertmanager did not stay up or join
   2  the configuration has errors, and there is no last good one"
     )]
     Attach(Attach),

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::{Environment, Failure, enable_command, read_or_kept, remark, running_with};
-use crate::alertmanager::attach::{self, Applied};
+use crate::alertmanager::attach::{self, Applied, Restart};
 use crate::alertmanager::debian;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
@@ -37,7 +37,8 @@ pub(super) fn attach(
             path.display()
         )));
     }
-    if running_with(path).is_none() {
+    let is_running = running_with(path).is_some();
+    if !is_running {
         let start = enable_command(path);
         remark(format_args!(
             "hushwire: the tunnel is not running, so there is no cluster until `{start}`"
@@ -47,10 +48,14 @@ pub(super) fn attach(
         None => "attached to the overlay",
         Some(_) => "migrating, with its gossip port open",
     };
+    // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
+    let must_join = !arguments.force && (is_running || arguments.migrate.is_some());
+    let restart = if must_join { Restart::OnOverlay } else { Restart::Yes };
     change(
         &service,
         Some(Mode::Overlay { config: path, migration: arguments.migrate }),
         &arguments.unit,
+        restart,
         state,
         out,
     )
@@ -66,7 +71,7 @@ pub(super) fn detach(arguments: &Detach, out: &mut dyn Write) -> Result<(), Fail
         }
         true => (is_wrapped.then_some(Mode::Unchanged), "back on its own cluster flags"),
     };
-    change(&service, mode, &arguments.unit, state, out)
+    change(&service, mode, &arguments.unit, Restart::Yes, state, out)
 }
 
 fn load(choice: &UnitChoice) -> Result<Service, Failure> {
@@ -98,11 +103,13 @@ fn change(
     service: &Service,
     mode: Option<Mode<'_>>,
     choice: &UnitChoice,
+    restart: Restart,
     state: &str,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let name = service.name();
-    let text = match attach::apply(service, mode, !choice.no_restart).map_err(Failure::failed)? {
+    let restart = if choice.no_restart { Restart::No } else { restart };
+    let text = match attach::apply(service, mode, restart).map_err(Failure::failed)? {
         Applied::Unchanged => format!("{name} is already {state}"),
         Applied::Restarted => format!("restarted {name}: it is {state}"),
         Applied::Pending => {
