@@ -248,6 +248,7 @@ END
   restart second
   refuses 'cannot join the overlay (cannot bind 10.99.0.2:9094' hushwire attach second
   until_true 60 on sh -c "ss -Hltn 'sport = 9194' | grep ." || fail 'it is not back on its own flags'
+  refuses 'set `port = 9194` in [gossip]' hushwire attach second --migrate listen
   forget second
   succeeds systemctl stop "$DEBIAN"
 }

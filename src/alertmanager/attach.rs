@@ -182,6 +182,12 @@ pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String>
     members
 }
 
+/// Returns the port on which a service's Alertmanager gossips now.
+pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
+    let address = service.process()?.flags().value(LISTEN);
+    address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
+}
+
 /// Explains why no service has its Alertmanager on the overlay, with the command that fixes it.
 pub(crate) fn explain() -> Option<String> {
     let explain = |service: &Service| {

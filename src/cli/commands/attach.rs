@@ -31,6 +31,16 @@ pub(super) fn attach(
             outside.join(" and "),
         )));
     }
+    if !arguments.force
+        && arguments.migrate.is_some()
+        && let Some(port) = attach::gossip_port(&service).filter(|it| *it != config.gossip_port())
+    {
+        return Err(Failure::failed(format_args!(
+            "{} gossips on port {port}, and must keep it while it migrates.\n\
+             On all machines, set `port = {port}` in [gossip], allow it in [filter], and reload.",
+            service.name()
+        )));
+    }
     if !arguments.force && arguments.migrate.is_some() && additions.strict != Strict::Off {
         return Err(Failure::failed(format_args!(
             "strict blocks the gossip of the old cluster: remove it from {} on all machines, and reload",
