@@ -163,6 +163,7 @@ mod tests {
     fn flag_goes_with_its_quotes() {
         for (text, expected) in [
             (r#"am -x --L="A" '--cluster.peer=a:1' -y # it's --L=A"#, "am -x -y # it's --L=A"),
+            ("Description=Bob's\nExecStart=am --L=A", "Description=Bob's\nExecStart=am"),
             (r#"ARGS='--L=""'"#, "ARGS=''"),
             (r#"ARGS="--L=\"A\" -x='a b'""#, r#"ARGS="-x='a b'""#),
             (r#"ARGS=--L "A" -x"#, "ARGS=-x"),
@@ -183,6 +184,7 @@ mod tests {
             "am --L=A --cluster.peer=$(hostname -i):9094",
             "am --L=A --cluster.peer --log.level=debug",
             "am --L=A; echo",
+            "am -x\u{a0}--L=A",
             "ARGS=\"-x --L=\"A",
             "command:\n  - --L=A",
             "command: [\"--L=A\"]",

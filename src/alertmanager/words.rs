@@ -43,10 +43,10 @@ fn split_chars(mut rest: &[Char]) -> Result<Vec<Word>, Unclosed> {
     while let [(c, span), tail @ ..] = rest {
         if let Some(tail) = after_continuation(rest) {
             rest = tail;
-        } else if c.is_whitespace() || *c == '\u{feff}' {
+        } else if c.is_ascii_whitespace() || *c == '\u{feff}' {
             is_line_start |= *c == '\n';
             rest = tail;
-        } else if *c == '#' || *c == ';' && is_line_start {
+        } else if *c == '#' || is_line_start && is_prose(rest) {
             rest = &rest[rest.iter().position(|(c, _)| *c == '\n').unwrap_or(rest.len())..];
         } else {
             let follows_name = words.last().is_some_and(|last| last.span.end == span.start);
@@ -58,6 +58,13 @@ fn split_chars(mut rest: &[Char]) -> Result<Vec<Word>, Unclosed> {
     Ok(words)
 }
 
+/// Returns true for a comment or description in a unit, where an apostrophe is no quote.
+fn is_prose(line: &[Char]) -> bool {
+    let starts_with =
+        |start: &&str| line.iter().map(|(c, _)| *c).take(start.len()).eq(start.chars());
+    [";", "Description="].iter().any(starts_with)
+}
+
 /// Takes one word from a text that begins with it.
 fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
     let (all, mut chars) = (*rest, Vec::<Char>::new());
@@ -66,7 +73,7 @@ fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
         let open = quote.map(|(quote, _)| quote);
         *rest = match *rest {
             [] => break,
-            [(c, _), ..] if open.is_none() && c.is_whitespace() => break,
+            [(c, _), ..] if open.is_none() && c.is_ascii_whitespace() => break,
             _ if open.is_none() && after_continuation(rest).is_some() => break,
             [('\\', backslash), (c, span), tail @ ..]
                 if open.is_none() || open == Some('"') && "\"\\$`".contains(*c) =>
