@@ -37,7 +37,7 @@
 //! 2. `packets/mod.rs`, `seal_or_queue`: lets it overtake large packets that wait
 //! 3. `tunnel/device.rs`, `handle_queued`: finds the peer by the destination address
 //! 4. `net/offload/segment.rs`, `next`: finishes the checksum, or cuts a large packet
-//! 5. `tunnel/peer.rs`, `send`: keeps gossip until the peer answers
+//! 5. `tunnel/peer.rs`, `send`: keeps gossip until the peer acknowledges it
 //! 6. `tunnel/sessions.rs`, `seal`: encrypts it
 //! 7. `packets/mod.rs`, `send`: sends the datagram to the peer
 //! 8. `packets/mod.rs`, `receive`: the peer's loop receives it
@@ -62,8 +62,8 @@
 //! # A query to the other machines
 //!
 //! 1. `process/worker/monitor.rs`, `query_cluster`: a client wants to know what all machines see
-//! 2. `tunnel/device/queries.rs`, `ask`: sends each peer a question through the tunnel
-//! 3. `tunnel/device/queries.rs`, `receive_echo`: the peer takes it out of the tunnel
+//! 2. `tunnel/query/mod.rs`, `request`: sends each peer a request through the tunnel
+//! 3. `tunnel/query/mod.rs`, `receive`: the peer takes it out of the tunnel
 //! 4. `process/worker/monitor.rs`, `respond`: responds with what it sees
 //! 5. `process/worker/query.rs`, `collect`: asks a silent machine through a peer that reaches it
 //! 6. `process/worker/mod.rs`, `reply_later`: sends the client the responses of half a second at most

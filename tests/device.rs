@@ -103,7 +103,7 @@ fn sender_slows_down_by_the_loss_of_one_segment_or_by_marks() {
     let payloads: Vec<_> = wire.b.received.iter().map(|packet| &packet[28..]).collect();
     assert_eq!(payloads, [&packet[128..228], &packet[228..]]);
     assert_eq!(wire.a.dropped(wire.now, DropReason::Backlog), 1);
-    // The peer does not take it for a loss on the way, after which gossip is sent again.
+    // The peer does not mistake it for a loss in transit, after which gossip is sent again.
     assert_eq!(wire.b.peer(wire.now, &wire.a).counters.rx_lost, 0);
 
     wire.b.received.clear();
@@ -478,7 +478,7 @@ fn replayed_initiation_does_not_move_a_peer() {
 }
 
 #[test]
-fn answers_use_the_address_that_received_the_packet() {
+fn responses_use_the_address_that_received_the_packet() {
     let mut wire = Wire::connected();
     let source = Source { address: "192.0.2.77".parse().unwrap(), interface: 7 };
     for expected in [Some(source), None] {
@@ -714,7 +714,7 @@ fn initiations_of_one_peer_are_answered_20_ms_apart() {
 // Gossip.
 
 #[test]
-fn packet_is_answered_within_200_ms_with_gossip_and_within_10_s_without() {
+fn packet_is_acknowledged_within_200_ms_with_gossip_and_within_10_s_without() {
     for (mut wire, answer) in [(Wire::gossiping(), millis(200)), (Wire::connected(), seconds(10))] {
         wire.a.send(wire.now, &numbered(1));
         wire.settle();
@@ -807,7 +807,7 @@ fn expired_gossip_is_not_resent() {
     assert_eq!(numbers(&wire.b.received), [2], "{:#?}", wire.log);
 }
 
-/// While a machine gets a new key, the others know both.
+/// During a key rotation, the other machines know both keys.
 #[test]
 fn peer_may_change_between_two_keys_and_old_initiations_change_nothing() {
     let mut wire = Wire::gossiping();

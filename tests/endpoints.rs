@@ -1,4 +1,4 @@
-//! Two devices in memory, each with two underlay addresses. Some ways between these stop working.
+//! Two devices in memory, each with two underlay addresses. Some paths between these stop working.
 
 #[path = "support/wire.rs"]
 mod wire;
@@ -35,7 +35,7 @@ fn addresses(machine: u8) -> Addresses {
 /// Returns true if a datagram from one address to another is lost.
 type IsLost = fn(SocketAddr, SocketAddr) -> bool;
 
-/// A datagram on its way.
+/// A datagram in flight.
 struct Flying {
     from_a: bool,
     from: SocketAddr,
@@ -43,7 +43,7 @@ struct Flying {
     datagram: Vec<u8>,
 }
 
-/// The machines, and what is on its way between them.
+/// The machines, and what is in flight between them.
 struct Net {
     wire: Wire,
     /// By time of arrival and number.
@@ -145,7 +145,7 @@ impl Net {
         if side == 0 { &mut self.wire.a } else { &mut self.wire.b }
     }
 
-    /// Puts the datagrams of a machine on their way. They leave from the address at which the peer was heard, else by the
+    /// Transmits the datagrams of a machine. They leave from the address at which the peer was heard, else by the
     /// uplink of their destination.
     fn carry(&mut self, side: usize) {
         let own = addresses(side as u8 + 1);

@@ -1,4 +1,4 @@
-//! The module paths of version 0.3, so that code written against it keeps compiling.
+//! The module paths and method names of version 0.3, so that code written against it keeps compiling.
 //!
 //! Nothing in hushwire uses them. An old path below a module that still exists is re-exported in that module.
 
@@ -21,4 +21,91 @@ pub use crate::{
 pub mod cluster {
     pub use crate::health::cluster::*;
     pub use crate::health::wire as text;
+}
+
+/// `packets::stream`.
+#[doc(hidden)]
+pub mod stream {
+    pub use crate::packets::tcp_transport::{
+        TcpConnection as Carrier, accepted as answer, dialed as call, is_connected,
+    };
+}
+
+#[doc(hidden)]
+mod tunnel_methods {
+    use std::net::{IpAddr, SocketAddr};
+    use std::time::Instant;
+
+    use crate::packets::tcp_transport::TcpConnection;
+    use crate::packets::{Ended, Handle, egress_probe};
+    use crate::tunnel::{Device, Endpoint, PublicKey};
+
+    #[doc(hidden)]
+    impl Device {
+        pub fn ask(
+            &mut self,
+            now: Instant,
+            to: &PublicKey,
+            about: Option<&PublicKey>,
+            text: &[u8],
+            room: usize,
+        ) {
+            self.send_request(now, to, about, text, room);
+        }
+
+        pub fn answer(&mut self, now: Instant, from: &PublicKey, number: u64, text: &[u8]) {
+            self.send_response(now, from, number, text);
+        }
+
+        pub fn call_on(&mut self, now: Instant, key: &PublicKey, stream: Endpoint) {
+            self.stream_dialed(now, key, stream);
+        }
+
+        pub fn answer_on(
+            &mut self,
+            now: Instant,
+            stream: Endpoint,
+            datagram: &[u8],
+        ) -> Option<PublicKey> {
+            self.stream_accepted(now, stream, datagram)
+        }
+
+        pub fn set_no_way(&mut self, key: &PublicKey) {
+            self.set_no_endpoint(key);
+        }
+
+        pub fn test_way_in(&mut self, now: Instant, can_answer: impl Fn(IpAddr, IpAddr) -> bool) {
+            self.probe_ingress(now, can_answer);
+        }
+
+        pub fn begin_test(&mut self, port: u16, is_ipv4: bool, peers: &[PublicKey]) {
+            self.begin_egress_probe(port, is_ipv4, peers);
+        }
+
+        pub fn cancel_test(&mut self, key: &PublicKey) {
+            self.cancel_egress_probe(key);
+        }
+
+        pub fn repeat_lost_requests(&mut self, now: Instant) {
+            self.retransmit_lost_syns(now);
+        }
+    }
+
+    #[doc(hidden)]
+    impl Handle {
+        pub async fn test_way_out(
+            &self,
+            interface: &str,
+            members: &[(PublicKey, SocketAddr)],
+        ) -> Result<(), Ended> {
+            egress_probe::send(self, interface, members).await
+        }
+    }
+
+    #[doc(hidden)]
+    impl TcpConnection {
+        pub async fn carry(self) -> bool {
+            self.run().await
+        }
+    }
 }

@@ -1,10 +1,10 @@
-//! TCP segments without data, with which hushwire begins or refuses connections in the name of a machine.
+//! TCP segments without data, with which hushwire opens or resets connections in the name of a host.
 
 use std::net::{IpAddr, SocketAddr};
 
 use super::ip::{Headers, TCP, checksum};
 
-/// Flags that begin, refuse and acknowledge.
+/// TCP flags.
 pub const SYN: u8 = 0x02;
 pub const RST: u8 = 0x04;
 pub const ACK: u8 = 0x10;
@@ -12,8 +12,8 @@ pub const ACK: u8 = 0x10;
 const HEADER: usize = 20;
 /// The receive window of a new connection on Linux.
 const WINDOW: u16 = 64_240;
-/// The largest segment, as an option: 1360 bytes. Some firewalls drop a request without it.
-const LARGEST_SEGMENT: [u8; 4] = [2, 4, 0x05, 0x50];
+/// A maximum segment size of 1360 bytes. Some firewalls drop a SYN without this option.
+const MSS_OPTION: [u8; 4] = [2, 4, 0x05, 0x50];
 
 /// A segment without data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Segment {
     }
 
     /// Returns the reset that refuses this SYN (RFC 9293 section 3.5.2).
-    pub(crate) fn refusal(&self) -> Self {
+    pub(crate) fn reset(&self) -> Self {
         let acknowledged = self.sequence.wrapping_add(1);
         Self { from: self.to, to: self.from, sequence: 0, acknowledged, flags: RST | ACK }
     }
@@ -54,7 +54,7 @@ impl Segment {
             _ => return None,
         };
         let (window, options) = match self.flags {
-            SYN => (WINDOW, &LARGEST_SEGMENT[..]),
+            SYN => (WINDOW, &MSS_OPTION[..]),
             _ => (0, &[][..]),
         };
         let length = (HEADER + options.len()) as u8;

@@ -16,14 +16,14 @@ use std::time::{Duration, Instant};
 use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 
-/// The longest wait before a stream is told to slow down. With half of it, four programs on two processors (both ends of the
+/// The longest wait before a stream is told to slow down. With half of it, four processes on two CPUs (both ends of the
 /// stream and of the tunnel) sometimes have nothing to do.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 /// A stream with no more bytes than these in the queue need not slow down. It is one of many, or it was the packet loop that
-/// waited for a processor.
+/// waited for a CPU.
 const FAIR_SHARE: usize = 192 << 10;
-/// The shortest time between two such signs. A stream needs a round trip to slow down, and does so once for all of them.
-const SIGN_INTERVAL: Duration = Duration::from_millis(1);
+/// The shortest time between two congestion signals. A stream needs a round trip to slow down, and does so once for all of them.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(1);
 /// The most bytes of buffers in the queue. A stream doubles its speed in each round trip at its start, and 64 streams may
 /// each have more than their share before they slow down.
 const MAX_BYTES: usize = 32 << 20;
@@ -45,8 +45,8 @@ pub(super) struct Bulk {
     /// Each packet with the time at which it was read.
     waiting: VecDeque<(Instant, Packet)>,
     bytes: usize,
-    /// The time of the last sign to slow down.
-    last_sign: Option<Instant>,
+    /// The time of the last congestion signal.
+    last_signal: Option<Instant>,
 }
 
 impl Bulk {
@@ -77,10 +77,10 @@ impl Bulk {
         self.bytes -= packet.buffer.len();
         let must_slow_down = packet.offload.is_large()
             && now.saturating_duration_since(read) >= MAX_WAIT
-            && self.last_sign.is_none_or(|last| now >= last + SIGN_INTERVAL)
+            && self.last_signal.is_none_or(|last| now >= last + SIGNAL_INTERVAL)
             && self.bytes_of_flow(&packet.headers) > FAIR_SHARE;
         if must_slow_down {
-            self.last_sign = Some(now);
+            self.last_signal = Some(now);
         }
         Some((packet, must_slow_down))
     }
@@ -145,10 +145,10 @@ mod tests {
         let mut pop = |wait| bulk.pop(start + wait).unwrap().1;
         assert!(!pop(MAX_WAIT / 2));
         assert!(pop(MAX_WAIT));
-        assert!(!pop(MAX_WAIT + SIGN_INTERVAL * 2), "it is not the cause");
-        assert!(pop(MAX_WAIT + SIGN_INTERVAL * 2));
-        assert!(!pop(MAX_WAIT + SIGN_INTERVAL * 5 / 2), "the last sign was just before");
-        let last: Vec<_> = (4..12).map(|turn| pop(MAX_WAIT + SIGN_INTERVAL * turn)).collect();
+        assert!(!pop(MAX_WAIT + SIGNAL_INTERVAL * 2), "it is not the cause");
+        assert!(pop(MAX_WAIT + SIGNAL_INTERVAL * 2));
+        assert!(!pop(MAX_WAIT + SIGNAL_INTERVAL * 5 / 2), "the last signal was just before");
+        let last: Vec<_> = (4..12).map(|turn| pop(MAX_WAIT + SIGNAL_INTERVAL * turn)).collect();
         assert_eq!(last, [false; 8], "few are left");
     }
 }

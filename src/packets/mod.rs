@@ -1,6 +1,6 @@
 //! The packet loop, through which every packet passes.
 //!
-//! One thread owns the TUN, the UDP sockets and the [`Device`]. The functions of [`PacketLoop`] stand in the
+//! One thread owns the TUN, the UDP sockets and the [`Device`]. The functions of [`PacketLoop`] are in the
 //! order in which a packet meets them:
 //!
 //! ```text
@@ -8,7 +8,7 @@
 //! network → UDP → receive → write → TUN → Alertmanager
 //! ```
 //!
-//! While UDP does not pass, TCP connections replace it in `send` and `receive`: see stream.rs.
+//! While UDP is blocked, TCP connections replace it in `send` and `receive`: see tcp_transport.rs.
 //!
 //! A second thread was no faster: most received packets are answered, and the answer would have to wait until
 //! the other thread wakes up. The loop takes no lock for a packet, and an error with one packet does not affect
@@ -31,7 +31,7 @@ use tokio::sync::oneshot;
 use tracing::{debug, trace};
 
 use self::bulk::{Bulk, Packet};
-use self::stream::Streams;
+use self::tcp_transport::TcpTransport;
 use self::timer::Timer;
 use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
@@ -48,22 +48,22 @@ mod timer;
 
 // Paths of version 0.3.
 #[doc(hidden)]
-pub use {egress_probe as way_out, tcp_transport as stream};
+pub use {crate::compat::stream, egress_probe as way_out};
 
 /// The most packets to read or datagrams to receive before other work.
 const BATCH: usize = 64;
 /// Bytes of bulk traffic to the peers after which other work comes first. The last packet may exceed this by 64 KiB.
-const SEAL_TURN: usize = 32 << 10;
+const SEAL_BUDGET: usize = 32 << 10;
 /// The same from the peers: four messages of joined datagrams. With two of them, four streams are slower.
-const RECEIVE_TURN: usize = 192 << 10;
+const RECEIVE_BUDGET: usize = 192 << 10;
 /// Size of the largest packet with its virtio header. Joined datagrams are not larger.
 const BUFFER: usize = tun::HEADROOM + (1 << 16);
 /// The most unused packet buffers to keep.
-const SPARE: usize = 64;
+const MAX_SPARE_BUFFERS: usize = 64;
 
-/// The time without an interface after which connections are refused. A restarted container is back by then, and the
-/// sender repeats its request.
-const REFUSE_AFTER: Duration = Duration::from_secs(3);
+/// The time without an interface after which connections are reset. A restarted container is back by then, and the
+/// sender retransmits its SYN.
+const RESET_AFTER: Duration = Duration::from_secs(3);
 
 /// The sources of events, as numbers for epoll(7). The UDP sockets have the numbers 0 and 1.
 const TUN: u64 = 2;
@@ -101,7 +101,7 @@ pub struct Handle {
     thread: Option<JoinHandle<()>>,
 }
 
-/// The way to run functions in the packet loop.
+/// A handle for running functions in the packet loop.
 #[derive(Clone, Debug)]
 pub struct Commands {
     sender: mpsc::Sender<Command>,
@@ -109,6 +109,16 @@ pub struct Commands {
 }
 
 impl Commands {
+    /// Runs a function in the packet loop, and returns its result.
+    async fn run<T: Send + 'static>(
+        &self,
+        run: impl FnOnce(&mut PacketLoop, Instant) -> T + Send + 'static,
+    ) -> Result<T, Ended> {
+        let (reply, result) = oneshot::channel();
+        self.command(|packets, now| drop(reply.send(run(packets, now))));
+        result.await.map_err(|_| Ended)
+    }
+
     fn command(&self, command: impl FnOnce(&mut PacketLoop, Instant) + Send + 'static) {
         // A loop that has ended drops the command, and with it the reply.
         let _ = self.sender.send(Box::new(command));
@@ -117,7 +127,7 @@ impl Commands {
 }
 
 impl Handle {
-    /// Runs a function on the device, between two packets. An answer proves that the loop is running.
+    /// Runs a function on the device, between two packets. A result proves that the loop is running.
     ///
     /// # Errors
     /// [`Ended`].
@@ -125,11 +135,7 @@ impl Handle {
         &self,
         run: impl FnOnce(&mut Device, Instant) -> T + Send + 'static,
     ) -> Result<T, Ended> {
-        let (reply, answer) = oneshot::channel();
-        self.command(|packets, now| {
-            let _ = reply.send(run(&mut packets.device, now));
-        });
-        answer.await.map_err(|_| Ended)
+        self.commands.run(|packets, now| run(&mut packets.device, now)).await
     }
 
     /// Returns the present state of the device.
@@ -150,15 +156,10 @@ impl Handle {
     /// # Errors
     /// [`Ended`].
     pub async fn set_udp(&self, udp: Option<Arc<Udp>>) -> Result<(), Ended> {
-        let (reply, answer) = oneshot::channel();
-        self.command(|packets, now| {
-            packets.set_udp(now, udp);
-            let _ = reply.send(());
-        });
-        answer.await.map_err(|_| Ended)
+        self.commands.run(|packets, now| packets.set_udp(now, udp)).await
     }
 
-    /// Returns what TCP connections need to pass on their datagrams.
+    /// Returns what TCP connections need to deliver their datagrams.
     pub fn commands(&self) -> Commands {
         self.commands.clone()
     }
@@ -205,7 +206,7 @@ pub fn start(
         wake: wake.clone(),
         commands,
         notices,
-        streams: Streams::default(),
+        tcp: TcpTransport::default(),
         bulk: Bulk::default(),
         buffers: Vec::new(),
         received: vec![0; BUFFER],
@@ -232,8 +233,8 @@ struct PacketLoop {
     wake: Arc<OwnedFd>,
     commands: mpsc::Receiver<Command>,
     notices: UnboundedSender<Notice>,
-    /// TCP connections, which replace UDP where it does not pass.
-    streams: Streams,
+    /// TCP connections, which replace UDP where it is blocked.
+    tcp: TcpTransport,
     bulk: Bulk,
     /// Free buffers for packets from the TUN.
     buffers: Vec<Vec<u8>>,
@@ -337,10 +338,10 @@ impl PacketLoop {
     /// Seals a large packet, or several that are not so large. Other work comes before the next ones.
     fn seal_bulk(&mut self, now: Instant) {
         let mut bytes = 0;
-        while bytes < SEAL_TURN
+        while bytes < SEAL_BUDGET
             && let Some((packet, must_slow_down)) = self.bulk.pop(now)
         {
-            bytes += packet.headers.length.max(SEAL_TURN / BATCH);
+            bytes += packet.headers.length.max(SEAL_BUDGET / BATCH);
             self.seal(now, packet, must_slow_down);
         }
     }
@@ -355,7 +356,7 @@ impl PacketLoop {
 
     /// Keeps a buffer for the next packet from the TUN.
     fn reuse(&mut self, buffer: Vec<u8>) {
-        if buffer.len() == BUFFER && self.buffers.len() < SPARE {
+        if buffer.len() == BUFFER && self.buffers.len() < MAX_SPARE_BUFFERS {
             self.buffers.push(buffer);
         }
     }
@@ -370,7 +371,7 @@ impl PacketLoop {
             let closed = || Err(io::ErrorKind::NotConnected.into());
             let sent = match transmit.to.stream {
                 None => self.udp.as_ref().map_or_else(closed, |udp| udp.send(&transmit)),
-                Some(stream) => self.streams.send(stream, &transmit),
+                Some(stream) => self.tcp.send(stream, &transmit),
             };
             match sent {
                 Ok(Sent::AsAsked) => {}
@@ -399,7 +400,7 @@ impl PacketLoop {
     /// no other work.
     fn receive(&mut self, now: Instant, socket: usize, is_alone: bool) {
         let mut bytes = 0;
-        while bytes < RECEIVE_TURN {
+        while bytes < RECEIVE_BUDGET {
             let Some(udp) = &self.udp else { return };
             let received = match udp.recv(socket, &mut self.received) {
                 Ok(Some(received)) => received,
@@ -410,7 +411,7 @@ impl PacketLoop {
             for datagram in received.datagrams() {
                 self.device.handle_udp(now, received.from, received.ecn, datagram);
             }
-            bytes += received.len().max(RECEIVE_TURN / BATCH);
+            bytes += received.len().max(RECEIVE_BUDGET / BATCH);
             // After a lone datagram, there is probably no other one, unless other work has taken long.
             let is_last = !received.is_joined() && is_alone && self.bulk.is_empty();
             self.write(now);
@@ -423,8 +424,8 @@ impl PacketLoop {
     /// Writes the packets of the device to the TUN.
     fn write(&mut self, now: Instant) {
         let mut failed = 0;
-        let mut refusals = Vec::new();
-        let must_refuse = self.tun_lost.is_some_and(|lost| now >= lost + REFUSE_AFTER);
+        let mut resets = Vec::new();
+        let must_reset = self.tun_lost.is_some_and(|lost| now >= lost + RESET_AFTER);
         while let Some(packet) = self.device.poll_packet() {
             let written = self.tun.as_ref().map(|tun| tun.send(&packet.header, packet.parts()));
             if matches!(written, Some(Ok(()))) {
@@ -433,12 +434,12 @@ impl PacketLoop {
                 trace!(?written, "packet not written to the TUN");
                 self.tun_lost.get_or_insert(now);
                 failed += packet.packets();
-                refusals.extend(packet.parts().next().filter(|_| must_refuse).and_then(reset::of));
+                resets.extend(packet.parts().next().filter(|_| must_reset).and_then(reset::of));
             }
         }
-        for refusal in refusals {
-            if let Some(headers) = Headers::of(&refusal) {
-                self.device.handle_tun(now, &VnetHeader::default(), &headers, &refusal);
+        for reset in resets {
+            if let Some(headers) = Headers::of(&reset) {
+                self.device.handle_tun(now, &VnetHeader::default(), &headers, &reset);
             }
         }
         self.device.dropped(DropReason::TunWriteFailed, failed);

@@ -1,12 +1,12 @@
-//! Refuses TCP connections while the interface is away or down, such as without a container of Alertmanager.
+//! Resets TCP connections while the interface is missing or down, such as without Alertmanager's container.
 //!
-//! Peers would otherwise wait for an answer, and take the silence for a firewall.
+//! Peers would otherwise wait for a response, and mistake the silence for a firewall.
 
 use crate::net::ip::Headers;
 use crate::net::tcp::{SYN, Segment};
 
-/// Returns the packet that refuses a connection, if `packet` requests one.
+/// Returns the RST for a packet, if that is a SYN.
 pub(super) fn of(packet: &[u8]) -> Option<Vec<u8>> {
-    let request = Segment::of(&Headers::of(packet)?, packet).filter(|it| it.flags == SYN)?;
-    request.refusal().to_packet()
+    let syn = Segment::of(&Headers::of(packet)?, packet).filter(|it| it.flags == SYN)?;
+    syn.reset().to_packet()
 }

@@ -1,9 +1,9 @@
-//! TCP connections with peers, which carry datagrams where UDP does not pass.
+//! The TCP transport: connections that carry datagrams where UDP is blocked.
 //!
-//! Each datagram has its length before it, in two bytes, as in RFC 9329. A connection begins with a handshake initiation. If
-//! no peer has sent that, the connection is closed, and nothing has left this machine.
+//! Each datagram has a two-byte length prefix, as in RFC 9329. A connection begins with a handshake initiation. Unless a peer
+//! has sent that, the connection is closed without a response.
 //!
-//! tunnel/way.rs decides which datagrams take a connection. Like a UDP socket, a full one drops them.
+//! tunnel/path.rs decides which datagrams take a connection. Like a UDP socket, a full one drops them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
@@ -23,25 +23,25 @@ use crate::net::ip::Ecn;
 use crate::sys::udp::Sent;
 use crate::tunnel::PublicKey;
 
-/// Bytes before each datagram: its length.
-const LENGTH: usize = 2;
+/// Bytes of the length prefix.
+const PREFIX_LEN: usize = 2;
 /// The length of a handshake initiation.
-const INITIATION: u16 = 148;
+const INITIATION_LEN: u16 = 148;
 /// Time for the first datagram.
-const FIRST: Duration = Duration::from_secs(3);
-/// The most initiations before the first answer: while a machine gets a new key, its peers send one for each.
-const INITIATIONS: usize = 2;
+const INITIATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most initiations before the first response: during a key rotation, peers send one for each key.
+const MAX_INITIATIONS: usize = 2;
 /// Each end reports twice a second. A connection without a byte for this time is dead, or another one has replaced it.
-/// Alertmanager loses a member after 4 s.
-const SILENCE: Duration = Duration::from_secs(3);
+/// Alertmanager marks a member as failed after 4 s.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most datagrams that wait for a connection: the gossip of some seconds.
-const WAITING: usize = 256;
+const MAX_QUEUED: usize = 256;
 /// The most connections of one peer. It needs one, and another one while it replaces that.
-const PER_PEER: usize = 4;
+const MAX_PER_PEER: usize = 4;
 
 /// The open connections.
 #[derive(Default)]
-pub(super) struct Streams {
+pub(super) struct TcpTransport {
     last: u32,
     open: BTreeMap<Stream, Open>,
 }
@@ -52,7 +52,7 @@ struct Open {
     datagrams: mpsc::Sender<Vec<u8>>,
 }
 
-impl Streams {
+impl TcpTransport {
     /// Sends datagrams on a connection.
     ///
     /// # Errors
@@ -75,13 +75,13 @@ impl Streams {
     }
 
     /// Sets the peer of a connection, and closes its oldest one if it has too many.
-    fn belongs_to(&mut self, stream: Stream, peer: PublicKey) {
+    fn set_peer(&mut self, stream: Stream, peer: PublicKey) {
         if let Some(open) = self.open.get_mut(&stream) {
             open.peer = Some(peer);
         }
         let mut its = self.open.iter().filter(|(_, open)| open.peer == Some(peer));
         let oldest = its.next().map(|(stream, _)| *stream);
-        if its.count() >= PER_PEER
+        if its.count() >= MAX_PER_PEER
             && let Some(oldest) = oldest
         {
             self.open.remove(&oldest);
@@ -90,23 +90,23 @@ impl Streams {
 }
 
 /// A connection with a peer.
-pub struct Carrier {
-    entry: Entry,
+pub struct TcpConnection {
+    registration: Registration,
     endpoint: Endpoint,
     socket: TcpStream,
-    waiting: mpsc::Receiver<Vec<u8>>,
+    queue: mpsc::Receiver<Vec<u8>>,
 }
 
-/// The entry of a connection in the packet loop, which ends with this: a task can be aborted at any moment, and datagrams to
-/// the peer would go on to take its connection.
-struct Entry(Commands, Stream);
+/// Removes a connection from the packet loop when dropped. A task can be aborted at any moment, and datagrams to the peer
+/// would keep taking its connection.
+struct Registration(Commands, Stream);
 
-impl Drop for Entry {
+impl Drop for Registration {
     fn drop(&mut self) {
         let Self(packets, stream) = self;
         let stream = *stream;
         packets.command(move |packets, _| {
-            packets.streams.open.remove(&stream);
+            packets.tcp.open.remove(&stream);
             packets.device.close_stream(stream);
         });
     }
@@ -120,89 +120,96 @@ pub async fn is_connected(packets: &Commands, peer: PublicKey) -> Result<bool, E
     packets.run(move |packets, _| packets.device.has_stream(&peer)).await
 }
 
-/// Starts a handshake on a connection that this machine has opened.
+/// Starts a handshake on a connection that this host has dialed.
 ///
 /// # Errors
 /// [`Ended`].
-pub async fn call(
+pub async fn dialed(
     packets: &Commands,
     peer: PublicKey,
     socket: TcpStream,
     address: SocketAddr,
-) -> Result<Carrier, Ended> {
-    let (datagrams, waiting) = mpsc::channel(WAITING);
+) -> Result<TcpConnection, Ended> {
+    let (datagrams, queue) = mpsc::channel(MAX_QUEUED);
     let begin = move |packets: &mut PacketLoop, now| {
-        let stream = packets.streams.add(datagrams);
-        packets.streams.belongs_to(stream, peer);
+        let stream = packets.tcp.add(datagrams);
+        packets.tcp.set_peer(stream, peer);
         let endpoint = Endpoint { stream: Some(stream), ..Endpoint::from(address) };
-        packets.device.call_on(now, &peer, endpoint);
+        packets.device.stream_dialed(now, &peer, endpoint);
         (stream, endpoint)
     };
     let (stream, endpoint) = packets.run(begin).await?;
-    Ok(Carrier { entry: Entry(packets.clone(), stream), endpoint, socket, waiting })
+    Ok(TcpConnection {
+        registration: Registration(packets.clone(), stream),
+        endpoint,
+        socket,
+        queue,
+    })
 }
 
-/// Answers the handshake on a connection that another machine has opened. Returns `None` if it is not a peer: close the
+/// Responds to the handshake on an accepted connection. Returns `None` if it is not a peer: close the
 /// connection then.
 ///
 /// # Errors
 /// [`Ended`].
-pub async fn answer(
+pub async fn accepted(
     packets: &Commands,
     mut socket: TcpStream,
     address: SocketAddr,
-) -> Result<Option<Carrier>, Ended> {
-    let until = Instant::now() + FIRST;
-    for _ in 0..INITIATIONS {
-        let Ok(Some(initiation)) = timeout_at(until, first(&mut socket)).await else { break };
-        let (datagrams, waiting) = mpsc::channel(WAITING);
+) -> Result<Option<TcpConnection>, Ended> {
+    let until = Instant::now() + INITIATION_TIMEOUT;
+    for _ in 0..MAX_INITIATIONS {
+        let Ok(Some(initiation)) = timeout_at(until, read_initiation(&mut socket)).await else {
+            break;
+        };
+        let (datagrams, queue) = mpsc::channel(MAX_QUEUED);
         let begin = move |packets: &mut PacketLoop, now| {
-            let stream = packets.streams.add(datagrams);
+            let stream = packets.tcp.add(datagrams);
             let endpoint = Endpoint { stream: Some(stream), ..Endpoint::from(address) };
-            let peer = packets.device.answer_on(now, endpoint, &initiation);
+            let peer = packets.device.stream_accepted(now, endpoint, &initiation);
             match peer {
-                Some(peer) => packets.streams.belongs_to(stream, peer),
-                None => drop(packets.streams.open.remove(&stream)),
+                Some(peer) => packets.tcp.set_peer(stream, peer),
+                None => drop(packets.tcp.open.remove(&stream)),
             }
             peer.map(|_| (stream, endpoint))
         };
         if let Some((stream, endpoint)) = packets.run(begin).await? {
-            let entry = Entry(packets.clone(), stream);
-            return Ok(Some(Carrier { entry, endpoint, socket, waiting }));
+            let registration = Registration(packets.clone(), stream);
+            return Ok(Some(TcpConnection { registration, endpoint, socket, queue }));
         }
     }
     Ok(None)
 }
 
 /// Reads the first datagram; `None` if it has another length than an initiation.
-async fn first(socket: &mut TcpStream) -> Option<[u8; INITIATION as usize]> {
-    if socket.read_u16().await.ok()? != INITIATION {
+async fn read_initiation(socket: &mut TcpStream) -> Option<[u8; INITIATION_LEN as usize]> {
+    if socket.read_u16().await.ok()? != INITIATION_LEN {
         return None;
     }
-    let mut initiation = [0; INITIATION as usize];
+    let mut initiation = [0; INITIATION_LEN as usize];
     socket.read_exact(&mut initiation).await.ok()?;
     Some(initiation)
 }
 
-impl Carrier {
+impl TcpConnection {
     /// Carries datagrams in both directions until one end closes the connection. Returns true if one has arrived.
-    pub async fn carry(self) -> bool {
-        let Self { entry, endpoint, socket, waiting } = self;
+    pub async fn run(self) -> bool {
+        let Self { registration, endpoint, socket, queue } = self;
         let (reader, writer) = socket.into_split();
         let mut is_heard = false;
         let result = tokio::select! {
-            result = receive(&entry.0, endpoint, reader, &mut is_heard) => result,
-            result = send(writer, waiting) => result,
+            result = receive(&registration.0, endpoint, reader, &mut is_heard) => result,
+            result = send(writer, queue) => result,
         };
         debug!(with = %endpoint.address, ?result, "TCP connection closed");
         is_heard
     }
 }
 
-async fn send(mut writer: OwnedWriteHalf, mut waiting: mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
-    while let Some(mut datagrams) = waiting.recv().await {
+async fn send(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
+    while let Some(mut datagrams) = queue.recv().await {
         // Fewer segments and system calls for several at once.
-        while let Ok(more) = waiting.try_recv() {
+        while let Ok(more) = queue.try_recv() {
             datagrams.extend(more);
         }
         writer.write_all(&datagrams).await?;
@@ -216,9 +223,9 @@ async fn receive(
     mut reader: OwnedReadHalf,
     is_heard: &mut bool,
 ) -> io::Result<()> {
-    let mut bytes = Vec::with_capacity(LENGTH + usize::from(u16::MAX));
+    let mut bytes = Vec::with_capacity(PREFIX_LEN + usize::from(u16::MAX));
     loop {
-        if timeout(SILENCE, reader.read_buf(&mut bytes)).await?? == 0 {
+        if timeout(READ_TIMEOUT, reader.read_buf(&mut bytes)).await?? == 0 {
             return Ok(());
         }
         let complete = complete(&bytes);
@@ -235,35 +242,23 @@ async fn receive(
             }
         };
         packets.run(handle).await.map_err(io::Error::other)?;
-        bytes.reserve(LENGTH + usize::from(u16::MAX));
+        bytes.reserve(PREFIX_LEN + usize::from(u16::MAX));
     }
 }
 
-/// Returns the datagrams that have arrived as a whole.
+/// Returns the datagrams that have arrived completely.
 fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let (length, rest) = bytes.split_first_chunk::<LENGTH>()?;
+        let (length, rest) = bytes.split_first_chunk::<PREFIX_LEN>()?;
         let (datagram, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
         bytes = rest;
         Some(datagram)
     })
 }
 
-/// Returns the length of the datagrams that have arrived as a whole, with their lengths.
+/// Returns the length of the datagrams that have arrived completely, with their lengths.
 fn complete(bytes: &[u8]) -> usize {
-    split(bytes).map(|datagram| LENGTH + datagram.len()).sum()
-}
-
-impl Commands {
-    /// Runs a function in the packet loop, and returns its result.
-    async fn run<T: Send + 'static>(
-        &self,
-        run: impl FnOnce(&mut PacketLoop, std::time::Instant) -> T + Send + 'static,
-    ) -> Result<T, Ended> {
-        let (reply, answer) = oneshot::channel();
-        self.command(|packets, now| drop(reply.send(run(packets, now))));
-        answer.await.map_err(|_| Ended)
-    }
+    split(bytes).map(|datagram| PREFIX_LEN + datagram.len()).sum()
 }
 
 #[cfg(test)]
@@ -281,10 +276,10 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let socket = TcpStream::connect(address).await.unwrap();
         let peer = PublicKey::from_bytes([1; KEY_LEN]);
-        let carrier = call(&commands, peer, socket, address).await.unwrap();
-        let open = || commands.run(|packets, _| packets.streams.open.len());
+        let connection = dialed(&commands, peer, socket, address).await.unwrap();
+        let open = || commands.run(|packets, _| packets.tcp.open.len());
         assert_eq!(open().await, Ok(1));
-        drop(carrier.carry());
+        drop(connection.run());
         assert_eq!(open().await, Ok(0));
     }
 

@@ -15,23 +15,49 @@ use super::PeerId;
 pub(super) struct AllowedIps {
     /// The owners of the prefixes by prefix length, the longest first.
     owners: BTreeMap<Reverse<u8>, BTreeMap<IpNet, PeerId>>,
+    /// The prefixes of each peer, in the order in which they were added.
+    by_peer: BTreeMap<PeerId, Vec<IpNet>>,
 }
 
 impl AllowedIps {
-    /// Gives a prefix to a peer. Returns the previous owner.
-    pub(super) fn insert(&mut self, prefix: IpNet, peer: PeerId) -> Option<PeerId> {
+    /// Gives a prefix to a peer. The previous owner loses it.
+    pub(super) fn insert(&mut self, prefix: IpNet, peer: PeerId) {
+        let prefix = prefix.trunc();
         let owners = self.owners.entry(Reverse(prefix.prefix_len())).or_default();
-        owners.insert(prefix.trunc(), peer)
+        if let Some(previous) = owners.insert(prefix, peer) {
+            self.by_peer.entry(previous).or_default().retain(|it| *it != prefix);
+        }
+        self.by_peer.entry(peer).or_default().push(prefix);
     }
 
-    /// Removes a prefix.
-    pub(super) fn remove(&mut self, prefix: &IpNet) {
+    /// Removes a prefix, if this peer owns it.
+    pub(super) fn remove(&mut self, prefix: IpNet, peer: PeerId) {
+        let Some(prefixes) = self.by_peer.get_mut(&peer) else { return };
+        if let Some(position) = prefixes.iter().position(|it| *it == prefix.trunc()) {
+            let prefix = prefixes.remove(position);
+            self.unroute(&prefix);
+        }
+    }
+
+    /// Removes all prefixes of a peer.
+    pub(super) fn clear(&mut self, peer: PeerId) {
+        for prefix in self.by_peer.remove(&peer).unwrap_or_default() {
+            self.unroute(&prefix);
+        }
+    }
+
+    fn unroute(&mut self, prefix: &IpNet) {
         if let Some(owners) = self.owners.get_mut(&Reverse(prefix.prefix_len())) {
-            owners.remove(&prefix.trunc());
+            owners.remove(prefix);
             if owners.is_empty() {
                 self.owners.remove(&Reverse(prefix.prefix_len()));
             }
         }
+    }
+
+    /// Returns the prefixes of a peer.
+    pub(super) fn of(&self, peer: PeerId) -> &[IpNet] {
+        self.by_peer.get(&peer).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the owner of the longest prefix that contains an address.
@@ -52,7 +78,7 @@ mod tests {
         let mut table = AllowedIps::default();
         let prefixes = ["10.0.0.0/8", "10.99.0.0/16", "10.99.0.7/32", "fd00::/8"];
         for (peer, prefix) in (1..).zip(prefixes) {
-            assert_eq!(table.insert(prefix.parse().unwrap(), PeerId(peer)), None);
+            table.insert(prefix.parse().unwrap(), PeerId(peer));
         }
         let route = |table: &AllowedIps, address: &str| {
             table.route(address.parse().unwrap()).map(|peer| peer.0)
@@ -63,8 +89,9 @@ mod tests {
         assert_eq!(route(&table, "fd00::a63:7"), Some(4));
         assert_eq!(route(&table, "11.0.0.1"), None);
         assert_eq!(route(&table, "::a63:7"), None);
-        table.remove(&"10.99.0.7/32".parse().unwrap());
+        table.remove("10.99.0.7/32".parse().unwrap(), PeerId(3));
         assert_eq!(route(&table, "10.99.0.7"), Some(2));
-        assert_eq!(table.insert("10.99.0.0/16".parse().unwrap(), PeerId(9)), Some(PeerId(2)));
+        table.insert("10.99.0.0/16".parse().unwrap(), PeerId(9));
+        assert_eq!((route(&table, "10.99.0.7"), table.of(PeerId(2))), (Some(9), &[][..]));
     }
 }

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 /// The smallest difference that counts. Both clocks advance at nearly the same speed.
-const AHEAD: Duration = Duration::from_secs(1);
+const STEP_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The latest time of the system clock, compared with the time that has passed.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ impl Clock {
     pub(super) fn was_set_ahead(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (at, latest) = *self.0.get_or_insert((now, wall));
         let expected = latest + now.saturating_duration_since(at);
-        let is_ahead = wall > expected + AHEAD;
+        let is_ahead = wall > expected + STEP_THRESHOLD;
         if is_ahead {
             self.0 = Some((now, wall));
         }

@@ -1,134 +1,108 @@
-//! The device: its peers, and the tables that find them.
+//! The device: routes packets and datagrams to its peers, and holds what they share.
 //!
 //! `handle_tun`, `handle_queued`, `handle_udp` and `handle_timeout` are the input. After each, call `poll_transmit`,
 //! `poll_packet` and `poll_event` until they return `None`. Call `handle_timeout` at the time that
 //! `next_timeout` returns.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::net::IpAddr;
-use std::time::{Duration, Instant, SystemTime};
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Instant, SystemTime};
 
+use ipnet::IpNet;
 use tracing::debug;
 
 use super::allowed_ips::AllowedIps;
 use super::clock::Clock;
 use super::drops::{DropReason, Drops};
-use super::handshake_limiter::{Load, Verdict};
-use super::health::Trouble;
-use super::keys::{PrivateKey, PublicKey};
-use super::message::{self, COOKIE_REPLY_LEN, Message};
+use super::handshake_limiter::{HandshakeLimiter, Verdict};
+use super::health::{Health, Trouble};
+use super::keys::{PresharedKey, PrivateKey, PublicKey};
+use super::message::{self, COOKIE_REPLY_LEN, Message, PADDING};
 use super::outbox::{Envelope, Outbox};
+use super::path::{Candidate, Origin};
 use super::peer::{Context, Peer};
-use super::probe::ingress;
-use super::probe::syn_tracker::Step;
-use super::query;
+use super::peer_table::PeerTable;
+use super::probe::{GossipPort, Probes, Step};
+use super::query::{self, Outgoing, Queries};
+use super::resend::Gossip;
 use super::session::Opened;
 use super::sessions::Identity;
-use super::timers::Timer;
+use super::snapshot::Snapshot;
 use super::{Event, PeerId};
-use crate::net::datagram::{Endpoint, Transmit};
-use crate::net::ip::{Ecn, Headers};
-use crate::net::offload::{Joined, Joiner, Segments, VnetHeader};
+use crate::net::datagram::{Endpoint, Stream, Transmit};
+use crate::net::ip::{self, Ecn, Headers};
+use crate::net::offload::{Joined, Joiner, Offload, Segments, VnetHeader};
+use crate::net::tcp::Segment;
 use crate::sys::locked::Locked;
-use queries::Questions;
 
-mod probes;
-mod queries;
-mod report;
-mod settings;
-mod stream;
-
-/// Packets are padded to a multiple of this length (section 5.4.6 of the paper).
-const PADDING: usize = 16;
 /// The MTU before [`Device::set_mtu`], as for any WireGuard device.
 const DEFAULT_MTU: u16 = 1420;
-/// A peer whose clock is behind by less has caught up before anybody reads of it, and a datagram may be as late.
-const CLOCK_BEHIND: Duration = Duration::from_secs(10);
-
-/// Defines gossip, which is sent again to a peer that has missed it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gossip {
-    /// The cluster ports: that of Alertmanager, then those of others with the same gossip. UDP datagrams to them are gossip.
-    pub ports: Vec<u16>,
-    /// The time for which gossip to a silent peer is kept, to send it again. Zero turns this off.
-    pub resend: Duration,
-}
 
 /// A WireGuard device without sockets.
 pub struct Device {
+    private_key: Option<PrivateKey>,
+    identity: Option<Locked<Identity>>,
+    /// True if peers may still know another key of this host.
+    is_key_changing: bool,
+    mtu: usize,
+    /// The source port of our datagrams; `None` without sockets, when no handshake starts.
+    listen_port: Option<u16>,
+    is_online: bool,
+    /// The overlay addresses of this host, if they are known.
+    own_addresses: Vec<IpAddr>,
     gossip: Option<Gossip>,
     /// The cluster label in the last datagram of the local Alertmanager.
     label: Vec<u8>,
-    private_key: Option<PrivateKey>,
-    identity: Option<Locked<Identity>>,
-    mtu: usize,
-    /// The source port of our datagrams.
-    listen_port: u16,
-    /// The source ports of the datagrams that test the way into the tunnel, by IPv4 and IPv6; 0 is none.
-    test_ports: [u16; 2],
-    /// The test of the way out of the tunnel.
-    way_in: ingress::Test,
-    /// The overlay addresses of this machine, if they are known.
-    own_addresses: Vec<IpAddr>,
-    /// True if peers may still know another key of this machine.
-    is_key_changing: bool,
-    is_online: bool,
-    /// False while the device has no sockets, and starts no handshake.
-    is_open: bool,
-    peers: BTreeMap<PeerId, Peer>,
-    next_id: u32,
-    by_key: HashMap<PublicKey, PeerId>,
-    /// Peers by the upper 24 bits of a receiver index. The session chooses the lower 8.
-    by_index: BTreeMap<u32, PeerId>,
+
+    peers: PeerTable,
     allowed_ips: AllowedIps,
-    /// The time at which a timer of a peer may fire.
+    limiter: HandshakeLimiter,
+    clock: Clock,
+    queries: Queries,
+    probes: Probes,
+    rng: fastrand::Rng,
+
+    /// The earliest time at which a timer of a peer may fire.
     due: Option<Instant>,
     datagrams: Outbox,
     packets: Joiner,
     events: VecDeque<Event>,
-    rng: fastrand::Rng,
-    load: Load,
-    clock: Clock,
-    questions: Questions,
     drops: Drops,
     /// Buffer for the next packet to seal.
     segment: Vec<u8>,
 }
 
 impl Device {
-    /// Makes a device without a key or peers. `seed` is for indices and jitter, not for keys.
+    /// Creates a device without a key or peers. `seed` is for indices and jitter, not for keys.
     pub fn new(seed: u64, gossip: Option<Gossip>) -> Self {
         Self {
-            gossip,
-            label: Vec::new(),
             private_key: None,
             identity: None,
-            mtu: DEFAULT_MTU.into(),
-            listen_port: 0,
-            test_ports: [0; 2],
-            way_in: ingress::Test::default(),
-            own_addresses: Vec::new(),
             is_key_changing: false,
+            mtu: DEFAULT_MTU.into(),
+            listen_port: None,
             is_online: true,
-            is_open: false,
-            peers: BTreeMap::new(),
-            next_id: 0,
-            by_key: HashMap::new(),
-            by_index: BTreeMap::new(),
+            own_addresses: Vec::new(),
+            gossip,
+            label: Vec::new(),
+            peers: PeerTable::default(),
             allowed_ips: AllowedIps::default(),
+            limiter: HandshakeLimiter::new(),
+            clock: Clock::default(),
+            queries: Queries::default(),
+            probes: Probes::default(),
+            rng: fastrand::Rng::with_seed(seed),
             due: None,
             datagrams: Outbox::default(),
             packets: Joiner::default(),
             events: VecDeque::new(),
-            rng: fastrand::Rng::with_seed(seed),
-            load: Load::new(),
-            clock: Clock::default(),
-            questions: Questions::default(),
             drops: Drops::default(),
             // The largest packet has 64 KiB.
             segment: vec![0; (1 << 16) + PADDING],
         }
     }
+
+    // Packets from the TUN.
 
     /// Handles a packet from the TUN whose sender need not slow down. `offload` is its virtio header.
     pub fn handle_tun(
@@ -141,8 +115,9 @@ impl Device {
         self.handle_queued(now, offload, headers, packet, false);
     }
 
-    /// Handles a packet from the TUN that may have waited. If its sender must slow down, it learns that by a congestion mark,
-    /// or by the loss of the first segment if it does not support marks.
+    /// Handles a packet from the TUN that may have waited in a queue.
+    ///
+    /// If its sender must slow down, the packet gets a congestion mark, or without ECN loses its first segment.
     pub fn handle_queued(
         &mut self,
         now: Instant,
@@ -151,29 +126,27 @@ impl Device {
         packet: &[u8],
         must_slow_down: bool,
     ) {
-        self.way_in.packets += 1;
+        self.probes.tun_packet_read();
         let Some(id) = self.allowed_ips.route(headers.destination) else {
             return self.drops.count(DropReason::NoPeer);
         };
         if self.is_own_datagram(headers) {
             return self.drops.count(DropReason::RoutingLoop);
         }
-        let ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
-        let is_gossip = ports.into_iter().any(|port| headers.may_be_udp_to(*port));
-        let is_test = |source| source != 0 && self.test_ports.contains(&source);
-        if is_gossip && headers.ports.is_some_and(|(source, _)| is_test(source)) {
-            return self.with_peer(now, id, |peer, _| peer.connections.test_ends());
-        }
+        let mut ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
+        let is_gossip = ports.any(|port| headers.may_be_udp_to(*port));
         let step = self.gossip_port().and_then(|port| Step::of(headers, packet, port));
-        if step.is_some() && self.takes_answer(id, headers, packet) {
+        if is_gossip && self.probes.intercept_egress(id, headers)
+            || step.is_some()
+                && self.probes.intercept_ingress(id, headers, packet, &mut self.packets)
+        {
             return;
         }
-        let step = step.filter(|_| self.is_from_overlay(headers.source));
-        let has_left_gossip_port =
-            is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port();
-        if has_left_gossip_port {
+        let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
+        if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
             self.label.clear();
             self.label.extend(cluster_label(headers, packet).unwrap_or_default());
+            self.probes.gossip_sent(id);
         }
         let Ok(mut segments) = Segments::new(offload, headers, packet) else {
             return self.drops.count(DropReason::MalformedPacket);
@@ -186,19 +159,18 @@ impl Device {
         }
         let mtu = self.mtu;
         self.with_peer(now, id, |peer, cx| {
-            if has_left_gossip_port {
-                peer.connections.way_in.gossips();
-            }
             while let Some(length) = segments.next(&mut segment) {
-                // Padding must not exceed the path MTU (kernel: send.c, `calculate_skb_padding`).
-                let padded = length.next_multiple_of(PADDING).min(mtu.max(length));
+                let padded = message::padded_len(length, mtu);
                 segment.get_mut(length..padded).unwrap_or_default().fill(0);
                 let packet = segment.get_mut(..padded).unwrap_or_default();
                 if must_mark {
                     Ecn::Congested.write(packet);
                 }
                 if let Some(step) = step {
-                    peer.connection_step_sent(now, step, packet);
+                    cx.probes.step_sent(now, id, peer.last_heard(), step, packet);
+                    if let (Step::Syn(_), Some(syn)) = (step, Segment::of(headers, packet)) {
+                        peer.join_mut().syn_sent(now, syn);
+                    }
                 }
                 peer.send(cx, packet, is_gossip);
             }
@@ -206,10 +178,41 @@ impl Device {
         self.segment = segment;
     }
 
+    /// Returns true if the packet is one of our own datagrams, which the routing table has sent back into the tunnel.
+    ///
+    /// It would be sealed again and again (kernel: socket.c, `send4`, `ELOOP`).
+    fn is_own_datagram(&self, headers: &Headers) -> bool {
+        let is_endpoint = |port: Option<u16>| {
+            let mut endpoints = self.peers.iter().flat_map(|(_, peer)| peer.path().rotation());
+            endpoints.any(|Endpoint { address, .. }| {
+                address.ip() == headers.destination
+                    && port.is_none_or(|port| port == address.port())
+            })
+        };
+        match headers.ports {
+            _ if headers.protocol != ip::UDP => false,
+            Some((source, destination)) => {
+                Some(source) == self.listen_port && is_endpoint(Some(destination))
+            }
+            None => is_endpoint(None),
+        }
+    }
+
+    /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
+    ///
+    /// The peer silently drops other sources, and hosts in a subnet behind it may be off.
+    fn is_between_members(&self, id: PeerId, source: IpAddr, step: Step) -> bool {
+        let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
+        (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
+            && !matches!(step, Step::Syn(address) if !is_peer(address))
+    }
+
+    // Datagrams from the underlay.
+
     /// Handles a datagram from the underlay. `ecn` comes from its IP header.
     pub fn handle_udp(&mut self, now: Instant, from: Endpoint, ecn: Ecn, datagram: &[u8]) {
-        if let (Some(stream), [arrives]) = (from.stream, datagram) {
-            return self.receive_report(now, stream, *arrives != 0);
+        if let (Some(stream), [receives_udp]) = (from.stream, datagram) {
+            return self.receive_report(now, stream, *receives_udp != 0);
         }
         let result = match Message::parse(datagram) {
             None => Err(DropReason::MalformedMessage),
@@ -220,39 +223,187 @@ impl Device {
             Some(Message::Response { receiver }) => {
                 self.receive_response(now, from, datagram, receiver)
             }
-            Some(Message::CookieReply { receiver }) => self.peer_of(receiver).map(|id| {
-                self.count(now, id, |peer, _| {
-                    peer.with_receiver(receiver, |peer| peer.receive_cookie_reply(datagram))
-                });
-            }),
+            Some(Message::CookieReply { receiver }) => {
+                self.receive_cookie_reply(now, datagram, receiver)
+            }
         };
         if let Err(reason) = result {
             debug!(from = %from.address, reason = reason.label(), "datagram dropped");
             self.drops.count(reason);
-            match reason {
-                DropReason::InvalidMac => {
-                    self.note_return(now, datagram)
-                        || !self.is_key_changing && self.note(now, from, Trouble::OurKeyChanged)
-                }
-                DropReason::UnknownIndex => self.note(now, from, Trouble::OurKeyInUse),
-                _ => false,
-            };
+            self.collect_evidence(now, from, datagram, reason);
         }
     }
 
+    fn receive_data(
+        &mut self,
+        now: Instant,
+        from: Endpoint,
+        ecn: Ecn,
+        data: &[u8],
+        receiver: u32,
+    ) -> Result<(), DropReason> {
+        let id = self.peers.id_of_receiver(receiver)?;
+        let gossip_port = self.gossip_port();
+        let mut query = None;
+        self.with_peer(now, id, |peer, cx| {
+            let result = peer.with_receiver(receiver, |peer| peer.receive_data(cx, from, data));
+            let length = match result {
+                Ok(Opened::Packet(length)) => length,
+                Ok(Opened::Keepalive) => return,
+                Ok(Opened::Malformed) => return count_drop(peer, DropReason::MalformedInner),
+                Err(reason) => return count_drop(peer, reason),
+            };
+            let packet = cx.packets.reserve(length);
+            let Some(headers) = Headers::of(packet) else {
+                return count_drop(peer, DropReason::MalformedInner);
+            };
+            // Cryptokey routing: the source must belong to the peer.
+            if cx.allowed_ips.route(headers.source) != Some(id) {
+                return peer.refuse_source(now, &headers);
+            }
+            let mark = headers.ecn.after_tunnel(ecn);
+            if mark != headers.ecn {
+                mark.write(packet);
+            }
+            peer.delivered(headers.ecn, ecn);
+            if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
+                cx.probes.step_received(now, id, step);
+                if !matches!(step, Step::Syn(_)) {
+                    peer.join_mut().responded(now);
+                }
+            }
+            // A bare device does not take part in queries.
+            if gossip_port.is_some() && query::is_message(&headers, packet) {
+                query = Some((headers, packet.to_vec()));
+            } else {
+                cx.packets.push(&headers);
+            }
+        });
+        if let Some((headers, packet)) = query {
+            self.receive_query(now, id, &headers, &packet);
+        }
+        Ok(())
+    }
+
+    /// Responds to a handshake initiation. Returns the peer if it was authentic and new.
+    #[cold]
+    fn receive_initiation(
+        &mut self,
+        now: Instant,
+        from: Endpoint,
+        initiation: &[u8],
+    ) -> Result<Option<PublicKey>, DropReason> {
+        self.admit(now, from, initiation)?;
+        let identity = self.identity.as_ref().ok_or(DropReason::UnknownPeer)?;
+        let key = identity.initiator(initiation)?;
+        let Some(id) = self.peers.id_of(&key) else {
+            match self.peer_at(from.address) {
+                Some(peer) => peer.suspect(now, Trouble::TheirKeyChanged(key)),
+                None => self.events.push_back(Event::UnknownPeer { key, from: from.address }),
+            }
+            return Err(DropReason::UnknownPeer);
+        };
+        let mut initiator = None;
+        self.with_peer(now, id, |peer, cx| {
+            match peer.receive_initiation(cx, &key, from, initiation) {
+                Ok(()) => initiator = Some(peer.public_key()),
+                Err(reason) => count_drop(peer, reason),
+            }
+        });
+        Ok(initiator)
+    }
+
+    #[cold]
+    fn receive_response(
+        &mut self,
+        now: Instant,
+        from: Endpoint,
+        response: &[u8],
+        receiver: u32,
+    ) -> Result<(), DropReason> {
+        let id = self.peers.id_of_receiver(receiver)?;
+        self.admit(now, from, response)?;
+        self.with_peer(now, id, |peer, cx| {
+            peer.with_receiver(receiver, |peer| peer.receive_response(cx, from, response))
+                .unwrap_or_else(|reason| count_drop(peer, reason));
+        });
+        Ok(())
+    }
+
+    #[cold]
+    fn receive_cookie_reply(
+        &mut self,
+        now: Instant,
+        reply: &[u8],
+        receiver: u32,
+    ) -> Result<(), DropReason> {
+        self.with_peer(now, self.peers.id_of_receiver(receiver)?, |peer, _| {
+            peer.with_receiver(receiver, |peer| peer.receive_cookie_reply(reply))
+                .unwrap_or_else(|reason| count_drop(peer, reason));
+        });
+        Ok(())
+    }
+
+    /// Checks mac1 and, under load, the cookie of a handshake message.
+    fn admit(&mut self, now: Instant, from: Endpoint, message: &[u8]) -> Result<(), DropReason> {
+        let identity = self.identity.as_ref().ok_or(DropReason::InvalidMac)?;
+        identity.check_mac1(message)?;
+        let source = from.address.ip();
+        if from.stream.is_some() {
+            // A TCP connection proves the address as a cookie does.
+            return self.limiter.check_proven(now, source);
+        }
+        if self.limiter.check(now, source) == Verdict::Pass {
+            return Ok(());
+        }
+        let mut reply = [0; COOKIE_REPLY_LEN];
+        if identity.check_mac2(source, message, &mut reply).is_ok() {
+            return self.limiter.check_proven(now, source);
+        }
+        self.datagrams.reserve(reply.len()).copy_from_slice(&reply);
+        let envelope = Envelope { peer: None, to: from, ecn: Ecn::NotCapable };
+        self.datagrams.push(envelope, reply.len());
+        Err(DropReason::UnderLoad)
+    }
+
+    /// Records what a dropped datagram suggests about the peer that seems to have sent it.
+    fn collect_evidence(&mut self, now: Instant, from: Endpoint, bytes: &[u8], reason: DropReason) {
+        let ours = message::sender_index(bytes).and_then(|it| self.peers.id_of_receiver(it).ok());
+        let (peer, trouble) = match (reason, ours) {
+            // One of our own initiations has come back.
+            (DropReason::InvalidMac, Some(id)) => (self.peers.get_mut(id), Trouble::LeadsHere),
+            (DropReason::InvalidMac, None) if !self.is_key_changing => {
+                (self.peer_at(from.address), Trouble::OurKeyChanged)
+            }
+            (DropReason::UnknownIndex, _) => (self.peer_at(from.address), Trouble::OurKeyInUse),
+            _ => return,
+        };
+        if let Some(peer) = peer {
+            peer.suspect(now, trouble);
+        }
+    }
+
+    /// Returns the peer at an endpoint, or else one with the same IP address.
+    fn peer_at(&mut self, address: SocketAddr) -> Option<&mut Peer> {
+        let is_exact = |peer: &Peer| peer.path().address() == Some(address);
+        let peers = self.peers.iter().filter(|(_, peer)| peer.path().has_ip(address.ip()));
+        let (id, _) = peers.max_by_key(|(_, peer)| is_exact(peer))?;
+        self.peers.get_mut(id)
+    }
+
+    // Time.
+
     /// Compares the system clock with the time that has passed. Call this before packets are sealed.
     ///
-    /// If the clock was set ahead, every session ends, and gossip waits for a new one: a virtual machine may have started
-    /// from a snapshot of its memory, whose counters are used up. Handshakes have the new time.
+    /// If the clock was set ahead, every session ends, and gossip waits for a new one: a virtual machine may have resumed
+    /// from a memory snapshot, whose counters are used up. Handshakes have the new time.
     pub fn handle_clock(&mut self, now: Instant, wall: SystemTime) {
         if self.clock.was_set_ahead(now, wall) {
             debug!("the system clock was set ahead: starting new sessions");
-            for id in self.ids() {
-                let is_used =
-                    |peer: &Peer| peer.has_session(now) || peer.timers.is_set(Timer::Retry);
-                let was_used = self.peers.get(&id).is_some_and(is_used);
+            for id in self.peers.ids() {
+                let was_active = self.peers.get(id).is_some_and(|peer| peer.is_active(now));
                 self.renew_sessions(now, id);
-                if was_used {
+                if was_active {
                     self.start(now, id);
                 }
             }
@@ -262,7 +413,7 @@ impl Device {
     /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.due.take_if(|due| *due <= now).is_some() {
-            self.ids().into_iter().for_each(|id| self.with_peer(now, id, Peer::handle_timeout));
+            self.with_each_peer(now, Peer::handle_timeout);
         }
     }
 
@@ -270,6 +421,8 @@ impl Device {
     pub fn next_timeout(&self) -> Option<Instant> {
         self.due
     }
+
+    // Output, and failures to send it.
 
     /// Returns the next datagrams to send on the underlay, and their peer, which a cookie reply does not have.
     pub fn poll_transmit(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
@@ -301,47 +454,20 @@ impl Device {
         }
     }
 
-    /// Handles that the machine has no route to the destination of a datagram.
+    /// Records that the host had no route for a datagram.
     #[cold]
     pub fn no_route(&mut self, peer: Option<PeerId>) {
-        if let Some(peer) = peer.and_then(|id| self.peers.get_mut(&id)) {
-            peer.addresses.no_route();
+        if let Some(peer) = peer.and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().no_route();
         }
     }
 
-    /// Makes the kernel choose a peer's local address again, because the last one is gone.
+    /// Lets the kernel choose the source address for a peer again, because the last one is gone.
     #[cold]
     pub fn source_gone(&mut self, peer: Option<PeerId>) {
-        if let Some(peer) = peer.and_then(|id| self.peers.get_mut(&id)) {
-            peer.addresses.forget_source();
+        if let Some(peer) = peer.and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().forget_source();
         }
-    }
-
-    /// Makes the kernel choose the local address for a peer again, because the last one belongs to another uplink.
-    pub fn change_source(&mut self, now: Instant, key: &PublicKey) {
-        if let Some(id) = self.by_key.get(key).copied() {
-            self.with_peer(now, id, Peer::change_source);
-        }
-    }
-
-    /// Sets that neither this machine nor a peer has an endpoint, so that its silence has a known reason.
-    pub fn set_no_way(&mut self, key: &PublicKey) {
-        let id = self.by_key.get(key);
-        if let Some(peer) = id.and_then(|id| self.peers.get_mut(id)) {
-            peer.has_no_way = true;
-        }
-    }
-
-    /// Handles the start of the local Alertmanager, which now connects to each peer.
-    pub(crate) fn begin_join(&mut self, now: Instant) {
-        self.ids()
-            .into_iter()
-            .for_each(|id| self.with_peer(now, id, |peer, _| peer.join.begin(now)));
-    }
-
-    /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no gossip yet.
-    pub(crate) fn label(&self) -> Vec<u8> {
-        self.label.clone()
     }
 
     /// Counts packets that the packet loop has dropped.
@@ -349,212 +475,391 @@ impl Device {
         self.drops.add(reason, packets);
     }
 
-    /// Answers a handshake initiation. Returns the peer if it was authentic and new.
-    #[cold]
-    fn receive_initiation(
-        &mut self,
-        now: Instant,
-        from: Endpoint,
-        initiation: &[u8],
-    ) -> Result<Option<PublicKey>, DropReason> {
-        self.admit(now, from, initiation)?;
-        let identity = self.identity.as_ref().ok_or(DropReason::UnknownPeer)?;
-        let key = identity.initiator(initiation)?;
-        let Some(id) = self.by_key.get(&key).copied() else {
-            if !self.note(now, from, Trouble::TheirKeyChanged(key)) {
-                self.events.push_back(Event::UnknownPeer { key, from: from.address });
-            }
-            return Err(DropReason::UnknownPeer);
-        };
-        let (mut is_refused, mut answered) = (false, None);
-        self.count(now, id, |peer, cx| {
-            let result = peer.with_key(&key, |peer| peer.receive_initiation(cx, from, initiation));
-            is_refused = result == Err(DropReason::ReplayedHandshake) && peer.timers.is_silent(now);
-            answered = result.is_ok().then_some(peer.public_key);
-            result
-        });
-        if is_refused {
-            self.handle_old_initiation(now, id, initiation);
+    // Settings of the device.
+
+    /// Replaces the private key. Every session ends.
+    pub fn set_private_key(&mut self, now: Instant, key: Option<PrivateKey>) {
+        if self.private_key == key {
+            return;
         }
-        Ok(answered)
+        self.identity = key.as_ref().map(Identity::new);
+        self.private_key = key;
+        // A peer with our own public key would be this device.
+        if let Some(own) = self.identity.as_ref().map(|identity| identity.public_key()) {
+            self.remove_peer(&own);
+        }
+        for id in self.peers.ids() {
+            self.renew_sessions(now, id);
+            self.start(now, id);
+        }
     }
 
-    /// Handles an initiation of a silent peer that is older than its last one: its clock was probably set back, and
-    /// it cannot start a session. So we do.
-    fn handle_old_initiation(&mut self, now: Instant, id: PeerId, initiation: &[u8]) {
-        let (Some(peer), Some(identity)) = (self.peers.get(&id), &self.identity) else { return };
-        let Some((at, last)) = &peer.last_initiation else { return };
-        let time_of = |initiation| identity.time_of(initiation, &peer.key);
-        let (Some(before), Some(given)) = (time_of(last), time_of(initiation)) else { return };
-        let expected = before + now.saturating_duration_since(*at);
-        let behind = expected.saturating_sub(given);
-        if last != initiation {
-            self.with_peer(now, id, |peer, cx| {
-                if behind > CLOCK_BEHIND {
-                    peer.signs.note(now, Trouble::ClockSetBack(behind.as_secs()));
-                }
-                peer.want_handshake(cx);
+    /// Records that our key is being rotated, which explains handshakes for the other one.
+    pub fn set_key_changing(&mut self) {
+        self.is_key_changing = true;
+    }
+
+    /// Sets the overlay addresses of this host.
+    pub fn set_own_addresses(&mut self, addresses: Vec<IpAddr>) {
+        self.own_addresses = addresses;
+    }
+
+    /// Sets the MTU of the overlay, which limits the padding of packets.
+    pub fn set_mtu(&mut self, mtu: u16) {
+        self.mtu = mtu.into();
+    }
+
+    /// Sets which packets [`Device::poll_packet`] may join. The default is none.
+    pub fn set_offload(&mut self, offload: Offload) {
+        self.packets.set_offload(offload);
+    }
+
+    /// Sets whether this host has a network. Without one, no peer is blamed for its silence.
+    pub fn set_online(&mut self, is_online: bool) {
+        self.is_online = is_online;
+    }
+
+    /// Announces new sockets on a port, or `None` if they were closed. Pending handshakes are retried at once.
+    pub fn set_underlay(&mut self, now: Instant, port: Option<u16>) {
+        self.listen_port = port;
+        for id in self.peers.ids() {
+            self.with_peer(now, id, |peer, _| peer.sockets_changed(now, port.is_some()));
+            self.start(now, id);
+        }
+    }
+
+    // Settings of a peer.
+
+    /// Adds a peer, or replaces its preshared key. The session ends if the key differs.
+    pub fn set_peer(&mut self, now: Instant, key: PublicKey, preshared_key: Option<PresharedKey>) {
+        if self.identity.as_ref().is_some_and(|identity| identity.public_key() == key) {
+            return;
+        }
+        let id = self.peers.get_or_insert(key, || Peer::new(key, now, self.gossip.is_some()));
+        if self.peers.get_mut(id).is_some_and(|peer| peer.set_preshared_key(preshared_key)) {
+            self.renew_sessions(now, id);
+            self.start(now, id);
+        }
+    }
+
+    /// Adds a second key that a peer may use during a key rotation.
+    pub fn add_key(&mut self, now: Instant, peer: &PublicKey, key: PublicKey) {
+        if let Some(id) = self.peers.id_of(peer)
+            && self.peers.add_key(id, key)
+        {
+            self.renew_sessions(now, id);
+            self.start(now, id);
+        }
+    }
+
+    /// Returns true if there is a peer with this key.
+    pub fn has_peer(&self, key: &PublicKey) -> bool {
+        self.peers.id_of(key).is_some()
+    }
+
+    /// Removes the peer with this key, if there is one.
+    pub fn remove_peer(&mut self, key: &PublicKey) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.peers.remove(id);
+            self.allowed_ips.clear(id);
+            self.probes.remove(id);
+        }
+    }
+
+    /// Removes every peer.
+    pub fn remove_peers(&mut self) {
+        let keys: Vec<_> = self.peers.iter().map(|(_, peer)| peer.public_key()).collect();
+        keys.iter().for_each(|key| self.remove_peer(key));
+    }
+
+    /// Sets the configured UDP addresses of a peer, in order of preference.
+    pub fn set_endpoints(&mut self, now: Instant, key: &PublicKey, endpoints: Vec<SocketAddr>) {
+        let candidate = |address| Candidate { address, origin: Origin::Configured };
+        self.set_candidates(now, key, endpoints.into_iter().map(candidate).collect());
+    }
+
+    /// Sets the UDP addresses of a peer, each with its origin, in order of preference.
+    pub fn set_candidates(&mut self, now: Instant, key: &PublicKey, candidates: Vec<Candidate>) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.with_peer(now, id, |peer, _| peer.path_mut().set_candidates(candidates));
+            self.start(now, id);
+        }
+    }
+
+    /// Records that neither this host nor a peer has an endpoint, which explains its silence.
+    pub fn set_no_endpoint(&mut self, key: &PublicKey) {
+        if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().set_no_endpoint();
+        }
+    }
+
+    /// Lets the kernel choose the source address for a peer again, because the last one belongs to another uplink.
+    pub fn change_source(&mut self, now: Instant, key: &PublicKey) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.with_peer(now, id, Peer::change_source);
+        }
+    }
+
+    /// Sets the seconds between persistent keepalives; 0 turns them off.
+    pub fn set_persistent_keepalive(&mut self, now: Instant, key: &PublicKey, seconds: u16) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.with_peer(now, id, |peer, _| peer.set_persistent_keepalive(now, seconds));
+        }
+    }
+
+    /// Gives a prefix to a peer. The previous owner loses it.
+    pub fn add_allowed_ip(&mut self, key: &PublicKey, prefix: IpNet) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.allowed_ips.insert(prefix, id);
+        }
+    }
+
+    /// Removes a prefix of a peer.
+    pub fn remove_allowed_ip(&mut self, key: &PublicKey, prefix: IpNet) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.allowed_ips.remove(prefix, id);
+        }
+    }
+
+    /// Removes all prefixes of a peer.
+    pub fn clear_allowed_ips(&mut self, key: &PublicKey) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.allowed_ips.clear(id);
+        }
+    }
+
+    // TCP connections. path.rs decides which datagrams take them.
+
+    /// Starts a handshake with a peer on a connection that this host has dialed.
+    pub fn stream_dialed(&mut self, now: Instant, key: &PublicKey, connection: Endpoint) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.with_peer(now, id, |peer, cx| peer.start_on(cx, connection));
+        }
+    }
+
+    /// Responds to the first datagram on an accepted connection, and returns its peer.
+    ///
+    /// Returns `None` if it is not an authentic handshake initiation: close the connection then.
+    pub fn stream_accepted(
+        &mut self,
+        now: Instant,
+        connection: Endpoint,
+        datagram: &[u8],
+    ) -> Option<PublicKey> {
+        if Message::parse(datagram) != Some(Message::Initiation) {
+            return None;
+        }
+        let initiator = self.receive_initiation(now, connection, datagram);
+        initiator.inspect_err(|reason| self.drops.count(*reason)).ok().flatten()
+    }
+
+    /// Returns true if there is a connection with the peer, in use or as a standby.
+    pub fn has_stream(&self, key: &PublicKey) -> bool {
+        let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));
+        peer.is_some_and(|peer| peer.path().connection().is_some())
+    }
+
+    /// Handles the end of a connection.
+    pub fn close_stream(&mut self, stream: Stream) {
+        while let Some(peer) = self.owner_of(stream).and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().connection_closed();
+        }
+    }
+
+    /// Handles a report whether our UDP datagrams arrive.
+    ///
+    /// It is not authenticated: whoever can inject it into the connection can also drop all datagrams.
+    fn receive_report(&mut self, now: Instant, stream: Stream, receives_udp: bool) {
+        if let Some(id) = self.owner_of(stream) {
+            self.with_peer(now, id, |peer, cx| peer.receive_report(cx, receives_udp));
+        }
+    }
+
+    fn owner_of(&self, stream: Stream) -> Option<PeerId> {
+        self.peers.iter().find(|(_, peer)| peer.path().owns(stream)).map(|(id, _)| id)
+    }
+
+    // Queries between peers.
+
+    /// Sends a request to a peer, or through it to the host `about`. Nothing is sent without a session.
+    ///
+    /// The response can have `max_len` bytes, or fewer if the MTU is too small. It arrives as [`Event::Answer`], if the peer
+    /// responds within a second.
+    pub fn send_request(
+        &mut self,
+        now: Instant,
+        to: &PublicKey,
+        about: Option<&PublicKey>,
+        payload: &[u8],
+        max_len: usize,
+    ) {
+        let Some(id) = self.peers.id_of(to) else { return };
+        self.with_queries(now, |queries, cx| queries.request(cx, id, about, payload, max_len));
+    }
+
+    /// Responds to the request of [`Event::Question`] that has this number.
+    pub fn send_response(&mut self, now: Instant, to: &PublicKey, number: u64, payload: &[u8]) {
+        let Some(id) = self.peers.id_of(to) else { return };
+        self.with_queries(now, |queries, _| queries.respond(id, number, payload));
+    }
+
+    #[cold]
+    fn receive_query(&mut self, now: Instant, id: PeerId, headers: &Headers, packet: &[u8]) {
+        match query::Message::parse(headers, packet) {
+            Some(message) => {
+                self.with_queries(now, |queries, cx| queries.receive(cx, id, headers, &message));
+            }
+            None => self.with_peer(now, id, |peer, _| peer.dropped(DropReason::MalformedInner)),
+        }
+    }
+
+    /// Runs a method of the queries, and sends the packet that it returns.
+    fn with_queries(
+        &mut self,
+        now: Instant,
+        run: impl FnOnce(&mut Queries, &mut query::Context<'_>) -> Option<Outgoing>,
+    ) {
+        let mut cx = query::Context {
+            now,
+            mtu: self.mtu,
+            own_addresses: &self.own_addresses,
+            peers: &self.peers,
+            allowed_ips: &self.allowed_ips,
+            events: &mut self.events,
+            rng: &mut self.rng,
+        };
+        if let Some(Outgoing { to, mut packet }) = run(&mut self.queries, &mut cx) {
+            packet.resize(message::padded_len(packet.len(), self.mtu), 0);
+            self.with_peer(now, to, |peer, cx| {
+                peer.send_data(cx, &packet);
             });
         }
     }
 
-    /// Notes that an initiation of our own has come back. Returns false if it is another datagram.
-    fn note_return(&mut self, now: Instant, initiation: &[u8]) -> bool {
-        let index = message::sender_index(initiation);
-        let id = index.and_then(|index| self.peer_of(index).ok());
-        let peer = id.and_then(|id| self.peers.get_mut(&id));
-        peer.map(|peer| peer.signs.note(now, Trouble::LeadsHere)).is_some()
+    // The local Alertmanager, and probes for host firewalls.
+
+    /// Handles the start of the local Alertmanager, which now connects to each peer.
+    pub(crate) fn begin_join(&mut self, now: Instant) {
+        self.with_each_peer(now, |peer, _| peer.join_mut().begin(now));
     }
 
-    /// Notes a sign of trouble for the peer at an address. Returns false if there is none.
-    fn note(&mut self, now: Instant, from: Endpoint, trouble: Trouble) -> bool {
-        let is_there = |peer: &&mut Peer| peer.addresses.have(from.address.ip());
-        let is_exact = |peer: &&mut Peer| {
-            peer.addresses.endpoint.is_some_and(|endpoint| endpoint.address == from.address)
-        };
-        let Some(peer) = self.peers.values_mut().filter(is_there).max_by_key(is_exact) else {
-            return false;
-        };
-        // Anyone can send such datagrams, but a machine with our key also takes those of the peer away. Just after a
-        // handshake, datagrams of the last session may still arrive.
-        let is_taken_away = peer.timers.is_silent(now) && peer.has_settled_session(now);
-        if trouble != Trouble::OurKeyInUse || is_taken_away {
-            peer.signs.note(now, trouble);
+    /// Sets the overlay addresses at which the Alertmanagers of a peer and of this host listen.
+    pub fn set_members(&mut self, key: &PublicKey, peer: IpAddr, own: IpAddr) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.probes.set_members(id, peer, own);
         }
-        true
     }
 
-    #[cold]
-    fn receive_response(
-        &mut self,
-        now: Instant,
-        from: Endpoint,
-        response: &[u8],
-        receiver: u32,
-    ) -> Result<(), DropReason> {
-        let id = self.peer_of(receiver)?;
-        self.admit(now, from, response)?;
-        self.count(now, id, |peer, cx| {
-            peer.with_receiver(receiver, |peer| peer.receive_response(cx, from, response))
+    /// Stops blaming firewalls for lost connections with a peer, because there is no gossip with it.
+    pub fn ignore_connections(&mut self, key: &PublicKey) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.probes.ignore(id);
+        }
+    }
+
+    /// Sends ingress probes to the local gossip port, if they are due. Call this at least once a second.
+    ///
+    /// `can_respond` gets the overlay addresses of a peer and of this host. It returns false if a response cannot come
+    /// through the interface, whatever a firewall does.
+    pub fn probe_ingress(&mut self, now: Instant, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
+        if let Some(port) = self.gossip_port() {
+            self.probes.poll_ingress(now, port, can_respond, &mut self.rng, &mut self.packets);
+        }
+    }
+
+    /// Expects an egress probe to each of these peers: a datagram that the caller sends from `port` to its gossip port.
+    ///
+    /// The device does not forward it. IPv4 and IPv6 have a port each.
+    pub fn begin_egress_probe(&mut self, port: u16, is_ipv4: bool, peers: &[PublicKey]) {
+        let peers = peers.iter().filter_map(|key| self.peers.id_of(key));
+        self.probes.begin_egress(port, is_ipv4, peers);
+    }
+
+    /// Discards an egress probe that could not be sent, for another reason than a firewall.
+    pub fn cancel_egress_probe(&mut self, key: &PublicKey) {
+        if let Some(id) = self.peers.id_of(key) {
+            self.probes.end_egress(id);
+        }
+    }
+
+    /// Retransmits the last SYN to each peer whose firewall drops them.
+    pub fn retransmit_lost_syns(&mut self, now: Instant) {
+        self.with_each_peer(now, |peer, cx| {
+            if let Some(syn) = cx.probes.lost_syn(now, cx.id, peer.last_heard()) {
+                peer.send_data(cx, &syn);
+            }
         });
-        Ok(())
     }
 
-    fn receive_data(
-        &mut self,
-        now: Instant,
-        from: Endpoint,
-        ecn: Ecn,
-        data: &[u8],
-        receiver: u32,
-    ) -> Result<(), DropReason> {
-        let id = self.peer_of(receiver)?;
-        let gossip_port = self.gossip_port();
-        let mut echo = None;
-        self.count(now, id, |peer, cx| {
-            let opened = peer.with_receiver(receiver, |peer| peer.receive_data(cx, from, data))?;
-            let length = match opened {
-                Opened::Keepalive => return Ok(()),
-                Opened::Malformed => return Err(DropReason::MalformedInner),
-                Opened::Packet(length) => length,
-            };
-            let packet = cx.packets.reserve(length);
-            let headers = Headers::of(packet).ok_or(DropReason::MalformedInner)?;
-            // Cryptokey routing: the source must belong to the peer.
-            if cx.allowed_ips.route(headers.source) != Some(id) {
-                peer.refuse_source(now, &headers);
-                return Ok(());
-            }
-            let mark = headers.ecn.after_tunnel(ecn);
-            if mark != headers.ecn {
-                mark.write(packet);
-            }
-            peer.delivered(headers.ecn, ecn);
-            if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
-                peer.connection_step_received(now, step);
-            }
-            // A bare device answers no questions.
-            echo =
-                gossip_port.and_then(|_| query::copy_of(&headers, packet)).map(|it| (headers, it));
-            if echo.is_none() {
-                cx.packets.push(&headers);
-            }
-            Ok(())
+    // State, for `hushwire status`, `wg` and the metrics.
+
+    /// Returns the current state of the device.
+    pub fn snapshot(&self, now: Instant) -> Snapshot {
+        let peers = self.peers.iter().map(|(id, peer)| {
+            peer.snapshot(now, self.health_of(now, id, peer), self.allowed_ips.of(id))
         });
-        if let Some((headers, echo)) = echo {
-            self.receive_echo(now, id, &headers, &echo);
+        Snapshot {
+            private_key: self.private_key.clone(),
+            drops: self.drops.clone(),
+            gossip_port: self.gossip_port_state(),
+            peers: peers.collect(),
         }
-        Ok(())
     }
 
-    /// Checks mac1 and, under load, the cookie of a handshake message.
-    fn admit(&mut self, now: Instant, from: Endpoint, message: &[u8]) -> Result<(), DropReason> {
-        let identity = self.identity.as_ref().ok_or(DropReason::InvalidMac)?;
-        identity.check_mac1(message)?;
-        let source = from.address.ip();
-        if from.stream.is_some() {
-            // A connection proves the address as a cookie does.
-            return self.load.pass_proven(now, source);
-        }
-        if self.load.judge(now, source) == Verdict::Pass {
-            return Ok(());
-        }
-        let mut reply = [0; COOKIE_REPLY_LEN];
-        if identity.check_mac2(source, message, &mut reply).is_ok() {
-            return self.load.pass_proven(now, source);
-        }
-        self.datagrams.reserve(reply.len()).copy_from_slice(&reply);
-        let envelope = Envelope { peer: None, to: from, ecn: Ecn::NotCapable };
-        self.datagrams.push(envelope, reply.len());
-        Err(DropReason::UnderLoad)
+    /// Returns the UDP endpoint of each peer that has one.
+    pub fn endpoints(&self) -> Vec<(PublicKey, Endpoint)> {
+        let endpoint = |peer: &Peer| Some((peer.public_key(), peer.path().udp_endpoint()?));
+        self.peers.iter().filter_map(|(_, peer)| endpoint(peer)).collect()
     }
 
-    /// Returns true if the packet is one of our own datagrams, which the routing table has sent back into the
-    /// tunnel. It would be sealed again and again (kernel: socket.c, `send4`, `ELOOP`).
-    fn is_own_datagram(&self, headers: &Headers) -> bool {
-        let is_endpoint = |port: Option<u16>| {
-            self.peers.values().flat_map(|peer| peer.addresses.all()).any(
-                |Endpoint { address, .. }| {
-                    address.ip() == headers.destination
-                        && port.is_none_or(|port| port == address.port())
-                },
-            )
+    /// Returns the health of each peer.
+    pub fn health(&self, now: Instant) -> Vec<(PublicKey, Health)> {
+        let peers = self.peers.iter();
+        peers.map(|(id, peer)| (peer.public_key(), self.health_of(now, id, peer))).collect()
+    }
+
+    fn health_of(&self, now: Instant, id: PeerId, peer: &Peer) -> Health {
+        let health = peer.health(now);
+        let trouble = match (health.down_since, health.trouble) {
+            (Some(_), None | Some(Trouble::Silent)) if !self.is_online => Some(Trouble::NoRoute),
+            (None, None) => self.probes.trouble(now, id, peer.last_heard()),
+            (_, trouble) => trouble,
         };
-        match headers.ports {
-            _ if headers.protocol != crate::net::ip::UDP => false,
-            Some((source, destination)) => {
-                source == self.listen_port && is_endpoint(Some(destination))
-            }
-            None => is_endpoint(None),
-        }
+        Health { trouble, ..health }
     }
+
+    /// Returns the best result of the ingress probes: a firewall may admit only some peers.
+    pub fn gossip_port_state(&self) -> GossipPort {
+        self.probes.gossip_port()
+    }
+
+    /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no gossip yet.
+    pub(crate) fn label(&self) -> Vec<u8> {
+        self.label.clone()
+    }
+
+    // Helpers.
 
     /// Returns the port to which Alertmanagers connect.
     fn gossip_port(&self) -> Option<u16> {
         self.gossip.as_ref()?.ports.first().copied()
     }
 
-    fn peer_of(&self, receiver: u32) -> Result<PeerId, DropReason> {
-        self.by_index.get(&(receiver >> 8)).copied().ok_or(DropReason::UnknownIndex)
+    /// Starts a handshake with a peer that has no session, if the device has sockets.
+    fn start(&mut self, now: Instant, id: PeerId) {
+        if self.listen_port.is_some() {
+            self.with_peer(now, id, Peer::start);
+        }
     }
 
-    fn ids(&self) -> Vec<PeerId> {
-        self.peers.keys().copied().collect()
+    fn renew_sessions(&mut self, now: Instant, id: PeerId) {
+        self.peers.renew_sessions(now, id, self.identity.as_deref(), &mut self.rng);
     }
 
-    /// Runs a method of a peer. If it drops a packet, counts that for the peer.
-    fn count(
-        &mut self,
-        now: Instant,
-        id: PeerId,
-        run: impl FnOnce(&mut Peer, &mut Context<'_>) -> Result<(), DropReason>,
-    ) {
-        self.with_peer(now, id, |peer, cx| {
-            if let Err(reason) = run(peer, cx) {
-                debug!(peer = %peer.public_key, reason = reason.label(), "datagram dropped");
-                peer.drops.count(reason);
-            }
-        });
+    fn with_each_peer(&mut self, now: Instant, run: impl Fn(&mut Peer, &mut Context<'_>)) {
+        for id in self.peers.ids() {
+            self.with_peer(now, id, &run);
+        }
     }
 
     /// Runs a method of a peer, and updates the time of the next timer.
@@ -564,21 +869,28 @@ impl Device {
         id: PeerId,
         run: impl FnOnce(&mut Peer, &mut Context<'_>),
     ) {
-        let Some(peer) = self.peers.get_mut(&id) else { return };
+        let Some(peer) = self.peers.get_mut(id) else { return };
         let mut cx = Context {
             now,
             id,
             resend: self.gossip.as_ref().map(|gossip| gossip.resend),
+            identity: self.identity.as_ref(),
             allowed_ips: &self.allowed_ips,
             datagrams: &mut self.datagrams,
             packets: &mut self.packets,
             events: &mut self.events,
+            probes: &mut self.probes,
             rng: &mut self.rng,
         };
         run(peer, &mut cx);
-        self.due =
-            self.due.into_iter().chain(peer.timers.next()).chain(peer.join_deadline(now)).min();
+        self.due = self.due.into_iter().chain(peer.next_timeout(now)).min();
     }
+}
+
+#[cold]
+fn count_drop(peer: &mut Peer, reason: DropReason) {
+    debug!(peer = %peer.public_key(), reason = reason.label(), "datagram dropped");
+    peer.dropped(reason);
 }
 
 /// Returns the label at the beginning of a gossip datagram: type 244, a length, and the text (memberlist, label.go).

@@ -13,30 +13,30 @@ use super::drops::DropReason;
 
 /// Handshake messages from one source, as in the kernel's ratelimiter.c (`PACKETS_PER_SECOND`,
 /// `PACKETS_BURSTABLE`). Peers retry every 5 s.
-const PER_SOURCE: Bucket = Bucket { per_second: 20, burst: 10 };
+const PER_SOURCE: Rate = Rate { per_second: 20, burst: 10 };
 /// Handshake messages with a valid cookie from one source: a proven address is limited as well.
-const PER_PROVEN_SOURCE: Bucket = Bucket { per_second: 50, burst: 50 };
+const PER_PROVEN_SOURCE: Rate = Rate { per_second: 50, burst: 50 };
 /// Handshake messages without a cookie from all sources together. Answering 500 a second takes 5 % of one core.
-const ALL_SOURCES: Bucket = Bucket { per_second: 500, burst: 500 };
+const ALL_SOURCES: Rate = Rate { per_second: 500, burst: 500 };
 /// Number of limits for sources. Sources with the same hash share one; the hash has a random key, so that an
 /// attacker cannot choose them.
 const SLOTS: usize = 1024;
 
-struct Bucket {
+struct Rate {
     per_second: u32,
     burst: u32,
 }
 
-/// The used part of a token bucket, stored as the time at which the bucket is full again.
+/// A token bucket, stored as the time at which it is full again.
 #[derive(Clone, Copy, Default)]
-struct Used(Option<Instant>);
+struct TokenBucket(Option<Instant>);
 
-impl Used {
+impl TokenBucket {
     /// Takes a token. Returns false if the bucket is empty.
-    fn take_token(&mut self, now: Instant, bucket: &Bucket) -> bool {
-        let each = Duration::from_secs(1) / bucket.per_second;
+    fn take_token(&mut self, now: Instant, rate: &Rate) -> bool {
+        let each = Duration::from_secs(1) / rate.per_second;
         let until = self.0.map_or(now, |until| until.max(now)) + each;
-        let fits = until.saturating_duration_since(now) <= each * bucket.burst;
+        let fits = until.saturating_duration_since(now) <= each * rate.burst;
         if fits {
             self.0 = Some(until);
         }
@@ -49,28 +49,28 @@ impl Used {
 pub(super) enum Verdict {
     /// Answer it.
     Pass,
-    /// Answer it if it has a valid cookie and [`Load::pass_proven`] agrees; otherwise send a cookie reply.
+    /// Answer it if it has a valid cookie and [`HandshakeLimiter::check_proven`] agrees; otherwise send a cookie reply.
     AskForCookie,
 }
 
 /// The rates of handshake messages.
-pub(super) struct Load {
-    all: Used,
-    sources: Box<[(Used, Used)]>,
+pub(super) struct HandshakeLimiter {
+    all: TokenBucket,
+    sources: Box<[(TokenBucket, TokenBucket)]>,
     hash: RandomState,
 }
 
-impl Load {
+impl HandshakeLimiter {
     pub(super) fn new() -> Self {
         Self {
-            all: Used::default(),
-            sources: vec![(Used::default(), Used::default()); SLOTS].into(),
+            all: TokenBucket::default(),
+            sources: vec![(TokenBucket::default(), TokenBucket::default()); SLOTS].into(),
             hash: RandomState::new(),
         }
     }
 
     /// Counts a handshake message with a valid mac1.
-    pub(super) fn judge(&mut self, now: Instant, source: IpAddr) -> Verdict {
+    pub(super) fn check(&mut self, now: Instant, source: IpAddr) -> Verdict {
         let Some((unproven, _)) = self.slot(source) else { return Verdict::AskForCookie };
         if unproven.take_token(now, &PER_SOURCE) && self.all.take_token(now, &ALL_SOURCES) {
             Verdict::Pass
@@ -83,12 +83,12 @@ impl Load {
     ///
     /// # Errors
     /// [`DropReason::UnderLoad`] if the source has sent too many of these as well.
-    pub(super) fn pass_proven(&mut self, now: Instant, source: IpAddr) -> Result<(), DropReason> {
+    pub(super) fn check_proven(&mut self, now: Instant, source: IpAddr) -> Result<(), DropReason> {
         let (_, proven) = self.slot(source).ok_or(DropReason::UnderLoad)?;
         proven.take_token(now, &PER_PROVEN_SOURCE).then_some(()).ok_or(DropReason::UnderLoad)
     }
 
-    fn slot(&mut self, source: IpAddr) -> Option<&mut (Used, Used)> {
+    fn slot(&mut self, source: IpAddr) -> Option<&mut (TokenBucket, TokenBucket)> {
         let prefix = match source {
             IpAddr::V4(address) => u64::from(u32::from(address)),
             IpAddr::V6(address) => (u128::from(address) >> 64) as u64,
@@ -115,41 +115,43 @@ mod tests {
 
     #[test]
     fn only_a_flooding_source_needs_cookies() {
-        let (mut load, start) = (Load::new(), Instant::now());
-        let passed = (0..1000).filter(|_| load.judge(start, address(1)) == Verdict::Pass).count();
+        let (mut limiter, start) = (HandshakeLimiter::new(), Instant::now());
+        let passed =
+            (0..1000).filter(|_| limiter.check(start, address(1)) == Verdict::Pass).count();
         assert_eq!(passed, 10);
         let second = start + Duration::from_secs(1);
-        assert_eq!(load.judge(second, address(2)), Verdict::Pass);
-        assert_eq!(load.judge(second, address(1)), Verdict::Pass);
+        assert_eq!(limiter.check(second, address(2)), Verdict::Pass);
+        assert_eq!(limiter.check(second, address(1)), Verdict::Pass);
     }
 
     /// An attacker with one IPv6 address usually has its whole /64.
     #[test]
     fn ipv6_addresses_of_one_64_share_a_limit() {
-        let (mut load, start) = (Load::new(), Instant::now());
+        let (mut limiter, start) = (HandshakeLimiter::new(), Instant::now());
         let v6 = |network, host| IpAddr::from([0x2001, 0xdb8, 0, network, 0, 0, 0, host]);
-        let passed = (0..1000).filter(|&host| load.judge(start, v6(1, host)) == Verdict::Pass);
+        let passed = (0..1000).filter(|&host| limiter.check(start, v6(1, host)) == Verdict::Pass);
         assert_eq!(passed.count(), 10);
-        let proven = (0..1000).filter(|&host| load.pass_proven(start, v6(1, host)).is_ok());
+        let proven = (0..1000).filter(|&host| limiter.check_proven(start, v6(1, host)).is_ok());
         assert_eq!(proven.count(), 50);
         // A few networks share a slot.
-        let others = (2..102).filter(|&network| load.judge(start, v6(network, 1)) == Verdict::Pass);
+        let others =
+            (2..102).filter(|&network| limiter.check(start, v6(network, 1)) == Verdict::Pass);
         assert!(others.count() > 80);
     }
 
     #[test]
     fn forged_sources_exceed_the_common_limit_only_for_a_moment() {
-        let (mut load, start) = (Load::new(), Instant::now());
-        let passed = (0..100_000).filter(|&i| load.judge(start, address(i)) == Verdict::Pass);
+        let (mut limiter, start) = (HandshakeLimiter::new(), Instant::now());
+        let passed = (0..100_000).filter(|&i| limiter.check(start, address(i)) == Verdict::Pass);
         assert_eq!(passed.count(), 500);
         let later = start + Duration::from_secs(2);
-        assert_eq!(load.judge(later, address(1 << 20)), Verdict::Pass);
+        assert_eq!(limiter.check(later, address(1 << 20)), Verdict::Pass);
     }
 
     #[test]
     fn proven_source_has_a_limit() {
-        let (mut load, start) = (Load::new(), Instant::now());
-        let passed = (0..1000).filter(|_| load.pass_proven(start, address(1)).is_ok()).count();
+        let (mut limiter, start) = (HandshakeLimiter::new(), Instant::now());
+        let passed = (0..1000).filter(|_| limiter.check_proven(start, address(1)).is_ok()).count();
         assert_eq!(passed, 50);
     }
 }

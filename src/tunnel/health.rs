@@ -1,6 +1,6 @@
 //! Whether packets pass between this machine and a peer, and if not, why.
 //!
-//! A device with gossip sends a keepalive to each peer every second. After [`SILENCE`] without a datagram, it starts
+//! A device with gossip sends a keepalive to each peer every second. After [`SILENCE_TIMEOUT`] without a datagram, it starts
 //! a handshake, which any WireGuard answers.
 
 use std::net::{IpAddr, SocketAddr};
@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::keys::PublicKey;
-use super::timers::SILENCE;
+use super::timers::SILENCE_TIMEOUT;
 
-/// A single handshake message may be lost, and a single sign may be forged.
-const ENOUGH: u32 = 3;
-/// The time after which a sign of trouble is forgotten, unless another one follows.
-const MEMORY: Duration = Duration::from_secs(10);
+/// Observations that count as evidence. A single handshake message may be lost, and a single datagram forged.
+const EVIDENCE_THRESHOLD: u32 = 3;
+/// How long an observation is remembered, unless another one follows.
+const EVIDENCE_TTL: Duration = Duration::from_secs(10);
 
 macro_rules! troubles {
     ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty))? = $label:literal,)+) => {
@@ -87,62 +87,62 @@ pub struct Health {
     pub trouble: Option<Trouble>,
 }
 
-/// Something that was seen several times.
+/// A repeated observation.
 #[derive(Clone, Copy, Debug)]
-struct Sign<T> {
+struct Streak<T> {
     of: T,
     since: Instant,
     last: Instant,
     count: u32,
 }
 
-impl<T> Sign<T> {
+impl<T> Streak<T> {
     fn is_recent(&self, now: Instant) -> bool {
-        now < self.last + MEMORY
+        now < self.last + EVIDENCE_TTL
     }
 
-    fn is_enough(&self, now: Instant) -> bool {
-        self.count >= ENOUGH && self.is_recent(now)
+    fn is_conclusive(&self, now: Instant) -> bool {
+        self.count >= EVIDENCE_THRESHOLD && self.is_recent(now)
     }
 }
 
-/// Counts a sign. The count starts again after a pause, or with another kind of sign.
-fn note<T>(slot: &mut Option<Sign<T>>, now: Instant, of: T) {
-    let is_same = |it: &Sign<T>| {
+/// Counts an observation. The count restarts after a pause, or with another kind.
+fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, of: T) {
+    let is_same = |it: &Streak<T>| {
         it.is_recent(now) && std::mem::discriminant(&it.of) == std::mem::discriminant(&of)
     };
     let (since, count) = match slot {
-        Some(sign) if is_same(sign) => (sign.since, sign.count + 1),
+        Some(streak) if is_same(streak) => (streak.since, streak.count + 1),
         _ => (now, 1),
     };
-    *slot = Some(Sign { of, since, last: now, count });
+    *slot = Some(Streak { of, since, last: now, count });
 }
 
-/// The signs from which the state of a peer is derived.
+/// The observations from which the health of a peer is derived.
 #[derive(Debug, Default)]
-pub(super) struct Signs {
-    /// Signs of one cause.
-    cause: Option<Sign<Trouble>>,
-    /// Initiations of the peer that we have answered, but it has not used the session.
-    unconfirmed: Option<Sign<()>>,
+pub(super) struct Evidence {
+    /// Observations that point to one cause.
+    cause: Option<Streak<Trouble>>,
+    /// Initiations of the peer that we responded to, without it using the session.
+    unconfirmed: Option<Streak<()>>,
 }
 
-impl Signs {
+impl Evidence {
     pub(super) fn note(&mut self, now: Instant, trouble: Trouble) {
         note(&mut self.cause, now, trouble);
     }
 
-    /// Handles an initiation that was answered.
-    pub(super) fn initiation_answered(&mut self, now: Instant) {
+    /// Records a handshake response that we have sent.
+    pub(super) fn response_sent(&mut self, now: Instant) {
         note(&mut self.unconfirmed, now, ());
     }
 
-    /// Handles the proof that the peer receives our datagrams.
+    /// Records the proof that the peer receives our datagrams.
     pub(super) fn session_established(&mut self) {
         self.unconfirmed = None;
     }
 
-    /// Returns the state of the peer. `heard` is the time of its last datagram in a session, `unanswered` the number
+    /// Returns the health of the peer. `heard` is the time of its last datagram in a session, `unanswered` the number
     /// of our initiations since its last response.
     pub(super) fn health(
         &self,
@@ -151,10 +151,10 @@ impl Signs {
         unanswered: u32,
         has_session: bool,
     ) -> Health {
-        let deaf = self.unconfirmed.filter(|sign| sign.is_enough(now));
-        let is_silent = unanswered >= ENOUGH && now >= heard + SILENCE;
+        let deaf = self.unconfirmed.filter(|streak| streak.is_conclusive(now));
+        let is_silent = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT;
         let down_since = match deaf {
-            Some(sign) => Some(sign.since),
+            Some(streak) => Some(streak.since),
             None => (is_silent || !has_session).then_some(heard),
         };
         let is_certain = |trouble: &Trouble| match trouble {
@@ -162,7 +162,7 @@ impl Signs {
             // Anyone can send such datagrams, and they explain nothing while packets pass.
             _ => down_since.is_some(),
         };
-        let cause = self.cause.filter(|sign| sign.is_enough(now)).map(|sign| sign.of);
+        let cause = self.cause.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.of);
         let trouble = cause
             .filter(is_certain)
             .or(deaf.map(|_| Trouble::Deaf))

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::net::tcp::Segment;
 
 /// The time for machines that boot together to come up. The start is noticed up to half a second late.
-const GRACE: Duration = Duration::from_millis(2600);
+const GRACE_PERIOD: Duration = Duration::from_millis(2600);
 /// A response up to this long before the notice belongs to the join.
 const NOTICE_DELAY: Duration = Duration::from_millis(600);
 /// A connection that begins later is not part of the join, even after a slow transfer of the state.
@@ -27,7 +27,7 @@ pub(super) struct Join {
     /// The last SYN without a response, and when it was sent.
     pending: Option<(Instant, Segment)>,
     /// The last time at which the peer responded.
-    answered: Option<Instant>,
+    responded: Option<Instant>,
     /// The round trip of the last handshake, whoever began it.
     round_trip: Duration,
 }
@@ -38,7 +38,7 @@ impl Join {
         let is_recent = |at: Instant| now < at + NOTICE_DELAY;
         // An older SYN is that of the previous process.
         self.pending.take_if(|(sent, _)| !is_recent(*sent));
-        let has_joined = self.pending.is_none() && self.answered.is_some_and(is_recent);
+        let has_joined = self.pending.is_none() && self.responded.is_some_and(is_recent);
         self.started = (!has_joined).then_some(now);
     }
 
@@ -47,8 +47,8 @@ impl Join {
         self.pending = Some((now, syn));
     }
 
-    pub(super) fn answered(&mut self, now: Instant) {
-        (self.started, self.pending, self.answered) = (None, None, Some(now));
+    pub(super) fn responded(&mut self, now: Instant) {
+        (self.started, self.pending, self.responded) = (None, None, Some(now));
     }
 
     pub(super) fn set_round_trip(&mut self, time: Duration) {
@@ -59,13 +59,13 @@ impl Join {
     pub(super) fn deadline(&self, is_up: impl FnOnce() -> bool) -> Option<Instant> {
         let (started, (sent, _)) = (self.started?, self.pending?);
         let timeout = if is_up() { self.round_trip * 3 / 2 + MARGIN } else { Duration::ZERO };
-        Some((started + GRACE).max(sent + timeout))
+        Some((started + GRACE_PERIOD).max(sent + timeout))
     }
 
     /// Ends the join, and returns the reset for its connection.
     pub(super) fn reset(&mut self) -> Option<Segment> {
         self.started = None;
-        self.pending.take().map(|(_, syn)| syn.refusal())
+        self.pending.take().map(|(_, syn)| syn.reset())
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
         let (start, mut join) = (Instant::now(), Join::default());
         join.syn_sent(start, syn());
         join.begin(start);
-        assert_eq!(join.deadline(|| false), Some(start + GRACE));
+        assert_eq!(join.deadline(|| false), Some(start + GRACE_PERIOD));
         let late = start + 3 * SECOND;
         join.syn_sent(late, syn());
         assert_eq!(join.deadline(|| false), Some(late));
@@ -101,12 +101,12 @@ mod tests {
         let histories: [fn(&mut Join, Instant); 4] = [
             |_, _| {},
             |join, now| {
-                join.answered(now);
+                join.responded(now);
                 join.begin(now);
             },
             |join, now| {
                 join.begin(now);
-                join.answered(now);
+                join.responded(now);
             },
             |join, now| {
                 join.begin(now);

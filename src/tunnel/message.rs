@@ -8,6 +8,8 @@ pub(super) const RESPONSE_LEN: usize = 92;
 pub(super) const COOKIE_REPLY_LEN: usize = 64;
 /// Bytes that transport data adds to a packet: a header of 16 and an authentication tag of 16 (section 5.4.6).
 pub(super) const DATA_OVERHEAD: usize = 32;
+/// Packets are padded to a multiple of this length (section 5.4.6).
+pub(super) const PADDING: usize = 16;
 /// The first counter that is never used (section 6.5).
 const REJECT_AFTER_MESSAGES: u64 = u64::MAX - (1 << 13);
 
@@ -31,6 +33,11 @@ impl Message {
             _ => None,
         }
     }
+}
+
+/// Returns the length of a packet with padding, which must not exceed the MTU (kernel: send.c, `calculate_skb_padding`).
+pub(super) fn padded_len(length: usize, mtu: usize) -> usize {
+    length.next_multiple_of(PADDING).min(mtu.max(length))
 }
 
 /// Returns the sender index of a handshake message.

@@ -3,6 +3,20 @@
 //! [`Device`] is the public interface. Bytes, time and randomness are arguments; `poll_*` return datagrams and
 //! packets. Bytes from a peer cannot cause a panic here, and each packet that is not delivered has a
 //! [`DropReason`].
+//!
+//! The protocol, from the outside in:
+//!
+//! - `device`: routes packets by `allowed_ips`, and each `message` by `peer_table`; `handshake_limiter` demands cookies
+//! - `peer`: handshakes and transport data, on the schedule of `timers`
+//! - `keyring`, `sessions`, `session`: a peer's `keys`, and the cryptography under them
+//!
+//! What hushwire adds, each a type that sends nothing itself:
+//!
+//! - `path`: failover between endpoints, and the TCP fallback
+//! - `resend`: gossip that a peer has missed
+//! - `join`: keeps an unreachable peer from delaying the start of Alertmanager
+//! - `query`: requests between peers, for `status` and `doctor`
+//! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -14,16 +28,16 @@ mod allowed_ips;
 mod clock;
 mod device;
 mod drops;
-mod handshake;
 mod handshake_limiter;
 mod health;
 mod join;
-mod key_rotation;
+mod keyring;
 mod keys;
 mod message;
 mod outbox;
 mod path;
 mod peer;
+mod peer_table;
 mod probe;
 mod query;
 mod resend;
@@ -33,11 +47,13 @@ mod snapshot;
 mod timers;
 mod timestamp;
 
-pub use device::{Device, Gossip};
+pub use device::Device;
 pub use drops::{DropReason, Drops};
 pub use health::{Health, Trouble};
 pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, PublicKey};
-pub use probe::ingress::GossipPort;
+pub use path::{Candidate, Origin};
+pub use probe::GossipPort;
+pub use resend::Gossip;
 pub use snapshot::{Counters, PeerSnapshot, SessionState, Snapshot, Tcp};
 
 pub use crate::net::datagram::{Endpoint, Source, Stream, Transmit};
@@ -55,8 +71,8 @@ pub enum Event {
     Unanswered { peer: PublicKey },
     /// A valid initiation arrived from a key that belongs to no peer.
     UnknownPeer { key: PublicKey, from: SocketAddr },
-    /// A peer asks this machine. [`Device::answer`] takes a text of up to `room` bytes.
+    /// A peer has sent a request. [`Device::send_response`] takes a payload of up to `room` bytes.
     Question { from: PublicKey, number: u64, room: usize, text: Vec<u8> },
-    /// A peer has answered [`Device::ask`], itself or for the machine `about`.
+    /// A peer has responded to [`Device::send_request`], itself or for the host `about`.
     Answer { from: PublicKey, about: Option<PublicKey>, text: Vec<u8> },
 }

@@ -1,6 +1,6 @@
 //! The queue of datagrams for the underlay.
 //!
-//! They stand back to back in one buffer, so that one system call can send several of the same size.
+//! They are stored back to back in one buffer, so that one system call can send several of the same size.
 
 use std::ops::Range;
 
@@ -9,9 +9,9 @@ use crate::net::datagram::{Endpoint, Transmit};
 use crate::net::ip::Ecn;
 
 /// The most datagrams in one system call (`UDP_MAX_SEGMENTS` in include/linux/udp.h).
-const MOST_SEGMENTS: usize = 64;
+const MAX_SEGMENTS: usize = 64;
 /// The most bytes in one system call: the largest payload of an IPv4 datagram.
-const MOST_BYTES: usize = 65_507;
+const MAX_BYTES: usize = 65_507;
 
 /// The destination of a datagram, and the ECN bits of its IP header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +60,8 @@ impl Outbox {
         };
         let mut end = first.end;
         self.next += 1;
-        for (other, range) in rest.iter().take(MOST_SEGMENTS - 1) {
-            let fits = range.len() <= first.len() && range.end - first.start <= MOST_BYTES;
+        for (other, range) in rest.iter().take(MAX_SEGMENTS - 1) {
+            let fits = range.len() <= first.len() && range.end - first.start <= MAX_BYTES;
             if !fits || other != envelope {
                 break;
             }

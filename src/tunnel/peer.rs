@@ -1,6 +1,7 @@
-//! One peer: its packets, its handshakes and its counters.
+//! One peer: its handshakes, its transport data and its counters.
 //!
-//! timers.rs decides when something is due. This file reports events to it, and does what is due.
+//! [`Timers`] decides when something is due, [`PathSelector`] where a datagram goes, and [`Keyring`] under which key. This
+//! file reports events to them and builds the datagrams.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,28 +11,29 @@ use tracing::debug;
 
 use super::allowed_ips::AllowedIps;
 use super::drops::{DropReason, Drops};
-use super::health::{Health, Signs, Trouble};
+use super::health::{Evidence, Health, Trouble};
 use super::join::Join;
-use super::key_rotation::OtherKey;
+use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
-use super::path::addresses::Addresses;
-use super::path::transport::Way;
-use super::probe::syn_tracker::{Connections, Step};
-use super::resend::Gossip;
+use super::path::{PathSelector, Purpose};
+use super::probe::Probes;
+use super::resend::ResendBuffer;
 use super::session::{Opened, Received, RoundTrip};
-use super::sessions::Sessions;
+use super::sessions::{Identity, Sessions};
 use super::snapshot::{Counters, PeerSnapshot, SessionState};
 use super::timers::{Pause, REKEY_AFTER_TIME, REKEY_AFTER_TIME_RECEIVING, Timer, Timers};
 use super::{Event, PeerId};
 use crate::net::datagram::Endpoint;
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::Joiner;
-use crate::net::tcp::Segment;
+use crate::sys::locked::Locked;
 
 /// Packets that may wait for a session (`MAX_STAGED_PACKETS` in the kernel's messages.h).
 const MAX_STAGED: usize = 128;
+/// A clock that is behind by less catches up before anybody reads the warning, and a datagram may be that late.
+const CLOCK_SKEW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The parts of the device that a peer's methods use.
 pub(super) struct Context<'a> {
@@ -39,98 +41,70 @@ pub(super) struct Context<'a> {
     pub(super) id: PeerId,
     /// How long gossip to a silent peer is kept; `None` in a device without gossip.
     pub(super) resend: Option<Duration>,
+    pub(super) identity: Option<&'a Locked<Identity>>,
     pub(super) allowed_ips: &'a AllowedIps,
     pub(super) datagrams: &'a mut Outbox,
     /// Packets for the TUN.
     pub(super) packets: &'a mut Joiner,
     pub(super) events: &'a mut VecDeque<Event>,
+    pub(super) probes: &'a mut Probes,
     pub(super) rng: &'a mut fastrand::Rng,
 }
 
 pub(super) struct Peer {
-    /// The key by which the caller knows the peer.
-    pub(super) public_key: PublicKey,
-    /// The key in use.
-    pub(super) key: PublicKey,
-    pub(super) other: Option<OtherKey>,
-    /// True while a message under the other key is handled, and no session has followed from it.
-    pub(super) is_other_key: bool,
-    pub(super) preshared_key: Option<PresharedKey>,
-    pub(super) allowed_ips: Vec<IpNet>,
-    pub(super) addresses: Addresses,
-    pub(super) way: Way,
-    /// `None` while the device has no private key.
-    pub(super) sessions: Option<Sessions>,
-    pub(super) timers: Timers,
-    /// The last initiation that was answered, and its time.
-    pub(super) last_initiation: Option<(Instant, Vec<u8>)>,
+    /// The key by which the device's owner knows the peer, whichever key is active.
+    public_key: PublicKey,
+    keys: Keyring,
+    path: PathSelector,
+    timers: Timers,
     /// Packets that wait for a session.
-    pub(super) staged: VecDeque<Vec<u8>>,
-    gossip: Gossip,
-    /// Lost gossip that was sent again once, and will be a second time.
-    repeated: Vec<Vec<u8>>,
+    staged: VecDeque<Vec<u8>>,
+    resend: ResendBuffer,
+    join: Join,
+    evidence: Evidence,
     added: Instant,
     round_trip: Option<Duration>,
-    pub(super) signs: Signs,
-    pub(super) connections: Connections,
-    pub(super) join: Join,
-    /// True if neither this machine nor the peer has an endpoint.
-    pub(super) has_no_way: bool,
     /// Datagrams of the peer that have not arrived, lost or late.
     missing: i64,
     counters: Counters,
-    pub(super) drops: Drops,
+    drops: Drops,
 }
 
 impl Peer {
     pub(super) fn new(public_key: PublicKey, now: Instant, has_gossip: bool) -> Self {
         Self {
             public_key,
-            key: public_key,
-            other: None,
-            is_other_key: false,
-            preshared_key: None,
-            allowed_ips: Vec::new(),
-            addresses: Addresses::default(),
-            way: Way::default(),
-            sessions: None,
+            keys: Keyring::new(public_key),
+            path: PathSelector::default(),
             timers: Timers::new(now, has_gossip),
-            last_initiation: None,
             staged: VecDeque::new(),
-            gossip: Gossip::default(),
-            repeated: Vec::new(),
+            resend: ResendBuffer::default(),
+            join: Join::default(),
+            evidence: Evidence::default(),
             added: now,
             round_trip: None,
-            signs: Signs::default(),
-            connections: Connections::default(),
-            join: Join::default(),
-            has_no_way: false,
             missing: 0,
             counters: Counters::default(),
             drops: Drops::default(),
         }
     }
 
-    /// Replaces the sessions, because the keys have changed.
-    pub(super) fn set_sessions(&mut self, sessions: Option<Sessions>) {
-        self.sessions = sessions;
-        self.timers.keys_changed();
-    }
+    // Sending transport data.
 
     /// Seals a padded packet and queues it. Without a session, the packet waits for one.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, packet: &[u8], is_gossip: bool) {
-        if self.destination(cx.now).is_none() {
+        if !self.path.has_destination(cx.now) {
             return self.drops.count(DropReason::NoEndpoint);
         }
-        let is_sent = self.seal_data(cx, packet);
+        let is_sent = self.send_data(cx, packet);
         if is_gossip {
-            self.gossip.keep(cx.now, packet);
+            self.resend.push(cx.now, packet);
         }
         if is_sent {
             return;
         }
         if is_gossip {
-            self.gossip.lost();
+            self.resend.mark_lost();
         } else {
             if self.staged.len() == MAX_STAGED {
                 self.staged.pop_front();
@@ -141,41 +115,262 @@ impl Peer {
         self.want_handshake(cx);
     }
 
-    /// Answers a handshake initiation of this peer.
-    pub(super) fn receive_initiation(
+    /// Seals and queues a packet that the peer must acknowledge. Returns false without a session.
+    pub(super) fn send_data(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
+        if !self.seal(cx, packet) {
+            return false;
+        }
+        self.counters.tx_packets += 1;
+        self.timers.data_sent(cx.now, cx.rng);
+        self.keep_fresh(cx, REKEY_AFTER_TIME);
+        true
+    }
+
+    /// Resends the gossip that the peer has missed.
+    fn resend_lost(&mut self, cx: &mut Context<'_>) {
+        let Some(max_age) = cx.resend else { return };
+        let lost = self.resend.take_lost(cx.now, max_age);
+        if !lost.is_empty() {
+            debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
+            self.timers.gossip_resent(cx.now);
+        }
+        for packet in lost {
+            self.counters.gossip_resent += u64::from(self.send_data(cx, &packet));
+        }
+    }
+
+    /// Seals and queues a packet, or a keepalive if it is empty. Returns false without a session.
+    fn seal(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
+        let purpose = Purpose::Data { is_overdue: self.timers.is_overdue(cx.now) };
+        self.path.select(cx.now, purpose).is_some_and(|to| self.seal_to(cx, to, packet))
+    }
+
+    fn seal_to(&mut self, cx: &mut Context<'_>, to: Endpoint, packet: &[u8]) -> bool {
+        let Some(len) = self.encrypt(cx, packet) else { return false };
+        self.queue(cx, to, Ecn::of(packet), len);
+        true
+    }
+
+    /// Writes a sealed packet to the buffer for the next datagram. Returns its length.
+    fn encrypt(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> Option<usize> {
+        let out = cx.datagrams.reserve((packet.len() + DATA_OVERHEAD).max(INITIATION_LEN));
+        self.keys.sessions_mut()?.seal(cx.now, packet, out)
+    }
+
+    /// Queues the authenticated message that was written last, which postpones the next keepalive.
+    fn queue(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
+        self.queue_untimed(cx, to, ecn, len);
+        self.timers.sent(cx.now, self.has_session(cx.now));
+    }
+
+    /// Queues the message that was written last, and leaves the timers alone.
+    fn queue_untimed(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
+        cx.datagrams.push(Envelope { peer: Some(cx.id), to, ecn }, len);
+        self.counters.tx_bytes += len as u64;
+    }
+
+    /// Handles a failure to send datagrams. In a handshake, the next endpoint is tried at once, if one is left.
+    pub(super) fn send_failed(&mut self, now: Instant, datagrams: usize, bytes: usize) {
+        self.counters.tx_bytes = self.counters.tx_bytes.saturating_sub(bytes as u64);
+        self.drops.add(DropReason::SendFailed, datagrams);
+        self.timers.send_failed(now, self.path.rotation_len());
+    }
+
+    // Receiving transport data.
+
+    /// Decrypts transport data into the buffer for the next packet, and does not queue it.
+    pub(super) fn receive_data(
         &mut self,
         cx: &mut Context<'_>,
         from: Endpoint,
-        initiation: &[u8],
-    ) -> Result<(), DropReason> {
-        let sessions = self.sessions.as_mut().ok_or(DropReason::UnknownPeer)?;
-        let last = self.last_initiation.as_ref().map(|(at, _)| *at);
-        if last.is_some_and(|last| Timers::is_too_soon(cx.now, last)) {
-            return Err(DropReason::UnderLoad);
+        data: &[u8],
+    ) -> Result<Opened, DropReason> {
+        let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownIndex)?;
+        let received = sessions.open(cx.now, data, cx.packets.reserve(data.len()));
+        if sessions.is_desynchronized() {
+            self.replace_session(cx);
         }
+        let Received { opened, missing, is_older, is_newer } = received?;
+        self.heard_on(cx, &from);
+        let missing = if self.path.is_mixed(cx.now) { 0 } else { missing };
+        if missing != 0 {
+            self.missing += missing;
+            let is_missing = self.missing.unsigned_abs() > self.counters.rx_lost;
+            self.timers.missing_changed(cx.now, is_missing);
+        }
+        if is_older && from.stream.is_none() {
+            self.detect_duplicate_key(cx.now, from);
+        }
+        let pause = self.timers.heard(cx.now);
+        self.received(cx, from, data.len());
+        if is_newer {
+            // The peer has used the session as soon as it had our response.
+            let responded = self.keys.last_initiation().map(|(at, _)| at);
+            self.timers.confirmed(cx.now, responded);
+            responded.iter().for_each(|at| self.join.set_round_trip(cx.now - *at));
+            self.established(cx);
+        }
+        self.resend_lost(cx);
+        if pause == Pause::Away && !is_newer && missing > 0 && cx.resend.is_some() {
+            // Datagrams of the peer were lost, while ours may have arrived. A handshake tells it so.
+            self.want_handshake(cx);
+        }
+        if matches!(opened, Opened::Packet(_)) || cx.resend.is_some() && pause != Pause::None {
+            self.timers.ack_wanted(cx.now);
+        }
+        self.keep_fresh(cx, REKEY_AFTER_TIME_RECEIVING);
+        Ok(opened)
+    }
+
+    /// Starts a handshake, because the peer reuses counters. Each reuse endangers the contents of both datagrams.
+    ///
+    /// Anyone can fake that by replaying old datagrams, so the current session stays in use meanwhile.
+    #[cold]
+    fn replace_session(&mut self, cx: &mut Context<'_>) {
+        if self.timers.is_session_replaceable(cx.now) {
+            self.want_handshake(cx);
+        }
+    }
+
+    /// Handles a datagram of an older session. If it comes from another address, two hosts may share the key.
+    #[cold]
+    fn detect_duplicate_key(&mut self, now: Instant, from: Endpoint) {
+        let Some(current) = self.path.udp_endpoint().filter(|it| it.address != from.address) else {
+            return;
+        };
+        let suspect = match [from, current].map(|it| self.path.is_listed(it.address)) {
+            // The peer uses several of its endpoints.
+            [true, true] => return,
+            [_, true] => from,
+            [_, false] => current,
+        };
+        self.evidence.note(now, Trouble::KeyInUseAt(suspect.address));
+    }
+
+    /// Counts a delivered packet, and a congestion mark that it could not carry.
+    pub(super) fn delivered(&mut self, inner: Ecn, outer: Ecn) {
+        self.counters.rx_packets += 1;
+        if (inner, outer) == (Ecn::NotCapable, Ecn::Congested) {
+            self.drops.count(DropReason::CongestionMarked);
+        }
+    }
+
+    /// Handles a packet whose source is not in the allowed IPs of the peer.
+    ///
+    /// While its overlay is down, an Alertmanager connects from another address of its host, and retransmits that SYN for
+    /// up to a minute. Its later connections are correct, so TCP is no evidence.
+    pub(super) fn refuse_source(&mut self, now: Instant, inner: &Headers) {
+        self.drops.count(DropReason::DisallowedSource);
+        if !self.path.has_ip(inner.source) && inner.protocol != ip::TCP {
+            self.evidence.note(now, Trouble::DisallowedSource(inner.source));
+        }
+    }
+
+    /// Handles any authenticated message of the peer.
+    fn received(&mut self, cx: &mut Context<'_>, from: Endpoint, len: usize) {
+        self.counters.rx_bytes += len as u64;
+        if from.stream.is_none() {
+            let source = from.source.filter(|_| !self.timers.is_source_changing(cx.now));
+            self.path.roam(Endpoint { source, ..from });
+        }
+        self.resend.acknowledge(cx.now, self.timers.is_set(Timer::Missing));
+        self.timers.received(cx.now);
+    }
+
+    // Handshakes that we initiate.
+
+    /// Starts a handshake, unless there is a session.
+    pub(super) fn start(&mut self, cx: &mut Context<'_>) {
+        if !self.has_session(cx.now) {
+            self.timers.start_wanted(cx.now);
+            self.begin_handshake(cx);
+        }
+    }
+
+    /// Starts a handshake on a TCP connection that this host has dialed. The peer closes it without one.
+    pub(super) fn start_on(&mut self, cx: &mut Context<'_>, connection: Endpoint) {
+        self.timers.handshake_wanted(cx.now);
+        if !self.timers.is_set(Timer::Retry) {
+            self.timers.handshake_started();
+        }
+        self.initiate_at(cx, connection);
+    }
+
+    /// Starts a handshake if the session is missing, or if we initiated it and it is older than `max_age`.
+    ///
+    /// `max_age` is at least [`REKEY_AFTER_TIME`].
+    fn keep_fresh(&mut self, cx: &mut Context<'_>, max_age: Duration) {
+        let sessions = self.keys.sessions();
+        if sessions.is_some_and(|sessions| sessions.is_fresh(cx.now)) {
+            // Almost every packet returns here, without the search in `current`.
+            return;
+        }
+        match sessions.and_then(|sessions| sessions.current(cx.now)) {
+            Some(session) if !session.initiator || session.age(cx.now) < max_age => {}
+            _ => self.want_handshake(cx),
+        }
+    }
+
+    /// Starts a handshake, or extends the time for which the current one is retried.
+    fn want_handshake(&mut self, cx: &mut Context<'_>) {
+        self.timers.handshake_wanted(cx.now);
+        self.begin_handshake(cx);
+    }
+
+    fn begin_handshake(&mut self, cx: &mut Context<'_>) {
+        let is_possible = self.keys.sessions().is_some() && self.path.has_destination(cx.now);
+        if is_possible && !self.timers.is_set(Timer::Retry) {
+            self.timers.handshake_started();
+            self.initiate(cx);
+        }
+    }
+
+    /// Sends the next initiation, or gives up if no packet needs the handshake any more.
+    fn retry(&mut self, cx: &mut Context<'_>) {
+        let is_wanted = self.timers.is_handshake_wanted(cx.now);
+        if !is_wanted {
+            self.drops.add(DropReason::StagedExpired, self.staged.drain(..).count());
+        }
+        if is_wanted || self.timers.persistent_keepalive() != 0 {
+            // The source address may have stopped working (kernel: timers.c, `wg_expired_retransmit_handshake`).
+            self.path.forget_source();
+            self.initiate(cx);
+        } else {
+            self.timers.gave_up(cx.now);
+        }
+    }
+
+    fn initiate(&mut self, cx: &mut Context<'_>) {
+        let purpose = Purpose::Initiation { attempt: self.timers.attempts() };
+        if let Some(to) = self.path.select(cx.now, purpose) {
+            self.initiate_at(cx, to);
+        }
+    }
+
+    fn initiate_at(&mut self, cx: &mut Context<'_>, to: Endpoint) {
+        self.send_initiation(cx, to);
+        if self.keys.has_standby() && (self.timers.is_silent(cx.now) || !self.has_session(cx.now)) {
+            // The peer may have rotated its key, and responds only to the initiation for the right one.
+            self.with_standby_key(|peer| peer.send_initiation(cx, to));
+        }
+        self.path.attempted();
+        let round = self.path.rotation_len();
+        self.timers.initiated(cx.now, round, cx.rng);
+        // Its host name may have another address by now: report after a second, then about every 5 s.
+        if self.timers.attempts() as usize % (4 * round) == 2 * round {
+            cx.events.push_back(Event::Unanswered { peer: self.public_key });
+        }
+    }
+
+    fn send_initiation(&mut self, cx: &mut Context<'_>, to: Endpoint) {
+        let Some(sessions) = self.keys.sessions_mut() else { return };
         let out = cx.datagrams.reserve(INITIATION_LEN);
-        let len = sessions.respond(cx.now, initiation, out)?;
-        self.last_initiation = Some((cx.now, initiation.to_vec()));
-        self.signs.initiation_answered(cx.now);
-        let is_unheard = self.timers.is_handshake_early(cx.now);
-        if is_unheard {
-            self.gossip.unheard(cx.now);
-            self.connections.forget();
+        // A TCP connection needs an initiation that the peer has not seen yet.
+        let retransmit = to.stream.is_none() && self.timers.is_slow(cx.now);
+        if let Some(len) = sessions.initiate(cx.now, out, retransmit) {
+            self.queue(cx, to, Ecn::NotCapable, len);
+            debug!(peer = %self.keys.key(), to = %to.address, "handshake initiation sent");
         }
-        // Keep the endpoint until data arrives: just after a start of ours, an attacker can replay an old
-        // initiation.
-        self.received(cx, self.addresses.endpoint.unwrap_or(from), initiation.len());
-        self.queue(cx, from, Ecn::NotCapable, len);
-        debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
-        self.timers.initiation_answered(cx.now);
-        if is_unheard {
-            // It may hear us at another address, and then answers from there.
-            let others: Vec<_> = self.addresses.all().skip(1).collect();
-            for other in others {
-                self.seal_to(cx, Some(other), &[]);
-            }
-        }
-        Ok(())
     }
 
     /// Handles a handshake response, which establishes the session.
@@ -185,11 +380,11 @@ impl Peer {
         from: Endpoint,
         response: &[u8],
     ) -> Result<(), DropReason> {
-        let sessions = self.sessions.as_mut().ok_or(DropReason::UnknownIndex)?;
+        let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownIndex)?;
         let out = cx.datagrams.reserve(INITIATION_LEN);
         let (len, round_trip) = sessions.finish(cx.now, response, out).inspect_err(|reason| {
             if *reason == DropReason::InvalidHandshake {
-                self.signs.note(cx.now, Trouble::PresharedKey);
+                self.evidence.note(cx.now, Trouble::PresharedKey);
             }
         })?;
         self.timers.response_received(cx.now, round_trip.as_ref().map(|it| it.time));
@@ -207,138 +402,193 @@ impl Peer {
 
     /// Stores the cookie of a reply, which proves our address in the next initiation.
     pub(super) fn receive_cookie_reply(&mut self, reply: &[u8]) -> Result<(), DropReason> {
-        self.sessions.as_mut().ok_or(DropReason::UnknownIndex)?.store_cookie(reply)
+        self.keys.sessions_mut().ok_or(DropReason::UnknownIndex)?.store_cookie(reply)
     }
 
-    /// Decrypts transport data into the buffer for the next packet, and does not queue it.
-    pub(super) fn receive_data(
+    // Handshakes that the peer initiates.
+
+    /// Responds to a handshake initiation that the peer has sent under this key.
+    pub(super) fn receive_initiation(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: &PublicKey,
+        from: Endpoint,
+        initiation: &[u8],
+    ) -> Result<(), DropReason> {
+        let result = match self.keys.key() == key {
+            true => self.respond(cx, from, initiation),
+            false => self.with_standby_key(|peer| peer.respond(cx, from, initiation)),
+        };
+        if result == Err(DropReason::ReplayedHandshake) && self.timers.is_silent(cx.now) {
+            self.handle_old_initiation(cx, initiation);
+        }
+        result
+    }
+
+    fn respond(
         &mut self,
         cx: &mut Context<'_>,
         from: Endpoint,
-        data: &[u8],
-    ) -> Result<Opened, DropReason> {
-        let sessions = self.sessions.as_mut().ok_or(DropReason::UnknownIndex)?;
-        let received = sessions.open(cx.now, data, cx.packets.reserve(data.len()));
-        if sessions.is_out_of_place() {
-            self.replace_session(cx);
+        initiation: &[u8],
+    ) -> Result<(), DropReason> {
+        let last = self.keys.last_initiation().map(|(at, _)| at);
+        let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownPeer)?;
+        if last.is_some_and(|last| Timers::is_too_soon(cx.now, last)) {
+            return Err(DropReason::UnderLoad);
         }
-        let Received { opened, missing, is_older, is_newer } = received?;
-        self.heard_on(cx, &from);
-        let missing = if self.way.is_mixed(cx.now) { 0 } else { missing };
-        if missing != 0 {
-            self.missing += missing;
-            let is_missing = self.missing.unsigned_abs() > self.counters.rx_lost;
-            self.timers.missing_changed(cx.now, is_missing);
+        let len = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))?;
+        self.keys.set_last_initiation(cx.now, initiation);
+        self.evidence.response_sent(cx.now);
+        // A peer that receives our datagrams has no reason for a handshake yet.
+        let has_missed_us = self.timers.is_handshake_early(cx.now);
+        if has_missed_us {
+            self.resend.rewind(cx.now);
+            cx.probes.tunnel_interrupted(cx.id);
         }
-        if is_older
-            && from.stream.is_none()
-            && let Some(other) = self.addresses.endpoint.filter(|it| it.address != from.address)
-        {
-            // The newer session belongs to a machine at another address, or the peer uses all of its endpoints.
-            let [is_here, is_there] =
-                [from, other].map(|it| self.addresses.is_configured(&it.address));
-            let other = if is_there { from } else { other };
-            if !(is_here && is_there) {
-                self.signs.note(cx.now, Trouble::KeyInUseAt(other.address));
+        // Do not roam until data arrives: just after our start, an attacker can replay an old initiation.
+        self.received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
+        self.queue(cx, from, Ecn::NotCapable, len);
+        debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
+        self.timers.response_sent(cx.now);
+        if has_missed_us {
+            // We may reach it at another endpoint, and it then responds from there.
+            for other in self.path.rotation().skip(1).collect::<Vec<_>>() {
+                self.seal_to(cx, other, &[]);
             }
         }
-        let pause = self.timers.heard(cx.now);
-        self.received(cx, from, data.len());
-        if is_newer {
-            // The peer has used the session as soon as it had our response.
-            let answered = self.last_initiation.as_ref().map(|(at, _)| *at);
-            self.timers.confirmed(cx.now, answered);
-            answered.iter().for_each(|at| self.join.set_round_trip(cx.now - *at));
-            self.established(cx);
-        }
-        self.send_lost_gossip(cx);
-        if pause == Pause::Away && !is_newer && missing > 0 && cx.resend.is_some() {
-            // Datagrams of the peer were lost, while ours may have arrived. The peer learns of it by a handshake.
-            self.want_handshake(cx);
-        }
-        if matches!(opened, Opened::Packet(_)) || cx.resend.is_some() && pause != Pause::None {
-            self.timers.answer_wanted(cx.now);
-        }
-        self.keep_fresh(cx, REKEY_AFTER_TIME_RECEIVING);
-        Ok(opened)
+        Ok(())
     }
 
-    /// Starts a handshake, because the peer uses counters again. Each one endangers what both datagrams contain.
+    /// Handles an initiation of a silent peer that is older than its last one.
     ///
-    /// Anyone can make us believe that by copies of old datagrams. So the present session stays in use until then.
-    #[cold]
-    fn replace_session(&mut self, cx: &mut Context<'_>) {
-        if self.timers.is_session_replaceable(cx.now) {
-            self.want_handshake(cx);
+    /// Its clock was probably set back, so it cannot start a session. We start one instead.
+    fn handle_old_initiation(&mut self, cx: &mut Context<'_>, old: &[u8]) {
+        let Some((at, last)) = self.keys.last_initiation().filter(|(_, last)| *last != old) else {
+            return;
+        };
+        let time_of = |initiation| cx.identity?.time_of(initiation, self.keys.key());
+        let (Some(before), Some(given)) = (time_of(last), time_of(old)) else { return };
+        let behind = (before + cx.now.saturating_duration_since(at)).saturating_sub(given);
+        if behind > CLOCK_SKEW_THRESHOLD {
+            self.evidence.note(cx.now, Trouble::ClockSetBack(behind.as_secs()));
+        }
+        self.want_handshake(cx);
+    }
+
+    /// Handles a session that is ready for packets: a new one, or one that the peer has begun to use.
+    fn established(&mut self, cx: &mut Context<'_>) {
+        self.keys.confirm();
+        let sessions = self.keys.sessions();
+        let at = sessions.and_then(|sessions| sessions.current(cx.now)).map(|session| session.at);
+        let awaits_response = sessions.is_some_and(Sessions::awaits_response);
+        let was_down = self.timers.established(cx.now, at, awaits_response);
+        self.evidence.session_established();
+        if was_down {
+            cx.probes.tunnel_interrupted(cx.id);
+        }
+        if let Some(endpoint) = self.path.udp_endpoint().filter(|_| was_down) {
+            let (peer, endpoint) = (self.public_key, endpoint.address);
+            cx.events.push_back(Event::Established { peer, endpoint });
+        }
+        while let Some(packet) = self.staged.pop_front() {
+            self.send_data(cx, &packet);
+        }
+        self.resend_lost(cx);
+    }
+
+    // Keys.
+
+    /// Sets the preshared key. Returns true if the sessions must be renewed.
+    pub(super) fn set_preshared_key(&mut self, key: Option<PresharedKey>) -> bool {
+        self.keys.set_preshared_key(key)
+    }
+
+    /// Sets the second key that the peer may use. The sessions must be renewed.
+    pub(super) fn set_standby_key(&mut self, key: PublicKey) {
+        self.keys.set_standby(key);
+    }
+
+    /// Ends every session and handshake. `allocate` returns an unused upper part for receiver indices.
+    pub(super) fn renew_sessions(
+        &mut self,
+        now: Instant,
+        identity: Option<&Identity>,
+        allocate: impl FnMut() -> u32,
+    ) {
+        self.keys.renew(now, identity, allocate);
+        self.timers.keys_changed();
+    }
+
+    /// Runs a method under the key that owns one of our receiver indices.
+    pub(super) fn with_receiver<T>(&mut self, index: u32, run: impl FnOnce(&mut Self) -> T) -> T {
+        if self.keys.is_standby_index(index) { self.with_standby_key(run) } else { run(self) }
+    }
+
+    /// Runs a method under the standby key, which stays active if that establishes a session.
+    fn with_standby_key<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
+        self.keys.try_standby();
+        let result = run(self);
+        self.keys.revert();
+        result
+    }
+
+    // Paths.
+
+    /// Handles new sockets, or that there are none. They may have other routes (kernel: netlink.c, `set_port`).
+    pub(super) fn sockets_changed(&mut self, now: Instant, is_open: bool) {
+        self.path.forget_source();
+        if is_open {
+            self.timers.sockets_opened(now);
         }
     }
 
-    /// Counts a packet that was delivered, and a congestion mark that it could not carry on.
-    pub(super) fn delivered(&mut self, inner: Ecn, outer: Ecn) {
-        self.counters.rx_packets += 1;
-        if (inner, outer) == (Ecn::NotCapable, Ecn::Congested) {
-            self.drops.count(DropReason::CongestionMarked);
-        }
-    }
-
-    /// Handles a packet whose source is not in the allowed IPs of the peer.
-    ///
-    /// While its overlay is away, an Alertmanager connects from another address of its machine, and repeats that packet for
-    /// up to a minute. Its next connections are right, so TCP needs no advice.
-    pub(super) fn refuse_source(&mut self, now: Instant, inner: &Headers) {
-        self.drops.count(DropReason::DisallowedSource);
-        let is_endpoint = self.addresses.have(inner.source);
-        if !is_endpoint && inner.protocol != ip::TCP {
-            self.signs.note(now, Trouble::DisallowedSource(inner.source));
-        }
-    }
-
-    /// Handles a packet to the peer that begins, answers or rejects a connection for gossip.
-    pub(super) fn connection_step_sent(&mut self, now: Instant, step: Step, packet: &[u8]) {
-        // Behind the peer can be whole networks, in which machines are off.
-        let is_peer = |address| self.allowed_ips.contains(&IpNet::from(address));
-        if !matches!(step, Step::Request(address) if !is_peer(address)) {
-            self.connections.sent(now, self.heard(), step, packet);
-            let segment = Headers::of(packet).and_then(|headers| Segment::of(&headers, packet));
-            if let (Step::Request(_), Some(syn)) = (step, segment) {
-                self.join.syn_sent(now, syn);
-            }
-        }
-    }
-
-    /// Handles the same from the peer.
-    pub(super) fn connection_step_received(&mut self, now: Instant, step: Step) {
-        self.connections.received(now, step);
-        if !matches!(step, Step::Request(_)) {
-            self.join.answered(now);
-        }
-    }
-
-    /// Returns when to reset the connection of Alertmanager's initial join.
-    pub(super) fn join_deadline(&self, now: Instant) -> Option<Instant> {
-        self.join.deadline(|| self.health(now).down_since.is_none())
-    }
-
-    /// Repeats a request for a connection that the peer's firewall has dropped.
-    pub(super) fn repeat_lost_request(&mut self, cx: &mut Context<'_>) {
-        if let Some(request) = self.connections.lost_request(cx.now, self.heard()) {
-            self.seal_data(cx, &request);
-        }
-    }
-
-    /// Handles a failure to send datagrams. In a handshake, the next address is tried at once, if one is left.
-    pub(super) fn send_failed(&mut self, now: Instant, datagrams: usize, bytes: usize) {
-        self.counters.tx_bytes = self.counters.tx_bytes.saturating_sub(bytes as u64);
-        self.drops.add(DropReason::SendFailed, datagrams);
-        let addresses = self.addresses.all().count();
-        self.timers.send_failed(now, addresses);
-    }
-
-    /// Makes the kernel choose the local address again, and tells the peer.
+    /// Lets the kernel choose the source address again, and tells the peer by a keepalive.
     pub(super) fn change_source(&mut self, cx: &mut Context<'_>) {
-        self.addresses.forget_source();
+        self.path.forget_source();
         self.timers.source_changed(cx.now);
         self.seal(cx, &[]);
+    }
+
+    /// Records the transport of an authenticated datagram. A new TCP connection needs a report at once.
+    fn heard_on(&mut self, cx: &Context<'_>, from: &Endpoint) {
+        if self.path.heard(cx.now, from) {
+            debug!(peer = %self.public_key, from = %from.address, "the peer is heard by TCP");
+            self.timers.report_wanted(cx.now);
+        }
+    }
+
+    /// Reports on the TCP connection whether the peer's UDP datagrams arrive, and probes UDP if ours do not.
+    fn send_report(&mut self, cx: &mut Context<'_>) {
+        let Some(connection) = self.path.connection() else { return };
+        cx.datagrams.reserve(1).fill(self.path.receives_udp(cx.now).into());
+        self.queue_untimed(cx, connection, Ecn::NotCapable, 1);
+        if let Some(to) = self.path.select(cx.now, Purpose::UdpProbe)
+            && let Some(len) = self.encrypt(cx, &[])
+        {
+            self.queue_untimed(cx, to, Ecn::NotCapable, len);
+        }
+        self.timers.reported(cx.now);
+    }
+
+    /// Handles the peer's report whether our UDP datagrams arrive.
+    pub(super) fn receive_report(&mut self, cx: &mut Context<'_>, receives_udp: bool) {
+        if self.path.report_received(cx.now, receives_udp) {
+            // Everything since the last UDP datagram that the peer received is lost.
+            self.resend.rewind(cx.now);
+            self.resend_lost(cx);
+        }
+    }
+
+    // Timers.
+
+    /// Sets the seconds between persistent keepalives; 0 turns them off.
+    pub(super) fn set_persistent_keepalive(&mut self, now: Instant, seconds: u16) {
+        self.timers.keepalive_changed(now, seconds);
+    }
+
+    /// Returns the time of the next [`Self::handle_timeout`].
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        self.timers.next().into_iter().chain(self.join_deadline(now)).min()
     }
 
     /// Runs the timers that are due.
@@ -347,31 +597,31 @@ impl Peer {
             && let Some(reset) = self.join.reset().and_then(|reset| reset.to_packet())
         {
             debug!(peer = %self.public_key, "no response to Alertmanager's initial join: reset");
-            deliver(cx.packets, &reset);
+            cx.packets.inject(&reset);
         }
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
                 Timer::Retry => self.retry(cx),
-                Timer::Answer => {
+                Timer::Ack => {
                     self.seal(cx, &[]);
                 }
                 Timer::Unanswered => {
-                    // As in `retry`; kernel: wg_expired_new_handshake.
-                    self.addresses.forget_source();
+                    // As in `retry` (kernel: timers.c, `wg_expired_new_handshake`).
+                    self.path.forget_source();
                     self.want_handshake(cx);
                 }
                 Timer::Repeat => {
-                    for packet in std::mem::take(&mut self.repeated) {
-                        self.seal_data(cx, &packet);
+                    for packet in self.resend.take_repeats() {
+                        self.send_data(cx, &packet);
                     }
                 }
                 Timer::Missing => {
                     self.counters.rx_lost = self.missing.unsigned_abs();
                     // Where datagrams of the peer were lost, ours probably were, too.
-                    self.gossip.lost();
-                    self.send_lost_gossip(cx);
+                    self.resend.mark_lost();
+                    self.resend_lost(cx);
                 }
-                Timer::Report => self.report(cx),
+                Timer::Report => self.send_report(cx),
                 Timer::PersistentKeepalive => {
                     if self.seal(cx, &[]) {
                         // As after any packet (kernel: send.c, `keep_key_fresh`).
@@ -387,12 +637,7 @@ impl Peer {
                     }
                 }
                 Timer::Expire => {
-                    let other = self.other.as_mut().and_then(|other| other.sessions.as_mut());
-                    let mut are_left = false;
-                    for sessions in self.sessions.iter_mut().chain(other) {
-                        are_left |= sessions.expire(cx.now);
-                    }
-                    if are_left {
+                    if self.keys.expire(cx.now) {
                         self.timers.keys_left(cx.now);
                     }
                 }
@@ -400,48 +645,81 @@ impl Peer {
         }
     }
 
-    /// Returns the time at which the peer was heard; before that, the time at which it was added.
-    fn heard(&self) -> Instant {
-        self.timers.last_heard().unwrap_or(self.added)
+    /// Returns when to reset the connection of Alertmanager's initial join.
+    fn join_deadline(&self, now: Instant) -> Option<Instant> {
+        self.join.deadline(|| self.health(now).down_since.is_none())
     }
 
-    pub(super) fn health(&self, now: Instant) -> Health {
-        let heard = self.heard();
-        let unanswered = self.timers.unanswered_initiations();
-        let health = self.signs.health(now, heard, unanswered, self.has_session(now));
-        match health.trouble {
-            Some(Trouble::Silent) if !self.addresses.have_route() => {
-                Health { trouble: Some(Trouble::NoRoute), ..health }
-            }
-            None | Some(Trouble::Silent) if health.down_since.is_some() && self.has_no_way => {
-                Health { trouble: Some(Trouble::NoEndpoint), ..health }
-            }
-            None if health.down_since.is_none() => {
-                Health { trouble: self.connections.trouble(now, heard), ..health }
-            }
-            _ => health,
+    // State.
+
+    pub(super) fn public_key(&self) -> PublicKey {
+        self.public_key
+    }
+
+    pub(super) fn path(&self) -> &PathSelector {
+        &self.path
+    }
+
+    pub(super) fn path_mut(&mut self) -> &mut PathSelector {
+        &mut self.path
+    }
+
+    pub(super) fn join_mut(&mut self) -> &mut Join {
+        &mut self.join
+    }
+
+    /// Counts a dropped packet from or to the peer.
+    pub(super) fn dropped(&mut self, reason: DropReason) {
+        self.drops.count(reason);
+    }
+
+    /// Records evidence from an unauthenticated datagram that seems to be the peer's.
+    pub(super) fn suspect(&mut self, now: Instant, trouble: Trouble) {
+        // Anyone can send data with an unknown index, but a host with our key also diverts the peer's datagrams. Just after
+        // a handshake, datagrams of the previous session may still arrive.
+        let is_diverted = self.timers.is_silent(now)
+            && self.has_session(now)
+            && self.timers.is_session_settled(now);
+        if trouble != Trouble::OurKeyInUse || is_diverted {
+            self.evidence.note(now, trouble);
         }
     }
 
-    pub(super) fn snapshot(&self, now: Instant) -> PeerSnapshot {
-        let session = if self.has_session(now) {
-            SessionState::Established
-        } else if self.timers.is_set(Timer::Retry) {
-            SessionState::Handshaking
-        } else {
-            SessionState::Idle
+    /// Returns when the peer was last heard; before that, when it was added.
+    pub(super) fn last_heard(&self) -> Instant {
+        self.timers.last_heard().unwrap_or(self.added)
+    }
+
+    /// Returns true if there is a session, or a handshake in progress.
+    pub(super) fn is_active(&self, now: Instant) -> bool {
+        self.session_state(now) != SessionState::Idle
+    }
+
+    /// Returns the state of the tunnel to the peer. Host firewalls are the matter of [`Probes`].
+    pub(super) fn health(&self, now: Instant) -> Health {
+        let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
+        let health = self.evidence.health(now, heard, unanswered, self.has_session(now));
+        let is_isolated = health.down_since.is_some() && self.path.has_no_endpoint();
+        let trouble = match health.trouble {
+            Some(Trouble::Silent) if !self.path.has_route() => Some(Trouble::NoRoute),
+            None | Some(Trouble::Silent) if is_isolated => Some(Trouble::NoEndpoint),
+            trouble => trouble,
         };
+        Health { trouble, ..health }
+    }
+
+    pub(super) fn snapshot(&self, now: Instant, health: Health, ips: &[IpNet]) -> PeerSnapshot {
         PeerSnapshot {
-            public_key: self.key,
-            preshared_key: self.preshared_key.clone(),
-            endpoint: self.address().map(|endpoint| endpoint.address),
-            silent_endpoints: self.addresses.silent.clone(),
+            public_key: *self.keys.key(),
+            preshared_key: self.keys.preshared_key().cloned(),
+            endpoint: self.path.address(),
+            silent_endpoints: self.path.silent_endpoints().to_vec(),
             persistent_keepalive: self.timers.persistent_keepalive(),
-            allowed_ips: self.allowed_ips.clone(),
-            session,
+            allowed_ips: ips.to_vec(),
+            session: self.session_state(now),
             unanswered_initiations: self.timers.unanswered_initiations(),
-            health: self.health(now),
-            tcp: self.way.tcp(now),
+            health,
+            tcp: self.path.tcp_directions(now),
             last_handshake: self.timers.last_handshake(),
             round_trip: self.round_trip,
             last_heard: self.timers.last_heard(),
@@ -450,120 +728,17 @@ impl Peer {
         }
     }
 
-    /// Returns true if the peer had time to use the session that we use.
-    pub(super) fn has_settled_session(&self, now: Instant) -> bool {
-        self.has_session(now) && self.timers.is_session_settled(now)
-    }
-
-    pub(super) fn has_session(&self, now: Instant) -> bool {
-        self.sessions.as_ref().is_some_and(|sessions| sessions.is_usable(now))
-    }
-
-    /// Handles a session that is ready for packets: a new one, or one that the peer has begun to use.
-    fn established(&mut self, cx: &mut Context<'_>) {
-        self.is_other_key = false;
-        let sessions = self.sessions.as_ref();
-        let at = sessions.and_then(|sessions| sessions.current(cx.now)).map(|session| session.at);
-        let awaits_response = sessions.is_some_and(Sessions::awaits_response);
-        let was_away = self.timers.established(cx.now, at, awaits_response);
-        self.signs.session_established();
-        if was_away {
-            self.connections.forget();
-        }
-        if let Some(endpoint) = self.addresses.endpoint.filter(|_| was_away) {
-            let (peer, endpoint) = (self.public_key, endpoint.address);
-            cx.events.push_back(Event::Established { peer, endpoint });
-        }
-        while let Some(packet) = self.staged.pop_front() {
-            self.seal_data(cx, &packet);
-        }
-        self.send_lost_gossip(cx);
-    }
-
-    /// Sends the gossip of the last seconds again, because the peer has not heard us.
-    pub(super) fn send_unheard_gossip(&mut self, cx: &mut Context<'_>) {
-        self.gossip.unheard(cx.now);
-        self.send_lost_gossip(cx);
-    }
-
-    /// Sends the gossip that the peer has missed. The session must be known to work in both directions.
-    fn send_lost_gossip(&mut self, cx: &mut Context<'_>) {
-        let Some(age) = cx.resend else { return };
-        let lost = self.gossip.take_lost(cx.now, age);
-        if !lost.is_empty() {
-            debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
-        }
-        for packet in lost {
-            if self.seal_data(cx, &packet) {
-                self.counters.gossip_resent += 1;
-            }
-            self.repeated.push(packet);
-            self.timers.gossip_resent(cx.now);
+    fn session_state(&self, now: Instant) -> SessionState {
+        if self.has_session(now) {
+            SessionState::Established
+        } else if self.timers.is_set(Timer::Retry) {
+            SessionState::Handshaking
+        } else {
+            SessionState::Idle
         }
     }
 
-    /// Seals a packet that needs an answer. Returns false without a session.
-    pub(super) fn seal_data(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
-        if !self.seal(cx, packet) {
-            return false;
-        }
-        self.counters.tx_packets += 1;
-        self.timers.data_sent(cx.now, cx.rng);
-        self.keep_fresh(cx, REKEY_AFTER_TIME);
-        true
-    }
-
-    /// Seals a packet, or a keepalive if it is empty. Returns false without a session.
-    fn seal(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
-        let to = match self.stream_in_use(cx.now) {
-            None if self.timers.is_missed(cx.now) => self.addresses.next_to_try(),
-            None => self.addresses.endpoint,
-            stream => stream,
-        };
-        self.seal_to(cx, to, packet)
-    }
-
-    fn seal_to(&mut self, cx: &mut Context<'_>, to: Option<Endpoint>, packet: &[u8]) -> bool {
-        let Some(to) = to else { return false };
-        let Some(len) = self.seal_into(cx, packet) else { return false };
-        self.queue(cx, to, Ecn::of(packet), len);
-        true
-    }
-
-    /// Writes a sealed packet to the buffer for the next datagram. Returns its length.
-    pub(super) fn seal_into(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> Option<usize> {
-        let out = cx.datagrams.reserve((packet.len() + DATA_OVERHEAD).max(INITIATION_LEN));
-        self.sessions.as_mut()?.seal(cx.now, packet, out)
-    }
-
-    /// Queues the authenticated message that was written last.
-    pub(super) fn queue(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
-        self.push(cx, to, ecn, len);
-        self.timers.sent(cx.now, self.has_session(cx.now));
-    }
-
-    /// Queues the message that was written last, without an influence on the schedule.
-    pub(super) fn push(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
-        cx.datagrams.push(Envelope { peer: Some(cx.id), to, ecn }, len);
-        self.counters.tx_bytes += len as u64;
-    }
-
-    /// Handles an authenticated message from the peer at this address.
-    fn received(&mut self, cx: &mut Context<'_>, from: Endpoint, len: usize) {
-        self.counters.rx_bytes += len as u64;
-        if from.stream.is_none() {
-            let source = from.source.filter(|_| !self.timers.is_source_changing(cx.now));
-            self.addresses.heard_at(Endpoint { source, ..from });
-        }
-        self.gossip.answered(cx.now, self.timers.is_set(Timer::Missing));
-        self.timers.received(cx.now);
-    }
-}
-
-/// Queues a packet for the TUN, as if it had come out of the tunnel.
-pub(super) fn deliver(packets: &mut Joiner, packet: &[u8]) {
-    if let Some(headers) = Headers::of(packet) {
-        packets.reserve(packet.len()).copy_from_slice(packet);
-        packets.push(&headers);
+    fn has_session(&self, now: Instant) -> bool {
+        self.keys.sessions().is_some_and(|sessions| sessions.is_usable(now))
     }
 }

@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::timers::{REJECT_AFTER_TIME, REKEY_AFTER_TIME};
 
-/// Refused datagrams in a row after which the peer has probably lost its place in the session. Anyone can send a copy of
-/// one.
-const OUT_OF_PLACE: u32 = 3;
+/// Consecutive refused datagrams that indicate a desynchronized peer. Anyone can replay a single one.
+const DESYNC_THRESHOLD: u32 = 3;
 
 /// One session: its local index, its age, its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +67,7 @@ pub(super) struct Received {
     pub(super) is_newer: bool,
 }
 
-/// How long the peer took to answer an initiation.
+/// How long the peer took to respond to an initiation.
 pub(super) struct RoundTrip {
     pub(super) time: Duration,
     /// False if the initiation was sent several times: any of them may have been the one that arrived.
@@ -90,8 +89,8 @@ impl Refused {
         *self = Self { receiver, counter, count };
     }
 
-    /// Returns true if enough datagrams in a row were refused.
-    pub(super) fn is_row(&self) -> bool {
-        self.count >= OUT_OF_PLACE
+    /// Returns true if enough consecutive datagrams were refused.
+    pub(super) fn is_conclusive(&self) -> bool {
+        self.count >= DESYNC_THRESHOLD
     }
 }

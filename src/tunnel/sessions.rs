@@ -36,7 +36,7 @@ const SESSIONS: usize = 8;
 pub(super) struct Identity {
     secret: StaticSecret,
     public: x25519_dalek::PublicKey,
-    /// Checks mac1 and never asks for a cookie: load.rs decides when one is needed.
+    /// Checks mac1 and never asks for a cookie: handshake_limiter.rs decides when one is needed.
     lenient: Arc<RateLimiter>,
     /// Checks mac1 and always asks for a cookie.
     strict: RateLimiter,
@@ -211,15 +211,15 @@ impl Sessions {
     /// Writes a handshake initiation to `out` (at least [`INITIATION_LEN`] bytes). The response to the one before it is
     /// still accepted.
     ///
-    /// With `patient`, that is the last one again for [`REKEY_TIMEOUT`], so that its response may take as long.
+    /// With `retransmit`, that is the last one again for [`REKEY_TIMEOUT`], so that its response may take as long.
     pub(super) fn initiate(
         &mut self,
         now: Instant,
         out: &mut [u8],
-        patient: bool,
+        retransmit: bool,
     ) -> Option<usize> {
         let mut waiting = self.initiations.iter_mut().flatten();
-        if let Some(sent) = waiting.find(|it| patient && now < it.at + REKEY_TIMEOUT) {
+        if let Some(sent) = waiting.find(|it| retransmit && now < it.at + REKEY_TIMEOUT) {
             sent.is_repeated = true;
             out.get_mut(..INITIATION_LEN)?.copy_from_slice(&sent.bytes);
             return Some(INITIATION_LEN);
@@ -327,9 +327,9 @@ impl Sessions {
     }
 
     /// Returns true if the peer sends with counters that it has used before, or in a session that has ended: it was
-    /// probably started from a snapshot of its memory.
-    pub(super) fn is_out_of_place(&self) -> bool {
-        self.refused.is_row()
+    /// probably resumed from a memory snapshot.
+    pub(super) fn is_desynchronized(&self) -> bool {
+        self.refused.is_conclusive()
     }
 
     /// Decrypts transport data into `out`, which must be as long as `data`.

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::drops::Drops;
 use super::health::Health;
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
-use super::probe::ingress::GossipPort;
+use super::probe::GossipPort;
 
 /// The state of a device.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub struct PeerSnapshot {
     pub drops: Drops,
 }
 
-/// The directions in which datagrams take a TCP connection, because UDP is dropped on the way.
+/// The directions in which datagrams take a TCP connection, because UDP is blocked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Tcp {
     /// To the peer.
@@ -85,9 +85,9 @@ pub struct Counters {
     pub rx_packets: u64,
     /// Packets to it.
     pub tx_packets: u64,
-    /// Datagrams from it that were lost on the way, as the gaps in their counters tell.
+    /// Datagrams from it that were lost in transit, according to the gaps in their counters.
     pub rx_lost: u64,
-    /// Gossip datagrams that were sent to it again, because it may have missed them.
+    /// Gossip datagrams that were resent to it, because it may have missed them.
     pub gossip_resent: u64,
 }
 

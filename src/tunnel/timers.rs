@@ -1,10 +1,10 @@
 //! The schedule of one peer: after which event something is due, and when.
 //!
-//! peer.rs and handshake.rs report each event, and do what is due. Nothing here sends a datagram.
+//! peer.rs reports each event, and does what is due. Nothing here sends a datagram.
 //!
 //! The schedule follows section 6 of the WireGuard paper and drivers/net/wireguard/timers.c. Two things are faster,
-//! because memberlist declares a silent member dead after 4 s: the first retries of a handshake, and in a device with
-//! gossip also keepalives and answers.
+//! because memberlist marks a silent member as failed after 4 s: the first retries of a handshake, and in a device with
+//! gossip also keepalives and acknowledgements.
 
 use std::time::{Duration, Instant};
 
@@ -28,16 +28,16 @@ const REKEY_ATTEMPT_TIME: Duration = Duration::from_secs(90);
 /// with the previous process. After that, an idle device is silent, as any WireGuard is.
 const BARE_START_TIME: Duration = Duration::from_secs(5);
 /// Delays of the first retries. Every implementation answers initiations that are 20 ms apart, and a cluster of two or
-/// three declares a member dead after 4 s.
+/// three marks a member as failed after 4 s.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const SECOND_RETRY: Duration = Duration::from_secs(2);
 /// Interval of retries to a peer with a persistent keepalive, whose return must be noticed soon.
 const KEEPALIVE_RETRY: Duration = Duration::from_secs(1);
 /// Delay before the next of several addresses is tried (RFC 8305 section 8).
-const NEXT_ADDRESS: Duration = Duration::from_millis(250);
+const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(250);
 /// With a longer round trip, the next initiation is sent before the response to this one arrives. boringtun then refuses
 /// the response if the peer has sent an initiation, too.
-const SLOW: Duration = Duration::from_millis(900);
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(900);
 
 /// Minimum interval of answered initiations of one peer (`INITIATIONS_PER_SECOND` in the kernel's messages.h).
 const INITIATION_SPACING: Duration = Duration::from_millis(20);
@@ -49,33 +49,33 @@ const IN_FLIGHT: Duration = Duration::from_secs(1);
 /// The least age of a session that is replaced because the peer uses its counters again.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
-/// Data is answered within this time, if necessary by a keepalive (section 6.5).
+/// Data is acknowledged within this time, if necessary by a keepalive (section 6.5).
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same in a device with gossip, which learns by the answer that nothing was lost.
-const ANSWER: Duration = Duration::from_millis(200);
+/// The same in a device with gossip, which learns from it that nothing was lost.
+const ACK_DELAY: Duration = Duration::from_millis(200);
 /// Seconds between keepalives to the peers of a device with gossip. They show within seconds that a peer is gone, and
 /// NAT does not forget its mappings.
 const HEARTBEAT: u16 = 1;
 /// A peer that has sent nothing for this time may be unreachable.
 pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1250);
 /// Interval of keepalives to such a peer, in a device with gossip. It learns by them that we are back: Alertmanager
-/// sends nothing for up to 10 s to a member that it has declared dead.
+/// sends nothing for up to 10 s to a member that it has marked as failed.
 const SILENT_KEEPALIVE: Duration = Duration::from_millis(250);
 /// A peer that was silent for this time has lost more than one of its keepalives, which it sends each second.
 const AWAY_AFTER: Duration = Duration::from_millis(2100);
 /// The time without a datagram after which a handshake tests whether the peer is there, in a device with gossip.
-pub(super) const SILENCE: Duration = Duration::from_secs(3);
-/// The same for a peer that answers handshakes and sends nothing else. Another WireGuard has no keepalives of its own while
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a passive peer, which only responds to handshakes. Another WireGuard has no keepalives of its own while
 /// it receives ours.
-const QUIET_SILENCE: Duration = Duration::from_secs(30);
-/// Responses in a row after which a peer is such a one.
-const QUIET_RESPONSES: u32 = 3;
+const PASSIVE_SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Consecutive responses without transport data after which a peer counts as passive.
+const PASSIVE_THRESHOLD: u32 = 3;
 
-/// Interval of reports on a TCP connection, and of keepalives that try UDP meanwhile.
-const REPORT: Duration = Duration::from_millis(500);
+/// Interval of reports on a TCP connection, and of keepalives that probe UDP meanwhile.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A datagram that other ones have overtaken by this time was lost.
-const LATE: Duration = Duration::from_millis(100);
+const REORDER_WINDOW: Duration = Duration::from_millis(100);
 /// Delay between the first and second repetition of lost gossip. After an outage, the kernel may still drop
 /// packets to a neighbour that did not answer ARP (net/core/neighbour.c, `neigh_timer_handler`).
 const REPEAT_AFTER: Duration = Duration::from_millis(1050);
@@ -87,8 +87,8 @@ const SOURCE_CHANGE: Duration = Duration::from_millis(1500);
 pub(super) enum Timer {
     /// Send the next handshake initiation, or give up: the last one is unanswered.
     Retry,
-    /// Answer a packet with a keepalive, because no other packet was sent since.
-    Answer,
+    /// Acknowledge a packet with a keepalive, because no other packet was sent since.
+    Ack,
     /// Start a handshake, because our packets are unanswered: the peer may have lost the session.
     Unanswered,
     /// Send lost gossip a second time.
@@ -107,7 +107,7 @@ pub(super) enum Timer {
 
 const TIMERS: [Timer; 9] = [
     Timer::Retry,
-    Timer::Answer,
+    Timer::Ack,
     Timer::Unanswered,
     Timer::Repeat,
     Timer::Missing,
@@ -148,8 +148,8 @@ pub(super) struct Timers {
     unanswered_initiations: u32,
     /// The time of the first of them.
     unanswered_since: Instant,
-    /// True if the last handshake took longer than [`SLOW`].
-    answers_slowly: bool,
+    /// True if the last handshake took longer than [`SLOW_ROUND_TRIP`].
+    responds_slowly: bool,
     /// Until then, the kernel chooses the local address, and not the peer.
     source_changes_until: Option<Instant>,
 }
@@ -167,7 +167,7 @@ impl Timers {
             wanted_until: None,
             unanswered_initiations: 0,
             unanswered_since: now,
-            answers_slowly: false,
+            responds_slowly: false,
             source_changes_until: None,
         };
         if has_gossip {
@@ -187,7 +187,7 @@ impl Timers {
         }
     }
 
-    /// Handles other keys, which end every session and handshake.
+    /// Handles new keys, which end every session and handshake.
     pub(super) fn keys_changed(&mut self) {
         self.clear(Timer::Retry);
         self.clear(Timer::Unconfirmed);
@@ -209,7 +209,7 @@ impl Timers {
         self.source_changes_until = Some(now + SOURCE_CHANGE);
     }
 
-    /// Handles the wish for a handshake.
+    /// Handles the need for a handshake.
     pub(super) fn handshake_wanted(&mut self, now: Instant) {
         self.wanted_until = self.wanted_until.max(Some(now + REKEY_ATTEMPT_TIME));
     }
@@ -229,9 +229,9 @@ impl Timers {
     pub(super) fn initiated(&mut self, now: Instant, addresses: usize, rng: &mut fastrand::Rng) {
         let tried = self.attempts as usize + 1;
         let delay = match tried / addresses.max(1) {
-            _ if !tried.is_multiple_of(addresses.max(1)) => NEXT_ADDRESS,
+            _ if !tried.is_multiple_of(addresses.max(1)) => NEXT_ENDPOINT_DELAY,
             // The session still works, so there is time to measure how long the response takes.
-            _ if self.answers_slowly && !self.is_silent(now) => REKEY_TIMEOUT,
+            _ if self.responds_slowly && !self.is_silent(now) => REKEY_TIMEOUT,
             1 => FIRST_RETRY,
             2 if self.persistent_keepalive == 0 => SECOND_RETRY,
             _ if self.persistent_keepalive == 0 => REKEY_TIMEOUT + jitter(rng),
@@ -257,8 +257,8 @@ impl Timers {
         self.set_once(Timer::Expire, now);
     }
 
-    /// Handles an initiation of the peer that was answered.
-    pub(super) fn initiation_answered(&mut self, now: Instant) {
+    /// Handles a handshake response that we have sent.
+    pub(super) fn response_sent(&mut self, now: Instant) {
         let confirm = if self.is_slow(now) { REKEY_TIMEOUT } else { CONFIRM_TIMEOUT };
         self.set(Timer::Unconfirmed, now + confirm);
         self.set(Timer::Expire, now + WIPE_AFTER);
@@ -266,26 +266,27 @@ impl Timers {
 
     /// Handles a handshake response, which has taken this time if that is known.
     pub(super) fn response_received(&mut self, now: Instant, round_trip: Option<Duration>) {
-        self.answers_slowly = round_trip.map_or(self.answers_slowly, |time| time > SLOW);
+        self.responds_slowly =
+            round_trip.map_or(self.responds_slowly, |time| time > SLOW_ROUND_TRIP);
         self.last_heard = Some(now);
         self.only_responses = self.only_responses.saturating_add(1);
     }
 
     /// Handles the first use of a session by the peer, whose initiation was answered at this time.
     pub(super) fn confirmed(&mut self, now: Instant, answered: Option<Instant>) {
-        self.answers_slowly = answered.is_some_and(|at| now > at + SLOW);
+        self.responds_slowly = answered.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
     }
 
     /// Handles a session that is ready for packets. `at` is the time of its handshake; a newer one may be unfinished.
     ///
-    /// Returns true if the peer was away before.
+    /// Returns true if the peer was down before.
     pub(super) fn established(
         &mut self,
         now: Instant,
         at: Option<Instant>,
         awaits_response: bool,
     ) -> bool {
-        let was_away = self.last_handshake.is_none_or(|at| now >= at + REJECT_AFTER_TIME)
+        let was_down = self.last_handshake.is_none_or(|at| now >= at + REJECT_AFTER_TIME)
             || self.unanswered_initiations > 1;
         if awaits_response {
             // Retry the newer initiation: 90 s after an unanswered one, boringtun wipes every session. Its response
@@ -299,7 +300,7 @@ impl Timers {
         self.set(Timer::Expire, now + WIPE_AFTER);
         self.unanswered_initiations = 0;
         self.last_handshake = self.last_handshake.max(at);
-        was_away
+        was_down
     }
 
     /// Handles that old keys were wiped, but not all.
@@ -309,14 +310,14 @@ impl Timers {
 
     /// Handles any authenticated message to the peer.
     pub(super) fn sent(&mut self, now: Instant, has_session: bool) {
-        self.clear(Timer::Answer);
+        self.clear(Timer::Ack);
         self.restart_keepalive(now, has_session);
     }
 
-    /// Handles a packet to the peer, which needs an answer.
+    /// Handles a packet to the peer, which it must acknowledge.
     pub(super) fn data_sent(&mut self, now: Instant, rng: &mut fastrand::Rng) {
         if self.has_gossip {
-            self.set_earlier(Timer::Unanswered, now + SILENCE);
+            self.set_earlier(Timer::Unanswered, now + SILENCE_TIMEOUT);
         } else if !self.is_set(Timer::Unanswered) {
             self.set(Timer::Unanswered, now + KEEPALIVE_TIMEOUT + REKEY_TIMEOUT + jitter(rng));
         }
@@ -326,7 +327,7 @@ impl Timers {
     pub(super) fn received(&mut self, now: Instant) {
         if self.has_gossip {
             // Keep the time of the next keepalive: the peer must hear us, too.
-            let silence = if self.is_quiet() { QUIET_SILENCE } else { SILENCE };
+            let silence = if self.is_passive() { PASSIVE_SILENCE_TIMEOUT } else { SILENCE_TIMEOUT };
             self.set(Timer::Unanswered, now + silence);
         } else {
             self.clear(Timer::Unanswered);
@@ -347,16 +348,16 @@ impl Timers {
         pause
     }
 
-    /// Handles transport data that needs an answer.
-    pub(super) fn answer_wanted(&mut self, now: Instant) {
-        let answer = if self.has_gossip { ANSWER } else { KEEPALIVE_TIMEOUT };
-        self.set_once(Timer::Answer, now + answer);
+    /// Handles transport data that we must acknowledge.
+    pub(super) fn ack_wanted(&mut self, now: Instant) {
+        let delay = if self.has_gossip { ACK_DELAY } else { KEEPALIVE_TIMEOUT };
+        self.set_once(Timer::Ack, now + delay);
     }
 
     /// Handles that datagrams of the peer are missing, or that the last one of them has arrived.
     pub(super) fn missing_changed(&mut self, now: Instant, is_missing: bool) {
         match is_missing {
-            true => self.set_once(Timer::Missing, now + LATE),
+            true => self.set_once(Timer::Missing, now + REORDER_WINDOW),
             false => self.clear(Timer::Missing),
         }
     }
@@ -368,10 +369,10 @@ impl Timers {
 
     /// Handles a report that was sent.
     pub(super) fn reported(&mut self, now: Instant) {
-        self.set(Timer::Report, now + REPORT);
+        self.set(Timer::Report, now + REPORT_INTERVAL);
     }
 
-    /// Handles lost gossip that was sent again.
+    /// Handles a resend of lost gossip.
     pub(super) fn gossip_resent(&mut self, now: Instant) {
         self.set_once(Timer::Repeat, now + REPEAT_AFTER);
     }
@@ -380,13 +381,13 @@ impl Timers {
     pub(super) fn restart_keepalive(&mut self, now: Instant, has_session: bool) {
         let interval = match self.persistent_keepalive {
             0 => return,
-            _ if has_session && self.is_missed(now) => SILENT_KEEPALIVE,
+            _ if has_session && self.is_overdue(now) => SILENT_KEEPALIVE,
             seconds => Duration::from_secs(seconds.into()),
         };
         self.set(Timer::PersistentKeepalive, now + interval);
     }
 
-    // Questions.
+    // State.
 
     pub(super) fn persistent_keepalive(&self) -> u16 {
         self.persistent_keepalive
@@ -421,14 +422,14 @@ impl Timers {
         self.last_heard.is_none_or(|at| now >= at + SILENT_AFTER)
     }
 
-    /// Returns true if the peer is silent, and would send each second if it could.
-    pub(super) fn is_missed(&self, now: Instant) -> bool {
-        self.has_gossip && self.is_silent(now) && !self.is_quiet()
+    /// Returns true if the keepalives that the peer sends each second have stopped arriving.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        self.has_gossip && self.is_silent(now) && !self.is_passive()
     }
 
-    /// Returns true if the peer sends nothing by itself, as an idle WireGuard of another kind.
-    fn is_quiet(&self) -> bool {
-        self.only_responses >= QUIET_RESPONSES
+    /// Returns true if the peer sends nothing by itself, like other WireGuard implementations when idle.
+    fn is_passive(&self) -> bool {
+        self.only_responses >= PASSIVE_THRESHOLD
     }
 
     /// Returns true if the responses of the peer take long, or if that may be the reason why none has arrived.
@@ -437,7 +438,7 @@ impl Timers {
     /// after a lost response, this takes [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
     pub(super) fn is_slow(&self, now: Instant) -> bool {
         let is_unanswered = self.unanswered_initiations > 0;
-        self.answers_slowly || is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT
+        self.responds_slowly || is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT
     }
 
     /// Returns true if an initiation comes too soon after one that was answered at `last`.

@@ -213,7 +213,7 @@ fn forged_datagrams_cause_no_trouble_while_the_peer_is_up() {
 
 /// Another WireGuard sends no keepalives while it receives ours.
 #[test]
-fn idle_peer_of_another_kind_is_rarely_asked() {
+fn idle_peer_with_another_wireguard_gets_few_handshakes() {
     let mut net = Net::with_a_bare_peer(7, Path::GOOD);
     net.run(seconds(60));
     let before = net.count(true, "initiation");

@@ -220,7 +220,7 @@ impl Net {
     pub fn open_stream(&mut self, a: bool) {
         let now = self.wire.now;
         let (from, to) = self.pair(a);
-        from.device.call_on(now, &to.public_key(), to.by_tcp());
+        from.device.stream_dialed(now, &to.public_key(), to.by_tcp());
         from.collect();
         self.carry();
     }

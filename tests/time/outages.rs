@@ -10,7 +10,7 @@ fn cut(net: &mut Net) {
     net.fate = Box::new(|_, _| Delivery::Lose);
 }
 
-fn mend(net: &mut Net) {
+fn restore(net: &mut Net) {
     net.fate = Box::new(|_, _| Delivery::Deliver);
 }
 
@@ -57,7 +57,7 @@ fn restart(number: u64, lost: Option<&'static str>) -> Duration {
 #[test]
 fn restart_interrupts_traffic_for_half_a_second() {
     let first = seed("restart", 4000);
-    for (lost, most) in [
+    for (lost, limit) in [
         (None, millis(500)),
         (Some("keepalive"), millis(500)),
         (Some("initiation"), millis(1500)),
@@ -65,7 +65,7 @@ fn restart_interrupts_traffic_for_half_a_second() {
     ] {
         let longest = (first..first + 200).map(|number| restart(number, lost)).max().unwrap();
         println!("restart, lost {lost:?}: {longest:?} at most");
-        assert!(longest < most, "lost {lost:?}: {longest:?}");
+        assert!(longest < limit, "lost {lost:?}: {longest:?}");
     }
 }
 
@@ -86,10 +86,10 @@ fn clock_set_ahead_interrupts_traffic_for_a_round_trip() {
             net.run(seconds(10));
             net.send_from(None, millis(200));
             net.run(seconds(1));
-            let most = if lost.is_none() { millis(500) } else { millis(1500) };
+            let limit = if lost.is_none() { millis(500) } else { millis(1500) };
             for flow in &net.flows {
-                assert!(flow.silence < most, "seed {number}: {flow:?} {}", net.report());
-                // A datagram that was on its way at that moment is lost.
+                assert!(flow.silence < limit, "seed {number}: {flow:?} {}", net.report());
+                // A datagram that was in flight at that moment is lost.
                 assert!(flow.sent - flow.delivered <= 1, "seed {number}: {}", net.report());
             }
         }
@@ -105,7 +105,7 @@ fn peer_that_was_dead_for_an_hour_reconnects_at_once() {
         cut(&mut net);
         let time = millis(3_600_000 + net.rng.u64(0..6000));
         net.run(time);
-        mend(&mut net);
+        restore(&mut net);
         net.restart(false, Duration::ZERO);
         net.send_every(millis(200));
         let took = heals(&mut net);
@@ -124,7 +124,7 @@ fn packets_pass_within_one_retry_after_any_outage() {
         net.run(millis(before));
         cut(&mut net);
         net.run(millis(outage));
-        mend(&mut net);
+        restore(&mut net);
         net.path.loss = 0.0;
         longest = longest.max(heals(&mut net));
         // The first rekey may lose a packet.

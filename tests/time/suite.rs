@@ -15,4 +15,4 @@ mod net;
 mod outages;
 mod schedule;
 mod slow;
-mod ways;
+mod tcp_fallback;

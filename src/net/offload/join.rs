@@ -86,6 +86,14 @@ impl Joiner {
         self.bytes.get_mut(self.used..end).unwrap_or_default()
     }
 
+    /// Queues a copy of a packet that was generated locally. Ignores it if it is not an IP packet.
+    pub(crate) fn inject(&mut self, packet: &[u8]) {
+        if let Some(headers) = Headers::of(packet) {
+            self.reserve(packet.len()).copy_from_slice(packet);
+            self.push(&headers);
+        }
+    }
+
     /// Queues the packet in the buffer that [`Joiner::reserve`] returned last.
     ///
     /// The kernel does not verify the checksum of a joined packet. It is intact, because Poly1305 has

@@ -40,7 +40,7 @@ use crate::sys::locked;
 use crate::sys::sandbox::{self, Files, Rights};
 use crate::sys::tun::Tun;
 use crate::sys::udp::{Paths, Udp};
-use crate::tunnel::{Device, Event, PublicKey};
+use crate::tunnel::{Candidate, Device, Event, Origin, PublicKey};
 use monitor::Monitor;
 use orphaned_netns::NetnsWatcher;
 use recorder::Recorder;
@@ -295,8 +295,9 @@ impl Worker {
             Event::Unanswered { peer } => self.underlay.resolve_again(&peer),
             Event::Question { from, number, room, text } => {
                 if let Some(text) = self.monitor.respond(&self.state, &text, room).await {
-                    let send =
-                        move |device: &mut Device, now| device.answer(now, &from, number, &text);
+                    let send = move |device: &mut Device, now| {
+                        device.send_response(now, &from, number, &text)
+                    };
                     self.packets.with(send).await?;
                 }
             }
@@ -431,11 +432,15 @@ fn configure_device(
         peer.allowed_ips.iter().for_each(|prefix| device.add_allowed_ip(key, *prefix));
         let last = last.iter().filter(|(peer, _)| peer == key).map(|(_, at)| *at);
         let literal = peer.udp_endpoints().filter_map(PeerEndpoint::address);
-        let mut endpoints: Vec<_> = last.chain(literal).collect();
-        endpoints.dedup();
-        device.set_endpoints(now, key, endpoints);
+        let literal: Vec<_> = literal.collect();
+        let candidate = |address| match literal.contains(&address) {
+            true => Candidate { address, origin: Origin::Configured },
+            false => Candidate { address, origin: Origin::Learned },
+        };
+        let candidates = last.chain(literal.iter().copied()).map(candidate);
+        device.set_candidates(now, key, candidates.collect());
         if config.interface.is_unreachable() && peer.endpoints.is_empty() {
-            device.set_no_way(key);
+            device.set_no_endpoint(key);
         }
         if !config.gossips_with(peer) {
             device.ignore_connections(key);

@@ -20,7 +20,7 @@ use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::Lost;
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
 use crate::health::wire::{self, Question};
-use crate::packets::{Ended, Handle};
+use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
 use crate::tunnel::{Device, Health, PublicKey, Trouble};
@@ -68,7 +68,7 @@ impl Monitor {
         let State { attached, missing, astray: misrouted, .. } = state;
         let (attached, missing, misrouted) = (*attached, missing.clone(), misrouted.clone());
         let poll = move |device: &mut Device, now| {
-            device.test_way_in(now, |peer, own| {
+            device.probe_ingress(now, |peer, own| {
                 attached
                     && missing.iter().all(|missing| missing.addr() != own)
                     && !misrouted.contains(&peer)
@@ -133,7 +133,7 @@ impl Monitor {
         let address = |peer| Some((config.address_of(peer)?, config.gossip_port()).into());
         let members = members.filter_map(|peer| Some((peer.public_key, address(peer)?)));
         let members: Vec<_> = members.collect();
-        self.packets.test_way_out(&config.interface.name, &members).await
+        egress_probe::send(&self.packets, &config.interface.name, &members).await
     }
 
     /// Logs a handshake with an unknown key, once for each key.

@@ -141,7 +141,7 @@ impl Fanout {
         self.has_relayed |= target.is_some();
         let (request, max_len) = (query.request.write(), query.max_len);
         let send = move |device: &mut Device, now| {
-            device.ask(now, &peer, target.as_ref(), &request, max_len);
+            device.send_request(now, &peer, target.as_ref(), &request, max_len);
         };
         self.packets.with(send).await
     }

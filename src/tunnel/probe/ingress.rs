@@ -1,8 +1,7 @@
-//! Tests whether a connection that comes out of the tunnel reaches the gossip port, or a firewall of this machine drops it.
+//! The ingress probe: tests whether a connection from the tunnel reaches the local gossip port.
 //!
-//! The device writes the first packet of a TCP connection (SYN) to the TUN, in the name of a peer. Any machine answers that,
-//! so three tests in a row without an answer mean a firewall. The device takes the answer out of the TUN and refuses the
-//! connection, before Alertmanager has seen it.
+//! The device writes a SYN to the TUN in the name of a peer. Any host responds to that, so three consecutive probes without a
+//! response indicate a firewall. The response never leaves the host, and Alertmanager never sees the connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -13,126 +12,142 @@ use serde::{Deserialize, Serialize};
 use crate::net::ip::Headers;
 use crate::net::tcp::{SYN, Segment};
 
-/// Interval of the tests. Some firewalls allow six new connections of one address in 30 s, as `ufw limit` does.
+/// Interval of the probes. Some firewalls allow six new connections from one address in 30 s, as `ufw limit` does.
 const INTERVAL: Duration = Duration::from_secs(7);
-/// Time for an answer.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// A busy machine may lose a test.
-const ENOUGH: u32 = 3;
-/// The ports from which Linux connects. A firewall may let no others in.
-const PORTS: RangeInclusive<u16> = 32_768..=60_999;
-/// The length of the TUN's queue. Once as many packets have come from there, it may have been full, and without the answer.
-const QUEUE: usize = 500;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Consecutive lost probes that indicate a firewall. A busy host may lose one.
+const LOSS_THRESHOLD: u32 = 3;
+/// The ephemeral ports of Linux. A firewall may admit no others.
+const SOURCE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
+/// The length of the TUN's queue. After this many packets, it may have overflowed and dropped a response.
+const TUN_QUEUE_LEN: usize = 500;
 
-/// What a connection to Alertmanager's gossip port meets, if it comes out of the tunnel.
+/// The state of Alertmanager's gossip port, as a connection from the tunnel finds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GossipPort {
-    /// Not tested, or this machine has no Alertmanager.
+    /// Not probed, or this host has no Alertmanager.
     #[default]
     Unknown,
-    /// A firewall drops it.
+    /// A firewall drops the connection.
     Dropped,
-    /// No program listens there.
+    /// No process listens there.
     Closed,
     Open,
 }
 
-/// The present test, which is the same for all peers.
+/// The current round of probes, one for each peer.
 #[derive(Debug, Default)]
-pub(crate) struct Test {
+pub(super) struct Round {
     began: Option<Instant>,
-    /// Source port and sequence number of the requests.
+    /// Source port and sequence number of the SYNs.
     port: u16,
     sequence: u32,
-    /// Packets that have come from the TUN since the test began.
-    pub(crate) packets: usize,
+    /// Packets read from the TUN since the round began.
+    packets: usize,
 }
 
-impl Test {
-    /// Returns true if it is time for the next test.
-    pub(crate) fn is_over(&self, now: Instant, is_uncertain: bool) -> bool {
-        let pause = if is_uncertain { PATIENCE } else { INTERVAL };
-        self.began.is_none_or(|began| now >= began + pause)
+impl Round {
+    pub(super) fn begin(now: Instant, rng: &mut fastrand::Rng) -> Self {
+        Self { began: Some(now), port: rng.u16(SOURCE_PORTS), sequence: rng.u32(..), packets: 0 }
     }
 
-    /// Returns true if the TUN has surely kept each answer.
-    pub(crate) fn is_reliable(&self) -> bool {
-        self.packets < QUEUE
+    pub(super) fn tun_packet_read(&mut self) {
+        self.packets = self.packets.saturating_add(1);
     }
 
-    pub(crate) fn begin(now: Instant, rng: &mut fastrand::Rng) -> Self {
-        Self { began: Some(now), port: rng.u16(PORTS), sequence: rng.u32(..), packets: 0 }
+    /// Returns true if the next round is due.
+    pub(super) fn is_over(&self, now: Instant, is_undecided: bool) -> bool {
+        let interval = if is_undecided { RESPONSE_TIMEOUT } else { INTERVAL };
+        self.began.is_none_or(|began| now >= began + interval)
     }
 
-    /// Returns the answer in a packet from the TUN, if it is one to this test. A rejection quotes the request, and counts as
-    /// the request itself.
-    pub(crate) fn answer(&self, headers: &Headers, packet: &[u8]) -> Option<Segment> {
-        if let Some(answer) = Segment::of(headers, packet) {
-            let is_ours = answer.to.port() == self.port
-                && answer.acknowledged == self.sequence.wrapping_add(1);
-            return Some(answer).filter(|_| is_ours);
+    /// Returns true if the TUN cannot have dropped a response.
+    pub(super) fn is_reliable(&self) -> bool {
+        self.packets < TUN_QUEUE_LEN
+    }
+
+    /// Returns the segment in a packet from the TUN if it responds to this round. For an ICMP error, that is the quoted SYN.
+    pub(super) fn response(&self, headers: &Headers, packet: &[u8]) -> Option<Segment> {
+        if let Some(response) = Segment::of(headers, packet) {
+            let is_ours = response.to.port() == self.port
+                && response.acknowledged == self.sequence.wrapping_add(1);
+            return is_ours.then_some(response);
         }
         let quoted = packet.get(headers.transport + 8..headers.length)?;
-        let request = Segment::of(&Headers::of(quoted)?, quoted)?;
-        let is_ours = request.from.port() == self.port && request.sequence == self.sequence;
-        Some(request).filter(|_| is_ours)
+        let syn = Segment::of(&Headers::of(quoted)?, quoted)?;
+        (syn.from.port() == self.port && syn.sequence == self.sequence).then_some(syn)
     }
 }
 
-/// What the tests have shown for one peer.
+/// The probes in the name of one peer.
 #[derive(Debug, Default)]
-pub(crate) struct WayIn {
-    /// The overlay addresses of the peer and of this machine, where both have an Alertmanager.
-    pub(crate) members: Option<(IpAddr, IpAddr)>,
-    is_waiting: bool,
-    /// Tests in a row without an answer.
+pub(super) struct IngressProbe {
+    /// The overlay addresses of the peer and of this host, if both have an Alertmanager.
+    members: Option<(IpAddr, IpAddr)>,
+    is_pending: bool,
+    /// Consecutive probes without a response.
     lost: u32,
-    pub(crate) found: GossipPort,
+    result: GossipPort,
 }
 
-impl WayIn {
-    /// Returns true if the present test decides whether there is a firewall.
-    pub(crate) fn is_uncertain(&self) -> bool {
-        self.is_waiting && self.found != GossipPort::Dropped
+impl IngressProbe {
+    pub(super) fn set_members(&mut self, peer: IpAddr, own: IpAddr) {
+        self.members = Some((peer, own));
     }
 
-    /// Returns the request of the next test. The last one counts as lost without an answer, if `is_reliable`.
-    pub(crate) fn request(&mut self, test: &Test, port: u16, is_reliable: bool) -> Option<Vec<u8>> {
+    /// Returns the SYN for a new round. The previous one counts as lost without a response, if that round `was_reliable`.
+    pub(super) fn next_syn(
+        &mut self,
+        round: &Round,
+        port: u16,
+        was_reliable: bool,
+    ) -> Option<Vec<u8>> {
         let (peer, own) = self.members?;
-        if std::mem::take(&mut self.is_waiting) && is_reliable {
+        if std::mem::take(&mut self.is_pending) && was_reliable {
             self.lost += 1;
         }
-        if self.lost >= ENOUGH {
-            self.found = GossipPort::Dropped;
+        if self.lost >= LOSS_THRESHOLD {
+            self.result = GossipPort::Dropped;
         }
-        let request = Segment {
-            from: SocketAddr::new(peer, test.port),
+        let syn = Segment {
+            from: SocketAddr::new(peer, round.port),
             to: SocketAddr::new(own, port),
-            sequence: test.sequence,
+            sequence: round.sequence,
             acknowledged: 0,
             flags: SYN,
         };
-        let packet = request.to_packet()?;
-        self.is_waiting = true;
+        let packet = syn.to_packet()?;
+        self.is_pending = true;
         Some(packet)
     }
 
-    /// Handles an answer. Returns true if a firewall was in the way until then.
-    pub(crate) fn answered(&mut self, found: GossipPort) -> bool {
-        (self.is_waiting, self.lost) = (false, 0);
-        std::mem::replace(&mut self.found, found) == GossipPort::Dropped
+    pub(super) fn responded(&mut self, result: GossipPort) {
+        (self.is_pending, self.lost, self.result) = (false, 0, result);
     }
 
-    /// Handles gossip that has left the port for the peer, so that a program has the port.
-    pub(crate) fn gossips(&mut self) {
-        if self.found == GossipPort::Closed {
-            self.found = GossipPort::Open;
+    /// Records that a process has the gossip port, without waiting for the next probe.
+    pub(super) fn port_in_use(&mut self) {
+        if self.result == GossipPort::Closed {
+            self.result = GossipPort::Open;
         }
     }
 
-    /// Forgets the tests.
-    pub(crate) fn forget(&mut self) {
+    /// Forgets all results.
+    pub(super) fn reset(&mut self) {
         *self = Self { members: self.members, ..Self::default() };
+    }
+
+    pub(super) fn members(&self) -> Option<(IpAddr, IpAddr)> {
+        self.members
+    }
+
+    pub(super) fn result(&self) -> GossipPort {
+        self.result
+    }
+
+    /// Returns true if the pending probe helps to decide whether there is a firewall.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.is_pending && self.result != GossipPort::Dropped
     }
 }

@@ -1,54 +1,49 @@
-//! New connections to the gossip port, which tell of a host firewall that drops what the overlay carries.
+//! Tracks new connections to the gossip port, which reveal a host firewall that drops what the overlay carries.
 //!
-//! The first packet of a TCP connection (SYN) always gets an answer: SYN-ACK, or RST if no program listens. A firewall
-//! that denies by default lets nothing back. UDP gossip cannot tell that, because a firewall remembers earlier flows. A
-//! firewall for what leaves drops packets before they reach the tunnel: a datagram of our own tests that way.
+//! A SYN always gets a response: SYN-ACK, or RST if no process listens. A default-deny firewall sends none. UDP gossip cannot
+//! show that, because a stateful firewall remembers earlier flows.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use super::ingress::{GossipPort, WayIn};
 use crate::net::ip::{Headers, TCP};
 use crate::net::tcp::{ACK, RST, SYN};
-use crate::tunnel::health::Trouble;
 
-/// Time for an answer.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// The time after which lost requests are forgotten. Alertmanager connects to a member once a minute.
-const MEMORY: Duration = Duration::from_secs(150);
-
-/// A single packet may be lost for another reason.
-const ENOUGH: u32 = 3;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long lost SYNs are remembered. Alertmanager connects to a member once a minute.
+pub(super) const LOSS_TTL: Duration = Duration::from_secs(150);
+/// Lost SYNs that indicate a firewall. A single one may be lost for another reason.
+const LOSS_THRESHOLD: u32 = 3;
 
 const ICMP: u8 = 1;
 const ICMPV6: u8 = 58;
 /// ICMP's "destination unreachable", and its code for "fragmentation needed", which no firewall sends.
 const UNREACHABLE: u8 = 3;
 const TOO_LARGE: u8 = 4;
-/// The same type in ICMPv6, where "too large" is another type.
+/// The same type in ICMPv6, where "packet too big" is another type.
 const UNREACHABLE_V6: u8 = 1;
 
-/// A packet that begins a connection to the gossip port, or answers one.
+/// A step of the TCP handshake with a gossip port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    /// Its sender wants to connect to this address.
-    Request(IpAddr),
-    /// Its sender answers a request.
-    Answer,
-    /// A firewall of its sender rejects a request.
+pub(in crate::tunnel) enum Step {
+    /// A SYN to this address.
+    Syn(IpAddr),
+    /// A SYN-ACK or a RST.
+    Response,
+    /// An ICMP error by which the sender's firewall rejects a SYN.
     Rejection,
 }
 
 impl Step {
     /// Returns the step that a packet is, if it is one.
-    pub(crate) fn of(headers: &Headers, packet: &[u8], port: u16) -> Option<Self> {
+    pub(in crate::tunnel) fn of(headers: &Headers, packet: &[u8], port: u16) -> Option<Self> {
         let byte = |at| packet.get(headers.transport + at).copied();
         match (headers.protocol, headers.ports) {
             (TCP, Some((source, destination))) if source == port || destination == port => {
                 match byte(13)? & (SYN | RST | ACK) {
-                    SYN if destination == port => Some(Self::Request(headers.destination)),
+                    SYN if destination == port => Some(Self::Syn(headers.destination)),
                     flags if source == port && (flags == SYN | ACK || flags & RST != 0) => {
-                        Some(Self::Answer)
+                        Some(Self::Response)
                     }
                     _ => None,
                 }
@@ -61,144 +56,96 @@ impl Step {
         }
     }
 
-    /// Returns a rejection if an ICMP error quotes a request to its own sender.
+    /// Returns a rejection if an ICMP error quotes a SYN to its own sender.
     fn rejection(error: &Headers, packet: &[u8], port: u16) -> Option<Self> {
         let quoted = packet.get(error.transport + 8..error.length)?;
-        let request = Self::of(&Headers::of(quoted)?, quoted, port)?;
-        (request == Self::Request(error.source)).then_some(Self::Rejection)
+        let step = Self::of(&Headers::of(quoted)?, quoted, port)?;
+        (step == Self::Syn(error.source)).then_some(Self::Rejection)
     }
 }
 
-/// The requests in one direction since the last answer.
+/// The unanswered SYNs between this host and a peer.
 #[derive(Debug, Default)]
-struct Requests {
-    /// Requests without an answer, before the last one.
+pub(super) struct SynTracker {
+    incoming: Unanswered,
+    outgoing: Unanswered,
+    last_outgoing: Vec<u8>,
+}
+
+impl SynTracker {
+    /// Handles a packet of the peer.
+    pub(super) fn received(&mut self, now: Instant, step: Step) {
+        track(now, now, step, &mut self.incoming, &mut self.outgoing);
+    }
+
+    /// Handles a packet to the peer, which was last heard at `heard`.
+    pub(super) fn sent(&mut self, now: Instant, heard: Instant, step: Step, packet: &[u8]) {
+        if matches!(step, Step::Syn(_)) {
+            self.last_outgoing = packet.to_vec();
+        }
+        track(now, heard, step, &mut self.outgoing, &mut self.incoming);
+    }
+
+    pub(super) fn reset(&mut self) {
+        (self.incoming, self.outgoing) = Default::default();
+    }
+
+    pub(super) fn reset_incoming(&mut self) {
+        self.incoming = Unanswered::default();
+    }
+
+    /// Returns true if this host does not respond to the peer's SYNs.
+    pub(super) fn are_incoming_lost(&self, now: Instant) -> bool {
+        self.incoming.are_lost(now, now)
+    }
+
+    /// Returns true if the peer does not respond to our SYNs, although it was heard after them.
+    pub(super) fn are_outgoing_lost(&self, now: Instant, heard: Instant) -> bool {
+        self.outgoing.are_lost(now, heard)
+    }
+
+    /// Returns the last SYN to the peer.
+    pub(super) fn last_outgoing(&self) -> &[u8] {
+        &self.last_outgoing
+    }
+}
+
+/// Handles a step of one host. `own` are its SYNs, and `others` those that it can respond to.
+fn track(now: Instant, heard: Instant, step: Step, own: &mut Unanswered, others: &mut Unanswered) {
+    match step {
+        Step::Syn(_) => own.add(now, heard),
+        Step::Response => *others = Unanswered::default(),
+        // A rejection is proof at once.
+        Step::Rejection => *others = Unanswered { lost: LOSS_THRESHOLD, last: Some(now) },
+    }
+}
+
+/// The SYNs in one direction since the last response.
+#[derive(Debug, Default)]
+struct Unanswered {
+    /// Lost SYNs before the last one.
     lost: u32,
     last: Option<Instant>,
 }
 
-impl Requests {
-    /// Handles a request. `heard` is the last sign that the tunnel works.
-    fn requested(&mut self, now: Instant, heard: Instant) {
+impl Unanswered {
+    /// Adds a SYN. `heard` is the last time at which the tunnel was known to work.
+    fn add(&mut self, now: Instant, heard: Instant) {
         match self.last {
-            Some(last) if now < last + PATIENCE => return,
-            Some(last) if now >= last + MEMORY => self.lost = 0,
+            Some(last) if now < last + RESPONSE_TIMEOUT => return,
+            Some(last) if now >= last + LOSS_TTL => self.lost = 0,
             _ => self.lost += u32::from(self.is_last_lost(now, heard)),
         }
         self.last = Some(now);
     }
 
     fn is_last_lost(&self, now: Instant, heard: Instant) -> bool {
-        self.last.is_some_and(|last| now >= last + PATIENCE && heard > last)
+        self.last.is_some_and(|last| now >= last + RESPONSE_TIMEOUT && heard > last)
     }
 
-    /// Returns true if enough requests got no answer.
     fn are_lost(&self, now: Instant, heard: Instant) -> bool {
-        let is_recent = self.last.is_some_and(|last| now < last + MEMORY);
-        is_recent && self.lost + u32::from(self.is_last_lost(now, heard)) >= ENOUGH
-    }
-}
-
-/// The new connections between this machine and a peer.
-#[derive(Debug, Default)]
-pub(crate) struct Connections {
-    from_peer: Requests,
-    to_peer: Requests,
-    /// The last request to the peer.
-    request: Vec<u8>,
-    /// Tests of the way into the tunnel in a row that have not arrived, with the present one.
-    lost_tests: u32,
-    /// Tests of the way out of the tunnel.
-    pub(crate) way_in: WayIn,
-    is_ignored: bool,
-}
-
-impl Connections {
-    /// Handles a packet of the peer.
-    pub(crate) fn received(&mut self, now: Instant, step: Step) {
-        handle(now, now, step, &mut self.from_peer, &mut self.to_peer);
-    }
-
-    /// Handles a packet to the peer, which was last heard at the time `heard`.
-    pub(crate) fn sent(&mut self, now: Instant, heard: Instant, step: Step, packet: &[u8]) {
-        if matches!(step, Step::Request(_)) {
-            self.request = packet.to_vec();
-        }
-        handle(now, heard, step, &mut self.to_peer, &mut self.from_peer);
-    }
-
-    /// Returns a request that the peer's firewall has dropped. Repeated, it shows soon that the firewall is open: usually,
-    /// Alertmanager connects only once a minute.
-    pub(crate) fn lost_request(&self, now: Instant, heard: Instant) -> Option<Vec<u8>> {
-        self.to_peer.are_lost(now, heard).then(|| self.request.clone())
-    }
-
-    /// Forgets the requests, because the tunnel itself did not work.
-    pub(crate) fn forget(&mut self) {
-        (self.from_peer, self.to_peer) = Default::default();
-    }
-
-    /// Ignores lost packets from now on, because there is no gossip with this peer.
-    pub(crate) fn ignore(&mut self) {
-        self.is_ignored = true;
-    }
-
-    pub(crate) fn test_begins(&mut self) {
-        self.lost_tests = self.lost_tests.saturating_add(1);
-    }
-
-    /// Handles a test that has arrived, or one that could not be sent for another reason than a firewall.
-    pub(crate) fn test_ends(&mut self) {
-        self.lost_tests = 0;
-    }
-
-    /// Handles the answer to a test of the way out of the tunnel.
-    pub(crate) fn way_in_answered(&mut self, found: GossipPort) {
-        if self.way_in.answered(found) {
-            // The firewall is open at last.
-            self.from_peer = Requests::default();
-        }
-    }
-
-    /// Forgets what was lost on the way out of the tunnel, for another reason than a firewall.
-    pub(crate) fn cannot_answer(&mut self) {
-        self.way_in.forget();
-        self.from_peer = Requests::default();
-    }
-
-    /// Returns the firewall that drops packets, if there is one.
-    pub(crate) fn trouble(&self, now: Instant, heard: Instant) -> Option<Trouble> {
-        if self.is_ignored {
-            None
-        } else if self.lost_tests >= ENOUGH {
-            // It can drop our answers as well.
-            Some(Trouble::FirewallOut)
-        } else if self.from_peer.are_lost(now, now) || self.gossip_port() == GossipPort::Dropped {
-            Some(Trouble::FirewallIn)
-        } else if self.to_peer.are_lost(now, heard) {
-            Some(Trouble::FirewallThere)
-        } else {
-            None
-        }
-    }
-
-    /// Returns what connections from the tunnel meet here. A firewall for what leaves can drop the answers, which the other
-    /// test finds out.
-    pub(crate) fn gossip_port(&self) -> GossipPort {
-        match self.way_in.found {
-            GossipPort::Dropped if self.lost_tests > 0 => GossipPort::Unknown,
-            found => found,
-        }
-    }
-}
-
-/// Handles a step of one machine. `own` are its requests, and `others` those that it can answer.
-fn handle(now: Instant, heard: Instant, step: Step, own: &mut Requests, others: &mut Requests) {
-    match step {
-        Step::Request(_) => own.requested(now, heard),
-        Step::Answer => *others = Requests::default(),
-        // This takes no further proof, and no time.
-        Step::Rejection => *others = Requests { lost: ENOUGH, last: Some(now) },
+        let is_recent = self.last.is_some_and(|last| now < last + LOSS_TTL);
+        is_recent && self.lost + u32::from(self.is_last_lost(now, heard)) >= LOSS_THRESHOLD
     }
 }
 
@@ -207,7 +154,6 @@ mod tests {
     use super::*;
 
     const PORT: u16 = 9094;
-    const SECOND: Duration = Duration::from_secs(1);
 
     /// Returns a packet from 10.99.0.1 to 10.99.0.2 with this payload.
     fn ipv4(protocol: u8, payload: &[u8]) -> Vec<u8> {
@@ -239,14 +185,14 @@ mod tests {
 
     #[test]
     fn steps_of_a_connection_to_the_gossip_port_are_recognised() {
-        let request = Some(Step::Request("10.99.0.2".parse().unwrap()));
+        let request = Some(Step::Syn("10.99.0.2".parse().unwrap()));
         for (source, destination, flags, expected) in [
             (40000, PORT, SYN, request),
             (40000, PORT, ACK, None),
             (40000, PORT, RST, None),
             (40000, 9093, SYN, None),
-            (PORT, 40000, SYN | ACK, Some(Step::Answer)),
-            (PORT, 40000, RST | ACK, Some(Step::Answer)),
+            (PORT, 40000, SYN | ACK, Some(Step::Response)),
+            (PORT, 40000, RST | ACK, Some(Step::Response)),
             (PORT, 40000, ACK, None),
             (9093, 40000, SYN | ACK, None),
         ] {
@@ -256,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn rejection_quotes_a_request_to_its_sender() {
+    fn rejection_quotes_a_syn_to_its_sender() {
         let quote =
             |kind, code, request: &[u8]| [&[kind, code, 0, 0, 0, 0, 0, 0], request].concat();
         let turned = |mut packet: Vec<u8>| {
@@ -284,50 +230,5 @@ mod tests {
         let error = ipv4(ICMP, &quote(UNREACHABLE, 1, &ipv4(TCP, &to(PORT))));
         assert_eq!(step(&error), None);
         assert_eq!(step(&ipv4(ICMP, &quote(UNREACHABLE, 10, &[0x45]))), None);
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "a test owns the clock")]
-    #[test]
-    fn three_lost_requests_are_a_firewall_until_one_is_answered() {
-        let request = Step::Request("10.99.0.2".parse().unwrap());
-        let start = Instant::now();
-        let at = |second: u32| start + SECOND * second;
-        for (is_ours, expected) in [(true, Trouble::FirewallThere), (false, Trouble::FirewallIn)] {
-            let mut connections = Connections::default();
-            let handle = |connections: &mut Connections, now, step, from_us| match from_us {
-                true => connections.sent(now, now, step, &[]),
-                false => connections.received(now, step),
-            };
-            let trouble = |connections: &Connections, now| connections.trouble(now, now);
-            // Many connections at a time count as one, because the same answer is late.
-            for second in [0, 1, 3] {
-                assert_eq!(trouble(&connections, at(second)), None);
-                (0..9).for_each(|_| handle(&mut connections, at(second), request, is_ours));
-            }
-            assert_eq!(trouble(&connections, at(3)), None, "too early");
-            assert_eq!(trouble(&connections, at(4)), Some(expected));
-            handle(&mut connections, at(63), request, is_ours);
-            assert_eq!(trouble(&connections, at(63)), Some(expected), "still lost");
-            assert_eq!(trouble(&connections, at(63) + MEMORY), None, "forgotten");
-            handle(&mut connections, at(64), Step::Answer, is_ours);
-            assert_eq!(trouble(&connections, at(65)), Some(expected), "wrong side");
-            handle(&mut connections, at(64), Step::Answer, !is_ours);
-            assert_eq!(trouble(&connections, at(65)), None);
-            handle(&mut connections, at(70), Step::Rejection, !is_ours);
-            assert_eq!(trouble(&connections, at(70)), Some(expected));
-            connections.ignore();
-            assert_eq!(trouble(&connections, at(70)), None);
-        }
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "a test owns the clock")]
-    #[test]
-    fn requests_to_a_silent_peer_are_no_sign_of_a_firewall() {
-        let request = Step::Request("10.99.0.2".parse().unwrap());
-        let (heard, mut connections) = (Instant::now(), Connections::default());
-        for second in [1, 2, 4, 8, 16] {
-            connections.sent(heard + SECOND * second, heard, request, &[]);
-            assert_eq!(connections.trouble(heard + SECOND * (second + 1), heard), None);
-        }
     }
 }

@@ -17,7 +17,7 @@ fuzz_target!(|input: &[u8]| {
     let own = wire.a.overlay.parse().expect("an address");
     wire.a.device.set_own_addresses(vec![own]);
     let peer = wire.b.public_key();
-    wire.a.device.ask(wire.now, &peer, None, b"question", 200);
+    wire.a.device.send_request(wire.now, &peer, None, b"question", 200);
     wire.a.collect();
     // The number of the question may be guessed: it is in the packet that the peer has opened.
     let (to, question) = wire.a.sent.pop().expect("there is a session");
@@ -45,8 +45,8 @@ fuzz_target!(|input: &[u8]| {
             match event {
                 Event::Question { from, number, room, .. } => {
                     let text = vec![7; room + usize::from(script.byte() & 1)];
-                    wire.a.device.answer(wire.now, &from, number, &text);
-                    wire.a.device.answer(wire.now, &from, number, &text);
+                    wire.a.device.send_response(wire.now, &from, number, &text);
+                    wire.a.device.send_response(wire.now, &from, number, &text);
                     wire.a.collect();
                 }
                 Event::Answer { text, .. } => {

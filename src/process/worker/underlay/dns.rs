@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 use crate::config::{self, Config, Host, PeerEndpoint, Protocol};
 use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::resolver;
-use crate::tunnel::PublicKey;
+use crate::tunnel::{Candidate, Origin, PublicKey};
 
 /// Time between the first two lookups of a name. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -127,16 +127,25 @@ impl Dns {
 
     /// Returns the known addresses of a peer for a protocol, in the order of the configuration.
     pub(super) fn addresses(&self, peer: &config::Peer, protocol: Protocol) -> Vec<SocketAddr> {
+        self.candidates(peer, protocol).iter().map(|candidate| candidate.address).collect()
+    }
+
+    /// Returns the same addresses, each with its origin.
+    pub(super) fn candidates(&self, peer: &config::Peer, protocol: Protocol) -> Vec<Candidate> {
         let of_peer = || self.names.iter().filter(|name| name.peer == peer.public_key);
         let mut all = Vec::new();
-        for (index, endpoint) in peer.endpoints.iter().enumerate() {
-            let names = of_peer().filter(|name| name.at.endpoint == index);
-            let found =
-                endpoint.address().into_iter().chain(names.flat_map(|it| it.addresses.clone()));
-            all.extend(found.filter(|_| endpoint.protocol == protocol));
+        for (entry, endpoint) in peer.endpoints.iter().enumerate() {
+            let names = of_peer().filter(|name| name.at.endpoint == entry);
+            let resolved = names.flat_map(|name| &name.addresses);
+            let resolved = resolved.map(|&address| Candidate { address, origin: Origin::Resolved });
+            let literal =
+                endpoint.address().map(|address| Candidate { address, origin: Origin::Configured });
+            all.extend(
+                literal.into_iter().chain(resolved).filter(|_| endpoint.protocol == protocol),
+            );
         }
         let mut seen = HashSet::new();
-        all.retain(|address| seen.insert(*address));
+        all.retain(|candidate| seen.insert(candidate.address));
         all
     }
 }

@@ -187,8 +187,8 @@ impl Underlay {
         let addresses = join(&resolved.addresses);
         info!(peer = config.peer_label(&key), %addresses, "endpoint resolved");
         self.tcp.set_addresses(key, self.dns.addresses(peer, Protocol::Tcp));
-        let endpoints = self.dns.addresses(peer, Protocol::Udp);
-        let set = move |device: &mut Device, now| device.set_endpoints(now, &key, endpoints);
+        let candidates = self.dns.candidates(peer, Protocol::Udp);
+        let set = move |device: &mut Device, now| device.set_candidates(now, &key, candidates);
         let _ = self.packets.with(set).await;
         self.update_mtu(config).await;
     }

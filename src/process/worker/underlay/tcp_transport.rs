@@ -163,7 +163,7 @@ impl Dialer {
         socket: TcpStream,
         address: SocketAddr,
     ) -> Result<bool, Ended> {
-        Ok(tcp_transport::call(packets, self.peer, socket, address).await?.carry().await)
+        Ok(tcp_transport::dialed(packets, self.peer, socket, address).await?.run().await)
     }
 
     /// Connects to an address, with a socket of the parent: setting a firewall mark needs a capability.
@@ -189,10 +189,10 @@ async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, pe
     if tcp::prepare(socket.as_fd()).is_err() {
         return;
     }
-    if let Ok(Some(accepted)) = tcp_transport::answer(&packets, socket, from).await {
+    if let Ok(Some(accepted)) = tcp_transport::accepted(&packets, socket, from).await {
         drop(permit);
         // A task of its own: that of the listener is evicted by newer unauthenticated connections.
-        tokio::spawn(accepted.carry());
+        tokio::spawn(accepted.run());
     }
 }
 

@@ -1,4 +1,4 @@
-//! Questions between hushwires, in memory: who gets an answer, and what a peer with a valid key cannot do.
+//! Queries between peers, in memory: who gets a response, and what a peer with a valid key cannot do.
 
 #[path = "support/wire.rs"]
 mod wire;
@@ -70,28 +70,28 @@ impl Net {
         }
     }
 
-    fn ask(&mut self, from: usize, to: usize, about: Option<usize>) {
+    fn request(&mut self, from: usize, to: usize, about: Option<usize>) {
         let (to, about) = (self.key(to), about.map(|about| self.key(about)));
-        self.stations[from].device.ask(self.now, &to, about.as_ref(), b"question", 100);
+        self.stations[from].device.send_request(self.now, &to, about.as_ref(), b"request", 100);
         self.settle();
     }
 
-    /// Returns the questions that a machine has received: who asks, the number, and the room for an answer.
-    fn questions(&mut self, machine: usize) -> Vec<(PublicKey, u64, usize)> {
+    /// Returns the requests that a machine has received: who asks, the number, and the longest response.
+    fn requests(&mut self, machine: usize) -> Vec<(PublicKey, u64, usize)> {
         let events =
             self.stations[machine].events.extract_if(.., |it| matches!(it, Event::Question { .. }));
-        let questions = events.map(|event| match event {
-            Event::Question { from, number, room, text } => {
-                assert_eq!(text, b"question");
-                (from, number, room)
+        let requests = events.map(|event| match event {
+            Event::Question { from, number, room: max_len, text } => {
+                assert_eq!(text, b"request");
+                (from, number, max_len)
             }
             _ => unreachable!(),
         });
-        questions.collect()
+        requests.collect()
     }
 
-    /// Returns the answers that a machine has received: from whom, about whom, and the text.
-    fn answers(&mut self, machine: usize) -> Vec<(PublicKey, Option<PublicKey>, Vec<u8>)> {
+    /// Returns the responses that a machine has received: from whom, about whom, and the text.
+    fn responses(&mut self, machine: usize) -> Vec<(PublicKey, Option<PublicKey>, Vec<u8>)> {
         let events = self.stations[machine].events.drain(..).filter_map(|event| match event {
             Event::Answer { from, about, text } => Some((from, about, text)),
             _ => None,
@@ -99,8 +99,8 @@ impl Net {
         events.collect()
     }
 
-    fn answer(&mut self, machine: usize, to: PublicKey, number: u64, text: &[u8]) {
-        self.stations[machine].device.answer(self.now, &to, number, text);
+    fn respond(&mut self, machine: usize, to: PublicKey, number: u64, text: &[u8]) {
+        self.stations[machine].device.send_response(self.now, &to, number, text);
         self.settle();
     }
 
@@ -111,7 +111,7 @@ impl Net {
     }
 }
 
-/// Returns an ICMP message with the form of a question (type 8) or of an answer (type 0).
+/// Returns an ICMP message with the form of a request (type 8) or of a response (type 0).
 fn echo(from: u8, to: u8, kind: u8, number: u64, about: u64, text: &[u8]) -> Vec<u8> {
     let length = (54 + text.len()) as u16;
     let mut packet = vec![0x45, 0, 0, 0, 0, 0, 0, 0, 64, 1, 0, 0, 10, 99, 0, from, 10, 99, 0, to];
@@ -125,37 +125,37 @@ fn echo(from: u8, to: u8, kind: u8, number: u64, about: u64, text: &[u8]) -> Vec
     packet
 }
 
-fn short(key: PublicKey) -> u64 {
+fn key_prefix(key: PublicKey) -> u64 {
     u64::from_be_bytes(*key.as_bytes().first_chunk().unwrap())
 }
 
 #[test]
-fn peer_answers_once_and_with_no_more_bytes_than_it_received() {
+fn peer_responds_once_and_with_no_more_bytes_than_it_received() {
     let mut net = Net::new();
-    net.ask(0, 1, None);
-    let questions = net.questions(1);
-    let [(from, number, room)] = questions[..] else { panic!("{questions:?}") };
-    assert_eq!((from, room), (net.key(0), 100));
-    let asked = net.bytes[0][1];
-    net.answer(1, from, number ^ 1, b"not asked");
-    assert_eq!(net.answers(0), []);
-    net.answer(1, from, number, &[7; 100]);
-    assert_eq!(net.bytes[1][0], asked);
-    net.answer(1, from, number, b"again");
-    assert_eq!(net.answers(0), [(net.key(1), None, vec![7; 100])]);
-    net.ask(0, 1, None);
-    let number = net.questions(1)[0].1;
-    net.answer(1, from, number, &[7; 101]);
-    assert_eq!((net.bytes[1][0], net.answers(0)), (0, Vec::new()), "too long");
+    net.request(0, 1, None);
+    let requests = net.requests(1);
+    let [(from, number, max_len)] = requests[..] else { panic!("{requests:?}") };
+    assert_eq!((from, max_len), (net.key(0), 100));
+    let requested = net.bytes[0][1];
+    net.respond(1, from, number ^ 1, b"not asked");
+    assert_eq!(net.responses(0), []);
+    net.respond(1, from, number, &[7; 100]);
+    assert_eq!(net.bytes[1][0], requested);
+    net.respond(1, from, number, b"again");
+    assert_eq!(net.responses(0), [(net.key(1), None, vec![7; 100])]);
+    net.request(0, 1, None);
+    let number = net.requests(1)[0].1;
+    net.respond(1, from, number, &[7; 101]);
+    assert_eq!((net.bytes[1][0], net.responses(0)), (0, Vec::new()), "too long");
     assert!(net.stations.iter().all(|it| it.received.is_empty()), "written to the TUN");
 }
 
 #[test]
-fn only_the_answer_to_an_open_question_is_read() {
+fn only_the_response_to_a_pending_request_is_read() {
     let mut net = Net::new();
     net.send(1, &echo(2, 1, 0, 7, 0, b"nobody has asked"));
-    net.ask(0, 1, None);
-    let number = net.questions(1)[0].1;
+    net.request(0, 1, None);
+    let number = net.requests(1)[0].1;
     let long = vec![7; 101];
     let mut truncated = echo(2, 1, 0, number, 0, b"truncated");
     truncated[53] += 1;
@@ -167,71 +167,71 @@ fn only_the_answer_to_an_open_question_is_read() {
         (1, echo(3, 1, 0, number, 0, b"false source")),
     ] {
         net.send(from, &packet);
-        assert_eq!(net.answers(0), [], "{packet:?}");
+        assert_eq!(net.responses(0), [], "{packet:?}");
     }
     net.send(1, &echo(2, 1, 0, number, 0, b"right"));
     net.send(1, &echo(2, 1, 0, number, 0, b"twice"));
-    assert_eq!(net.answers(0), [(net.key(1), None, b"right".to_vec())]);
-    net.ask(0, 1, None);
-    let number = net.questions(1)[0].1;
+    assert_eq!(net.responses(0), [(net.key(1), None, b"right".to_vec())]);
+    net.request(0, 1, None);
+    let number = net.requests(1)[0].1;
     net.now += SECOND;
     net.send(1, &echo(2, 1, 0, number, 0, b"late"));
-    assert_eq!(net.answers(0), []);
+    assert_eq!(net.responses(0), []);
     assert!(net.stations[0].received.is_empty(), "written to the TUN");
 }
 
 #[test]
-fn question_about_a_third_machine_is_passed_on_once_a_second() {
+fn request_about_a_third_host_is_forwarded_once_a_second() {
     let mut net = Net::new();
     for _ in 0..2 {
         for _ in 0..3 {
-            net.ask(0, 2, Some(1));
+            net.request(0, 2, Some(1));
         }
-        let questions = net.questions(1);
-        let [(from, number, _)] = questions[..] else { panic!("{questions:?}") };
-        assert_eq!((from, net.questions(2)), (net.key(2), Vec::new()));
-        net.answer(1, from, number, b"machine2");
+        let requests = net.requests(1);
+        let [(from, number, _)] = requests[..] else { panic!("{requests:?}") };
+        assert_eq!((from, net.requests(2)), (net.key(2), Vec::new()));
+        net.respond(1, from, number, b"machine2");
         assert!(net.bytes[2][0] <= net.bytes[1][2], "more bytes than received");
-        assert_eq!(net.answers(0), [(net.key(2), Some(net.key(1)), b"machine2".to_vec())]);
-        assert_eq!(net.answers(2), []);
+        assert_eq!(net.responses(0), [(net.key(2), Some(net.key(1)), b"machine2".to_vec())]);
+        assert_eq!(net.responses(2), []);
         net.now += SECOND;
     }
     // Another machine can ask at the same time.
-    net.ask(0, 2, Some(1));
-    net.ask(1, 2, Some(0));
-    assert_eq!((net.questions(0).len(), net.questions(1).len()), (1, 1));
+    net.request(0, 2, Some(1));
+    net.request(1, 2, Some(0));
+    assert_eq!((net.requests(0).len(), net.requests(1).len()), (1, 1));
 }
 
 #[test]
-fn question_is_never_passed_on_to_its_sender_or_to_a_stranger() {
+fn request_is_never_forwarded_to_its_sender_or_an_unknown_host() {
     let mut net = Net::new();
-    for about in [short(net.key(0)), short(net.key(2)), 7] {
-        net.send(0, &echo(1, 3, 8, 1, about, b"question"));
-        assert_eq!([0, 1, 2].map(|machine| net.questions(machine).len()), [0; 3], "{about:x}");
+    for about in [key_prefix(net.key(0)), key_prefix(net.key(2)), 7] {
+        net.send(0, &echo(1, 3, 8, 1, about, b"request"));
+        assert_eq!([0, 1, 2].map(|machine| net.requests(machine).len()), [0; 3], "{about:x}");
         assert_eq!((net.bytes[2][0], net.bytes[2][1]), (0, 0));
     }
 }
 
 #[test]
-fn peer_that_asks_without_end_is_ignored_for_a_while() {
+fn flood_of_requests_is_rate_limited() {
     let mut net = Net::new();
     for second in 0..2 {
         for number in 0..100 {
-            net.send(0, &echo(1, 2, 8, number, 0, b"question"));
+            net.send(0, &echo(1, 2, 8, number, 0, b"request"));
         }
-        assert_eq!(net.questions(1).len(), 16, "in second {second}");
-        net.send(2, &echo(3, 2, 8, 1, 0, b"question"));
-        assert_eq!(net.questions(1).len(), 1, "another peer");
+        assert_eq!(net.requests(1).len(), 16, "in second {second}");
+        net.send(2, &echo(3, 2, 8, 1, 0, b"request"));
+        assert_eq!(net.requests(1).len(), 1, "another peer");
         net.now += SECOND;
     }
 }
 
-/// Anything that a peer sends in the form of questions and answers costs this machine no more bytes than the peer.
+/// Anything that a peer sends in the form of requests and responses costs this machine no more bytes than the peer.
 #[test]
-fn random_questions_never_make_a_machine_send_more_than_it_receives() {
+fn random_requests_never_make_a_machine_send_more_than_it_receives() {
     let mut net = Net::new();
     let mut random = fastrand::Rng::with_seed(1);
-    let keys = [0, 1, 2].map(|machine| short(net.key(machine)));
+    let keys = [0, 1, 2].map(|machine| key_prefix(net.key(machine)));
     for _ in 0..5000 {
         let (kind, number) = ([0, 8][random.usize(..2)], random.u64(..4));
         let about = [0, keys[0], keys[1], keys[2], 7][random.usize(..5)];
@@ -246,14 +246,14 @@ fn random_questions_never_make_a_machine_send_more_than_it_receives() {
         for machine in [1, 2] {
             for event in std::mem::take(&mut net.stations[machine].events) {
                 if let Event::Question { from, number, .. } = event {
-                    net.answer(machine, from, number, &vec![7; random.usize(..200)]);
+                    net.respond(machine, from, number, &vec![7; random.usize(..200)]);
                     received += net.bytes[1][2];
                     sent += net.bytes[2][0] + net.bytes[2][1];
                 }
             }
         }
         assert!(sent <= received, "{sent} bytes for {received}");
-        assert_eq!(net.answers(0).len(), 0);
+        assert_eq!(net.responses(0).len(), 0);
         net.now += SECOND / 50;
     }
 }

@@ -1,12 +1,12 @@
-//! UDP that is dead, and the TCP connection that replaces it.
+//! Blocked UDP, and the TCP connection that replaces it.
 
 use hushwire::tunnel::Tcp;
 
 use crate::net::{Net, Path, millis, seconds};
 use crate::wire::Delivery;
 
-/// The time in which memberlist declares a member dead.
-const MEMBER_IS_LOST: std::time::Duration = seconds(4);
+/// The time in which memberlist marks a member as failed.
+const FAILURE_TIMEOUT: std::time::Duration = seconds(4);
 
 /// Loses UDP from A, from B, or both.
 fn lose(net: &mut Net, from_a: bool, from_b: bool) {
@@ -18,7 +18,7 @@ fn lose(net: &mut Net, from_a: bool, from_b: bool) {
         );
 }
 
-/// Returns the ways as A sees them.
+/// Returns the directions that use TCP, as A sees them.
 fn tcp(net: &Net) -> Tcp {
     net.wire.a.peer(net.wire.now, &net.wire.b).tcp
 }
@@ -60,7 +60,7 @@ fn udp_dies_for_a_minute_and_no_member_is_lost() {
         net.run(seconds(5));
         assert_eq!(tcp(&net), Tcp::default());
         for flow in &net.flows {
-            assert!(flow.silence < MEMBER_IS_LOST / 2, "{from_a} {from_b}: {:?}", net.flows);
+            assert!(flow.silence < FAILURE_TIMEOUT / 2, "{from_a} {from_b}: {:?}", net.flows);
         }
         let by_tcp = net.by_tcp;
         net.run(seconds(10));

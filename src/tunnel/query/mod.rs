@@ -1,0 +1,213 @@
+//! Queries between peers: which requests are answered, forwarded or ignored. `message.rs` has the wire format.
+//!
+//! A request gets at most one response, which is no longer than the request. A forwarded request is no longer than the
+//! original. So nobody can use this host as an amplifier.
+
+mod message;
+
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+pub(super) use self::message::{Message, is_message};
+use super::allowed_ips::AllowedIps;
+use super::keys::PublicKey;
+use super::peer_table::PeerTable;
+use super::{Event, PeerId};
+use crate::net::ip::Headers;
+
+/// How long a request is remembered. Until then, a peer cannot have another one forwarded to the same host.
+const REQUEST_TTL: Duration = Duration::from_secs(1);
+/// The most requests of one peer in that time.
+const MAX_REQUESTS: usize = 16;
+
+/// The parts of the device that queries use.
+pub(super) struct Context<'a> {
+    pub(super) now: Instant,
+    pub(super) mtu: usize,
+    pub(super) own_addresses: &'a [IpAddr],
+    pub(super) peers: &'a PeerTable,
+    pub(super) allowed_ips: &'a AllowedIps,
+    pub(super) events: &'a mut VecDeque<Event>,
+    pub(super) rng: &'a mut fastrand::Rng,
+}
+
+/// An unpadded packet for the device to send.
+pub(super) struct Outgoing {
+    pub(super) to: PeerId,
+    pub(super) packet: Vec<u8>,
+}
+
+/// The requests of the last second.
+#[derive(Debug, Default)]
+pub(super) struct Queries {
+    sent: Vec<SentRequest>,
+    received: Vec<ReceivedRequest>,
+}
+
+#[derive(Debug)]
+struct SentRequest {
+    at: Instant,
+    to: PeerId,
+    number: u64,
+    length: usize,
+    /// The host to which the peer forwards it.
+    about: Option<PublicKey>,
+    /// The request that this one forwards; `None` if it is our own.
+    original: Option<ReceivedRequest>,
+    is_answered: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ReceivedRequest {
+    at: Instant,
+    from: PeerId,
+    number: u64,
+    source: IpAddr,
+    destination: IpAddr,
+    length: usize,
+    is_answered: bool,
+}
+
+impl Queries {
+    /// Returns a request to a peer, or through it to the host `about`, for a response of up to `max_len` bytes.
+    pub(super) fn request(
+        &mut self,
+        cx: &mut Context<'_>,
+        to: PeerId,
+        about: Option<&PublicKey>,
+        payload: &[u8],
+        max_len: usize,
+    ) -> Option<Outgoing> {
+        self.send(cx, to, about.copied(), payload, max_len.max(payload.len()), None)
+    }
+
+    /// Returns the response to a request of a peer, unless it already has one.
+    pub(super) fn respond(&mut self, to: PeerId, number: u64, payload: &[u8]) -> Option<Outgoing> {
+        let mut received = self.received.iter_mut();
+        let request =
+            received.find(|it| it.from == to && it.number == number && !it.is_answered)?;
+        request.is_answered = true;
+        request.response(payload)
+    }
+
+    /// Handles a message of a peer. Returns the packet that forwards it, if it is for another host.
+    pub(super) fn receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: PeerId,
+        headers: &Headers,
+        message: &Message<'_>,
+    ) -> Option<Outgoing> {
+        match message.is_response {
+            true => self.receive_response(cx, from, headers, message),
+            false => self.receive_request(cx, from, headers, message),
+        }
+    }
+
+    fn receive_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: PeerId,
+        headers: &Headers,
+        message: &Message<'_>,
+    ) -> Option<Outgoing> {
+        self.received.retain(|it| cx.now < it.at + REQUEST_TTL);
+        if self.received.iter().filter(|it| it.from == id).count() >= MAX_REQUESTS {
+            return None;
+        }
+        let is_forwarded = message.about != 0;
+        let request = ReceivedRequest {
+            at: cx.now,
+            from: id,
+            number: message.number,
+            source: headers.source,
+            destination: headers.destination,
+            length: headers.length,
+            // Only the other host may respond to a forwarded request.
+            is_answered: is_forwarded,
+        };
+        self.received.push(request);
+        let max_len = message::max_payload_len(headers.source, headers.length);
+        if is_forwarded {
+            let mut others = cx.peers.keys().filter(|(_, other)| *other != id);
+            let (_, to) = others.find(|(key, _)| message::key_prefix(key) == message.about)?;
+            return self.send(cx, to, None, message.payload, max_len, Some(request));
+        }
+        cx.events.push_back(Event::Question {
+            from: cx.peers.get(id)?.public_key(),
+            number: message.number,
+            room: max_len,
+            text: message.payload.to_vec(),
+        });
+        None
+    }
+
+    fn receive_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: PeerId,
+        headers: &Headers,
+        message: &Message<'_>,
+    ) -> Option<Outgoing> {
+        let request = self.sent.iter_mut().find(|it| {
+            it.to == id
+                && it.number == message.number
+                && !it.is_answered
+                && cx.now < it.at + REQUEST_TTL
+                && headers.length <= it.length
+        })?;
+        request.is_answered = true;
+        if let Some(original) = request.original {
+            return original.response(message.payload);
+        }
+        let (from, about) = (cx.peers.get(id)?.public_key(), request.about);
+        cx.events.push_back(Event::Answer { from, about, text: message.payload.to_vec() });
+        None
+    }
+
+    fn send(
+        &mut self,
+        cx: &mut Context<'_>,
+        to: PeerId,
+        about: Option<PublicKey>,
+        payload: &[u8],
+        max_len: usize,
+        original: Option<ReceivedRequest>,
+    ) -> Option<Outgoing> {
+        self.sent.retain(|it| cx.now < it.at + REQUEST_TTL);
+        let (source, destination) = overlay_addresses(cx, to)?;
+        let requester = original.map(|it| it.from);
+        let is_same = |it: &SentRequest| it.to == to && it.original.map(|it| it.from) == requester;
+        if requester.is_some() && self.sent.iter().any(is_same) {
+            return None;
+        }
+        let limit = original.map_or(cx.mtu, |it| it.length);
+        let length = message::packet_len(destination, max_len).min(limit);
+        let (at, number) = (cx.now, cx.rng.u64(..));
+        let prefix = about.as_ref().map_or(0, message::key_prefix);
+        let message = Message { is_response: false, number, about: prefix, payload };
+        let packet = message.to_packet(source, destination, length)?;
+        self.sent.push(SentRequest { at, to, number, length, about, original, is_answered: false });
+        Some(Outgoing { to, packet })
+    }
+}
+
+impl ReceivedRequest {
+    /// Returns the response, unless it would be longer than this request.
+    fn response(&self, payload: &[u8]) -> Option<Outgoing> {
+        let length = message::packet_len(self.source, payload.len());
+        let message = Message { is_response: true, number: self.number, about: 0, payload };
+        let packet = message.to_packet(self.destination, self.source, length)?;
+        (length <= self.length).then_some(Outgoing { to: self.from, packet })
+    }
+}
+
+/// Returns overlay addresses of this host and of a peer in the same family.
+fn overlay_addresses(cx: &Context<'_>, peer: PeerId) -> Option<(IpAddr, IpAddr)> {
+    cx.allowed_ips.of(peer).iter().find_map(|prefix| {
+        let theirs = prefix.addr();
+        let own = cx.own_addresses.iter().find(|own| own.is_ipv4() == theirs.is_ipv4())?;
+        Some((*own, theirs))
+    })
+}
