@@ -124,3 +124,21 @@ fn silence_of_a_busy_or_missing_interface_is_no_firewall() {
     }
     assert_eq!(result(&wire), (GossipPort::Unknown, None));
 }
+
+#[test]
+fn syns_lost_on_a_lossy_underlay_are_no_evidence_of_a_firewall() {
+    for (is_lossy, expected) in [(false, Some(Trouble::FirewallThere)), (true, None)] {
+        let mut wire = Wire::gossiping();
+        let [from, to] = ["10.99.0.1:40000", "10.99.0.2:9094"].map(|it| it.parse().unwrap());
+        let syn = Segment { from, to, sequence: 1, acknowledged: 0, flags: SYN };
+        for _ in 0..4 {
+            wire.a.send(wire.now, &syn.to_packet().unwrap());
+            if is_lossy {
+                wire.b.send(wire.now, &udp("10.99.0.2", "10.99.0.1", b"lost"));
+                wire.b.sent.clear();
+            }
+            wire.pass(2 * SECOND);
+        }
+        assert_eq!(result(&wire).1, expected);
+    }
+}

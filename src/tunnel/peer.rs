@@ -618,6 +618,7 @@ impl Peer {
                 Timer::Missing => {
                     self.counters.rx_lost = self.missing.unsigned_abs();
                     // Where datagrams of the peer were lost, ours probably were, too.
+                    cx.probes.underlay_loss(cx.id);
                     self.resend.mark_lost();
                     self.resend_lost(cx);
                 }

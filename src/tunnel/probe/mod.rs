@@ -82,6 +82,11 @@ impl Probes {
         self.peer(id).syns.reset();
     }
 
+    /// Forgets lost SYNs to a peer, because the underlay loses datagrams.
+    pub(super) fn underlay_loss(&mut self, id: PeerId) {
+        self.peer(id).syns.reset_outgoing();
+    }
+
     /// Returns the last SYN to a peer if its firewall drops them.
     ///
     /// A retransmission soon shows that the firewall was opened: Alertmanager usually connects only once a minute.

@@ -94,6 +94,10 @@ impl SynTracker {
         self.incoming = Unanswered::default();
     }
 
+    pub(super) fn reset_outgoing(&mut self) {
+        self.outgoing = Unanswered::default();
+    }
+
     /// Returns true if this host does not respond to the peer's SYNs.
     pub(super) fn are_incoming_lost(&self, now: Instant) -> bool {
         self.incoming.are_lost(now, now)
