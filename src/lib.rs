@@ -49,13 +49,13 @@
 //!
 //! 1. `cli/commands/reload.rs`, `run`: checks the file, and asks the running hushwire
 //! 2. `process/worker/mod.rs`, `handle_control`: passes the request on to the parent
-//! 3. `process/parent/start.rs`, `reload`: reads the file, and starts a worker with it
+//! 3. `process/parent/mod.rs`, `reload`: reads the file, and starts a worker with it
 //! 4. `process/worker/mod.rs`, `start`: reads the keys, and finds its `[[peer]]` block
-//! 5. `process/parent/change.rs`, `serve`: changes to the new configuration, or leaves all as it was
+//! 5. `process/parent/mod.rs`, `activate`: changes to the new configuration, or leaves all as it was
 //! 6. `process/parent/sockets.rs`, `open`: keeps the sockets, or opens others
 //! 7. `overlay/reconciler.rs`, `apply`: changes interface, routes and firewall where they differ
-//! 8. `process/parent/change.rs`, `end_earlier`: ends the old worker, which answers the client
-//! 9. `process/parent/change.rs`, `hand_over`: gives the new worker its sockets
+//! 8. `process/parent/mod.rs`, `drain`: ends the old worker, which answers the client
+//! 9. `process/parent/active.rs`, `hand_over`: gives the new worker its sockets
 //!
 //! A first start, a crash and an upgrade go the same way from step 3 or 4 on.
 //!
@@ -73,7 +73,7 @@
 //! 1. `container/driver/server.rs`, `serve`: Docker says that the container has ended
 //! 2. `container/driver/handler/mod.rs`, `handle`: decides what that means
 //! 3. `process/worker/servers.rs`, `handle_docker`: asks the parent
-//! 4. `process/parent/active.rs`, `set_container`: the interface has no place now
+//! 4. `process/parent/managed_overlay.rs`, `set_container`: the interface has no place now
 //! 5. `overlay/reconciler.rs`, `apply`: removes it
 //! 6. Docker says that the container starts: again steps 1 to 5, and `apply` makes the interface in its namespace
 //! 7. `packets/mod.rs`, `set_tun`: packets pass, in the sessions that were there

@@ -23,6 +23,13 @@ pub mod cluster {
     pub use crate::health::wire as text;
 }
 
+impl crate::overlay::Reconciler {
+    #[doc(hidden)]
+    pub fn astray(&self) -> Vec<(std::net::IpAddr, String)> {
+        self.misrouted()
+    }
+}
+
 /// `packets::stream`.
 #[doc(hidden)]
 pub mod stream {

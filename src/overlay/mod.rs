@@ -14,6 +14,7 @@ pub mod routing;
 // Paths of version 0.3.
 #[doc(hidden)]
 pub use {
+    self::NetnsTarget as Place,
     crate::sys::{namespace, netlink},
     routing::foreign as others,
 };
@@ -71,7 +72,7 @@ fn group(interface: &str) -> u32 {
 
 /// The network namespace in which the interface belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum NetnsTarget {
     /// The network namespace of hushwire.
     Own,
     /// The network namespace at this path.

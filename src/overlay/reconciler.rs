@@ -12,7 +12,7 @@ use super::device::with_interface;
 use super::firewall::Firewall;
 use super::firewall::tables::remove_firewall;
 use super::routing::{foreign, ipsec, policy_rules};
-use super::{Confined, Error, Overlay, Place, State};
+use super::{Confined, Error, NetnsTarget, Overlay, State};
 use crate::health::status::Refused;
 use crate::sys::namespace::{self, Namespace};
 use crate::sys::netlink::Netlink;
@@ -25,7 +25,7 @@ const MOST_LOOKS: usize = 4;
 #[derive(Debug)]
 pub struct Reconciler {
     overlay: Overlay,
-    place: Place,
+    place: NetnsTarget,
     tun: Option<Tun>,
     corrected: Vec<&'static str>,
     /// True if the last [`Reconciler::apply`] reached the declared state, which has not changed since.
@@ -39,7 +39,7 @@ pub struct Reconciler {
 
 impl Reconciler {
     /// Declares an overlay. `tun` is an interface that an earlier hushwire has left.
-    pub fn new(overlay: Overlay, place: Place, tun: Option<Tun>) -> Self {
+    pub fn new(overlay: Overlay, place: NetnsTarget, tun: Option<Tun>) -> Self {
         let firewall = Firewall::new(&overlay.interface);
         let own_firewall = firewall.clone();
         Self {
@@ -55,7 +55,7 @@ impl Reconciler {
     }
 
     /// Declares another state. The name of the interface must stay the same.
-    pub fn declare(&mut self, overlay: Overlay, place: Place) {
+    pub fn declare(&mut self, overlay: Overlay, place: NetnsTarget) {
         if (Overlay { mtu: self.overlay.mtu, ..overlay.clone() }) != self.overlay
             || self.place != place
         {
@@ -87,7 +87,7 @@ impl Reconciler {
     }
 
     /// Declares another place, where the interface is made again.
-    pub fn set_place(&mut self, place: Place) {
+    pub fn set_place(&mut self, place: NetnsTarget) {
         self.discard_tun();
         self.place = place;
         self.is_settled = false;
@@ -100,7 +100,7 @@ impl Reconciler {
     }
 
     /// Returns the declared place of the interface.
-    pub fn place(&self) -> &Place {
+    pub fn place(&self) -> &NetnsTarget {
         &self.place
     }
 
@@ -178,14 +178,14 @@ impl Reconciler {
     fn find_place(&mut self) -> Result<ControlFlow<State, Namespace>, Error> {
         let own = open_namespace(Path::new(namespace::OWN))?;
         let there = match self.place.clone() {
-            Place::Own => own,
-            Place::At(path) => open_namespace(&path)?,
-            Place::Of(process, end) => match process.namespace() {
+            NetnsTarget::Own => own,
+            NetnsTarget::At(path) => open_namespace(&path)?,
+            NetnsTarget::Of(process, end) => match process.namespace() {
                 Ok(Some(there)) => there,
                 Ok(None) => return Ok(self.wait(Some(end))),
                 Err(error) => return Err(Error::Namespace { path: process.path(), error }),
             },
-            Place::Docker { sandbox, routes } => {
+            NetnsTarget::Docker { sandbox, routes } => {
                 self.make_for_docker(&own)?;
                 // Docker mounts the namespace before it moves the interface there.
                 let Ok(there) = Namespace::open(&sandbox) else {
@@ -195,15 +195,15 @@ impl Reconciler {
                 if !self.is_set_up_in(&there, &routes)? {
                     return Ok(ControlFlow::Break(State::WithDocker));
                 }
-                self.place = Place::At(sandbox);
+                self.place = NetnsTarget::At(sandbox);
                 there
             }
-            Place::Nowhere => {
+            NetnsTarget::Nowhere => {
                 self.discard_tun();
                 return Ok(ControlFlow::Break(State::NoContainer));
             }
-            Place::Absent(reason) => return Ok(self.wait(Some(reason))),
-            Place::Unknown(reason) => {
+            NetnsTarget::Absent(reason) => return Ok(self.wait(Some(reason))),
+            NetnsTarget::Unknown(reason) => {
                 let there = self.tun.as_ref().and_then(|tun| tun.namespace().ok());
                 match there.map(Namespace::from).filter(|there| !there.is(&own)) {
                     Some(there) => there,
@@ -299,10 +299,10 @@ impl Reconciler {
     }
 
     /// Returns the overlay addresses of peers to which packets leave by another interface, each with its name.
-    pub fn astray(&self) -> Vec<(IpAddr, String)> {
+    pub fn misrouted(&self) -> Vec<(IpAddr, String)> {
         let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
         let singles = self.overlay.routes.iter().filter(is_single).map(IpNet::addr);
-        self.in_its_namespace(|| foreign::astray(singles, &self.overlay.interface))
+        self.in_its_namespace(|| foreign::misrouted(singles, &self.overlay.interface))
             .unwrap_or_default()
     }
 
@@ -341,7 +341,7 @@ impl Reconciler {
         read: fn(&Firewall, &Netlink) -> io::Result<T>,
     ) -> io::Result<T> {
         match &self.tun {
-            Some(tun) if self.place != Place::Own => {
+            Some(tun) if self.place != NetnsTarget::Own => {
                 let namespace = Namespace::from(tun.namespace()?);
                 namespace.inside(|| read(&self.firewall, &Netlink::netfilter()?))?
             }

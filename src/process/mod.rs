@@ -18,11 +18,18 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+// Names of version 0.3.
+#[doc(hidden)]
+pub use parent::{
+    LastKnownGood as Kept, blocked_while_stopped as closed_without_hushwire,
+    netns_capabilities as rights_elsewhere,
+};
+
 pub use bare::{BareOptions, run_bare};
 pub use error::Error;
 pub use parent::{
-    Kept, Options, Removed, Service, ServiceEnvironment, closed_without_hushwire, open_networks,
-    rights_elsewhere, run, without_metrics, without_tcp,
+    LastKnownGood, Options, Removed, Service, ServiceEnvironment, blocked_while_stopped,
+    netns_capabilities, open_networks, run, without_metrics, without_tcp,
 };
 pub(crate) use parent::{Mode, run_as};
 pub use worker::run as run_worker;
@@ -79,27 +86,4 @@ fn new_device(gossip: Option<Gossip>) -> Result<Device, Error> {
 /// Joins the items of a list for a log line.
 fn join<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::path::Path;
-
-    /// The parent has rights, so no byte from outside may reach it, and no key.
-    #[test]
-    fn parent_uses_no_packet_no_session_and_no_private_key() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/process/parent");
-        let entries = [folder.join("state_dir"), folder].map(|it| fs::read_dir(it).unwrap());
-        let paths = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
-        let files: Vec<_> = paths.filter(|path| path.is_file()).collect();
-        assert!(files.len() > 5, "the parent has only {} files", files.len());
-        for file in files {
-            let text = fs::read_to_string(&file).unwrap();
-            let code = text.split("#[cfg(test)]").next().unwrap();
-            for word in ["packets::", "tunnel::", "PrivateKey", "PresharedKey", "Keys"] {
-                assert!(!code.contains(word), "{} uses {word}", file.display());
-            }
-        }
-    }
 }

@@ -93,31 +93,3 @@ pub(crate) fn is_out_of_files(error: &(dyn std::error::Error + 'static)) -> bool
         .filter_map(|error| error.downcast_ref::<std::io::Error>())
         .any(|error| matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)))
 }
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::path::{Path, PathBuf};
-
-    #[test]
-    fn system_calls_know_no_other_module_than_plain_data() {
-        let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src/sys")];
-        let mut files: Vec<PathBuf> = Vec::new();
-        while let Some(folder) = folders.pop() {
-            let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-            let (inner, found): (Vec<_>, Vec<_>) = entries.partition(|path| path.is_dir());
-            folders.extend(inner);
-            files.extend(found);
-        }
-        assert!(files.len() > 10, "only {} files found", files.len());
-        for file in files {
-            let text = fs::read_to_string(&file).unwrap();
-            let uses = text.lines().filter_map(|line| line.strip_prefix("use crate::"));
-            let modules = uses.map(|path| path.split([':', ';']).next().unwrap());
-            for module in modules {
-                let is_plain = ["sys", "net"].contains(&module);
-                assert!(is_plain, "{} uses {module}", file.display());
-            }
-        }
-    }
-}

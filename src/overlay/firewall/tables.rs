@@ -10,7 +10,7 @@ use super::{Firewall, table_name};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::overlay::firewall;
 use crate::overlay::routing::{legacy, policy_rules};
-use crate::overlay::{Confined, Error, Overlay, Place};
+use crate::overlay::{Confined, Error, NetnsTarget, Overlay};
 use crate::sys::namespace::Namespace;
 use crate::sys::netlink::Netlink;
 
@@ -73,17 +73,17 @@ pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
 ///
 /// # Errors
 /// The kernel's error.
-pub fn remove_legacy(place: &Place) -> Result<(), Error> {
+pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
     let remove = || legacy::remove().and_then(|()| remove_unused_rules());
     let there = elsewhere(place).map_or(Ok(()), |it| it.inside(remove).and_then(|it| it));
     remove().and(there).map_err(Error::Firewall)
 }
 
 /// Returns the namespace of an interface if it is another one, and its container has not ended.
-fn elsewhere(place: &Place) -> Option<Namespace> {
+fn elsewhere(place: &NetnsTarget) -> Option<Namespace> {
     match place {
-        Place::At(path) => Namespace::open(path).ok(),
-        Place::Of(process, _) => process.namespace().ok()?,
+        NetnsTarget::At(path) => Namespace::open(path).ok(),
+        NetnsTarget::Of(process, _) => process.namespace().ok()?,
         _ => None,
     }
 }
@@ -93,7 +93,7 @@ fn remove_unused_rules() -> io::Result<()> {
 }
 
 /// Deletes the firewall table of an interface, in hushwire's own namespace and the interface's. Errors are ignored.
-pub fn remove_firewall(interface: &str, place: &Place) {
+pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
     let _ = remove();
     let _ = elsewhere(place).map(|there| there.inside(remove));

@@ -11,7 +11,11 @@ use crate::config::network::is_specific;
 use crate::overlay::{group, interface};
 use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets, value};
 
-/// Asks for the route itself instead of the way of a packet. Missing in the `libc` crate.
+// The name of version 0.3.
+#[doc(hidden)]
+pub use misrouted as astray;
+
+/// Asks for the route itself instead of the next hop of a packet. Missing in the `libc` crate.
 const RTM_F_FIB_MATCH: u32 = 0x2000;
 
 /// Returns the addresses of other interfaces that are up, except loopback and dummy interfaces, through which no
@@ -87,7 +91,7 @@ pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
 }
 
 /// Returns the addresses to which packets leave by another interface than the overlay's, each with the name of that one.
-pub fn astray(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<(IpAddr, String)> {
+pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     let find = |address| {
         let route = route_to(&kernel, address, 0).ok()?;

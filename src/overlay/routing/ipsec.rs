@@ -25,7 +25,7 @@ const SELECTOR: usize = 56;
 /// Places of the family and the user in a selector. The kernel keeps the user, and compares it with nothing.
 const FAMILY: usize = 40;
 const USER: usize = 52;
-/// Place of the direction in a policy.
+/// NetnsTarget of the direction in a policy.
 const DIRECTION: usize = 160;
 const IN: u8 = 0;
 const OUT: u8 = 1;

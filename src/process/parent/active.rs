@@ -1,294 +1,346 @@
-//! The overlay that the parent keeps, with its sockets and its worker.
+//! The configuration in service, with its overlay, its sockets and its worker.
 
-use std::cell::OnceCell;
 use std::collections::BTreeSet;
-use std::io;
-use std::net::IpAddr;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::Path;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::rc::Rc;
+use std::time::Duration;
 
 use ipnet::IpNet;
-use rustix::fs::{MemfdFlags, memfd_create};
+use tracing::{info, warn};
 
 use super::child::Child;
-use super::container;
+use super::config_source::ConfigSource;
+use super::conflicts::{Conflicts, describe_misrouted};
+use super::declared::{foreign_addresses, usable_routes};
+use super::loaded_config::LoadedConfig;
+use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
 use super::member::{self, MemberWatch};
-use super::overlay_status::Standing;
+use super::service::Service;
 use super::sockets::Sockets;
 use crate::alertmanager::strict;
+use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::config::{self, Config, Errors, Mtu, Peer, Revoked, Rule};
-use crate::container::driver::Endpoint;
-use crate::health::status::{ConfigurationStatus, ParentStatus};
-use crate::overlay::{self, Overlay, Place, Reconciler};
-use crate::process::channel::{State, ToWorker};
-use crate::process::clock;
+use crate::health::status::{ConfigurationStatus, ParentStatus, STRAY_WARNING};
+use crate::overlay::{NetnsTarget, Reconciler};
+use crate::process::channel::{self, Socket, State, ToWorker};
 use crate::process::error::Error;
 use crate::sys::sandbox;
+use crate::sys::udp::Paths;
 
-/// The MTU before the paths to the peers are known: a path of 1500 bytes over IPv6 carries such packets.
-const UNKNOWN_PATH: u16 = 1420;
+/// A worker that sends no message for this long is replaced.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The text of a configuration without errors.
-pub(super) struct Text {
-    pub(super) text: String,
-    /// The configuration for all machines.
-    config: Config,
-    strict: Strict,
-    /// The problem of the file if this is not its text, but the last one that worked.
-    pub(super) problem: Option<String>,
-    /// Public keys that the file no longer has. No peer may use them.
-    pub(super) revoked: Revoked,
-    /// A file with the changes of `wg set` since the text was read, for the next worker. The parent does not read it.
-    settings: OnceCell<OwnedFd>,
-    hash: u64,
-    /// The Unix time at which it was read.
-    loaded: f64,
-}
-
-impl Text {
-    /// Reads a text. `path` is that of the file.
-    ///
-    /// # Errors
-    /// All errors, except those of keys.
-    pub(super) fn read(text: String, path: &Path) -> Result<Self, Errors> {
-        let (config, config::Additions { strict, .. }) = config::parse_with_additions(&text, path)?;
-        let (hash, loaded) = (config::hash(&text), clock::unix_time());
-        let (revoked, settings) = (Revoked::new(), OnceCell::new());
-        Ok(Self { text, config, strict, problem: None, revoked, settings, hash, loaded })
-    }
-
-    /// Returns the file for the changes of `wg set`.
-    pub(super) fn settings(&self) -> io::Result<BorrowedFd<'_>> {
-        if self.settings.get().is_none() {
-            let _ = self.settings.set(memfd_create("settings", MemfdFlags::CLOEXEC)?);
-        }
-        self.settings.get().map(AsFd::as_fd).ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-
-    /// Returns the configuration for all machines, those included that the file no longer has.
-    pub(super) fn for_all(&self) -> &Config {
-        &self.config
-    }
-
-    /// Returns the configuration of the machine with this `[[peer]]` block.
-    pub(super) fn for_block(&self, block: Option<usize>) -> Config {
-        let mut config = self.config.clone().for_block(block);
-        config.revoke(&self.revoked, None);
-        config
-    }
-}
-
-/// An overlay, its sockets, and the worker that serves it.
-pub(super) struct Serving {
-    /// `None` while it is replaced. Declared first, so that it ends first: it has copies of all descriptors.
-    pub(super) worker: Option<Child>,
-    pub(super) text: Rc<Text>,
+/// What each start or reload replaces as a whole.
+pub(super) struct Generation {
+    pub(super) loaded: Rc<LoadedConfig>,
+    /// The configuration of this machine.
     pub(super) config: Config,
-    pub(super) reconciler: Reconciler,
     pub(super) sockets: Sockets,
-    /// The container that has the interface.
-    pub(super) container: Option<Endpoint>,
-    /// The worker's summary of its peers; empty until packets can pass.
-    pub(super) line: String,
-    pub(super) standing: Standing,
-    /// True once packets have passed with this configuration.
-    pub(super) is_proven: bool,
-    /// The reason why the last reload was refused. The log has all of it.
-    pub(super) refusal: Option<String>,
-    /// The reason why a start with a faulty file would not find this configuration.
-    pub(super) unsaved: Option<String>,
-    /// Addresses, names and ports of the configuration that other programs use.
-    pub(super) conflicts: Vec<String>,
-    /// Overlay addresses of peers to which packets leave by another interface.
-    pub(super) astray: Vec<IpAddr>,
-    pub(super) member: MemberWatch,
 }
 
-impl Serving {
-    /// Returns an overlay that has no worker yet.
-    pub(super) fn new(
-        text: Rc<Text>,
-        config: Config,
-        reconciler: Reconciler,
-        sockets: Sockets,
-        container: Option<Endpoint>,
-    ) -> Self {
-        Self {
+/// What a change leaves to be shut down.
+#[derive(Default)]
+pub(super) struct Replaced {
+    pub(super) worker: Option<Child>,
+    /// The overlay under its old interface name, and its sockets, which stay open until it is removed.
+    pub(super) overlay: Option<(Reconciler, Sockets)>,
+}
+
+pub(super) struct Active {
+    /// `None` while it is being replaced. It is dropped first, because it has copies of all descriptors.
+    worker: Option<Child>,
+    overlay: ManagedOverlay,
+    current: Generation,
+    is_sidecar: bool,
+    /// The worker's summary of its peers. Empty until packets can pass.
+    summary: String,
+    /// True once packets could pass with this configuration.
+    is_proven: bool,
+    /// The first line of the reason why the last reload was refused.
+    refusal: Option<String>,
+    /// Why this configuration could not be saved as the last known good one.
+    unsaved: Option<String>,
+    conflicts: Conflicts,
+    member: MemberWatch,
+}
+
+impl Active {
+    /// Puts a first configuration into service, without a worker yet.
+    pub(super) fn new(current: Generation, overlay: ManagedOverlay, is_sidecar: bool) -> Self {
+        let mut active = Self {
             worker: None,
-            text,
-            config,
-            reconciler,
-            sockets,
-            container,
-            line: String::new(),
-            standing: Standing::default(),
+            overlay,
+            current,
+            is_sidecar,
+            summary: String::new(),
             is_proven: false,
             refusal: None,
             unsaved: None,
-            conflicts: Vec::new(),
-            astray: Vec::new(),
+            conflicts: Conflicts::default(),
             member: MemberWatch::default(),
+        };
+        // An Alertmanager that listens before the interface exists has no join to wait for.
+        active.poll_alertmanager();
+        active.apply_strict();
+        active
+    }
+
+    pub(super) fn loaded(&self) -> &Rc<LoadedConfig> {
+        &self.current.loaded
+    }
+
+    pub(super) fn config(&self) -> &Config {
+        &self.current.config
+    }
+
+    pub(super) fn sockets(&self) -> &Sockets {
+        &self.current.sockets
+    }
+
+    pub(super) fn overlay(&self) -> &ManagedOverlay {
+        &self.overlay
+    }
+
+    pub(super) fn overlay_mut(&mut self) -> &mut ManagedOverlay {
+        &mut self.overlay
+    }
+
+    pub(super) fn worker(&self) -> Option<&Child> {
+        self.worker.as_ref()
+    }
+
+    /// Replaces the worker, and returns the previous one.
+    pub(super) fn set_worker(&mut self, worker: Option<Child>) -> Option<Child> {
+        std::mem::replace(&mut self.worker, worker)
+    }
+
+    /// Sends a message without descriptors to the worker, if there is one.
+    pub(super) fn send(&self, message: &ToWorker) {
+        if let Some(worker) = &self.worker {
+            worker.send(message, &[]);
         }
     }
 
-    /// Changes to another overlay, in place of the present one, or beside it if the interface gets another name. `finish`
-    /// is the last step.
-    ///
-    /// Returns the reconciler of the present overlay if that can be removed now.
-    ///
-    /// # Errors
-    /// The other overlay cannot come up, but the present one can, and is declared again. This counts for a reload alone.
-    pub(super) fn change_overlay(
+    /// Returns true if this is another reading than the one in service, and so no restart of a crashed worker.
+    pub(super) fn is_reload(&self, loaded: &Rc<LoadedConfig>) -> bool {
+        !Rc::ptr_eq(&self.current.loaded, loaded)
+    }
+
+    /// Switches to another configuration. After an error, the current one stays in service.
+    pub(super) fn change(
         &mut self,
-        wanted: Overlay,
-        place: Place,
-        is_reload: bool,
-        finish: impl FnOnce() -> Result<(), Error>,
-    ) -> Result<Option<Reconciler>, Error> {
-        let must_work = is_reload && !matches!(self.reconciler.apply(), overlay::State::Down(_));
-        let finish = |state| match state {
-            overlay::State::Down(error) if must_work => Err(Error::Overlay(error)),
-            _ => finish(),
-        };
-        let before = self.reconciler.overlay().clone();
-        if before.interface == wanted.interface {
-            let place_before = self.reconciler.place().clone();
-            self.reconciler.declare(wanted, place);
-            let result = finish(self.reconciler.apply());
-            return match result {
-                Ok(()) => Ok(None),
-                Err(error) => {
-                    self.reconciler.declare(before, place_before);
-                    Err(error)
-                }
-            };
+        next: Generation,
+        declaration: Declaration,
+    ) -> Result<Replaced, Error> {
+        let (is_reload, fwmark) = (self.is_reload(&next.loaded), self.config().interface.fwmark);
+        let reconciler = self.overlay.change(declaration, is_reload, || {
+            next.sockets.change_fwmark(fwmark, next.config.interface.fwmark)
+        })?;
+        if is_reload {
+            self.refusal = None;
         }
-        // Make the interface first: its name may be taken, and the firewall would interrupt the present overlay.
-        let tun = match overlay::make_bare(&wanted.interface, wanted.mtu) {
-            Err(error) if must_work => return Err(Error::Overlay(error)),
-            made => made.ok(),
-        };
-        let mut other = Reconciler::new(wanted, place, tun);
-        match finish(other.apply()) {
-            Ok(()) => Ok(Some(std::mem::replace(&mut self.reconciler, other))),
-            Err(error) => {
-                other.remove();
-                Err(error)
-            }
+        self.summary.clear();
+        self.is_proven = false;
+        let previous = std::mem::replace(&mut self.current, next);
+        self.apply_strict();
+        let overlay = reconciler.map(|reconciler| (reconciler, previous.sockets));
+        Ok(Replaced { worker: self.worker.take(), overlay })
+    }
+
+    /// Gives a new worker its descriptors and the state of the host. This completes a reload.
+    pub(super) fn hand_over(
+        &mut self,
+        worker: Child,
+        history: Option<BorrowedFd<'_>>,
+        service: &mut Service,
+        parent: &ParentStatus,
+    ) {
+        self.sockets().store(service);
+        let paths = Paths::open(self.config().interface.fwmark);
+        let paths = paths.fds().map(|path| (Socket::Path, path));
+        let tun = self.overlay.reconciler().tun().map(|tun| (Socket::Tun, tun.as_fd()));
+        let history = history.map(|file| (Socket::Record, file));
+        let all = tun.into_iter().chain(paths).chain(history).chain(self.sockets().all());
+        let (sockets, fds): (Vec<_>, Vec<_>) = all.unzip();
+        worker.send(&ToWorker::Serve { sockets }, &fds);
+        self.worker = Some(worker);
+        self.publish(parent);
+        self.worker.iter().for_each(|worker| self.sockets().report_port(worker));
+        service.reloaded(self.status_line());
+    }
+
+    /// Tells the client and the service manager that a reload has changed nothing.
+    pub(super) fn refuse_reload(&mut self, error: &Error, service: &mut Service) {
+        self.send(&ToWorker::ReloadRefused(channel::errors(error)));
+        self.refusal = Some(error.to_string().lines().next().unwrap_or_default().to_owned());
+        service.reloaded(self.status_line());
+    }
+
+    /// Reconciles the overlay. `blocked` are the new blocked prefixes, if another interface or route has changed.
+    pub(super) fn reconcile(
+        &mut self,
+        blocked: Option<BTreeSet<IpNet>>,
+        service: &Service,
+    ) -> Pass {
+        if let Some(blocked) = blocked {
+            self.overlay.set_routes(usable_routes(self.config(), self.overlay.reconciler().tun()));
+            self.overlay.set_blocked(blocked);
+            self.conflicts.invalidate();
+        }
+        let pass = self.overlay.reconcile(service, self.worker.as_ref());
+        if pass.has_come_up {
+            self.conflicts.invalidate();
+        }
+        pass
+    }
+
+    /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of removed files.
+    pub(super) fn restore_sockets(&mut self, service: &Service) -> u64 {
+        let (Generation { config, sockets, .. }, worker) =
+            (&mut self.current, self.worker.as_ref());
+        let removed = sockets.restore(&config.interface.name, worker);
+        for path in &removed {
+            warn!("another program had removed {}: corrected", path.display());
+        }
+        if let Some(address) = sockets.restore_metrics(config, worker) {
+            info!(%address, "the port for Prometheus is free: serving metrics");
+        }
+        if sockets.restore_port(config, worker, service) {
+            info!(port = config.interface.listen_port, "the UDP port is free: using it");
+        }
+        sockets.restore_tcp(config.interface.fwmark, worker);
+        removed.len() as u64
+    }
+
+    /// Adds time to the worker's silence, and kills it if it has timed out.
+    pub(super) fn tick(&mut self, elapsed: Duration) {
+        self.worker.iter_mut().for_each(|worker| worker.add_silence(elapsed));
+        if self.worker.as_ref().is_some_and(|worker| worker.is_silent_for(WORKER_TIMEOUT)) {
+            warn!("the worker does not answer, and is replaced");
+            self.worker = None;
         }
     }
 
-    /// Declares the rules for `strict`, with the present uids of its users.
-    pub(super) fn confine(&mut self, is_sidecar: bool) {
-        let here = strict::confined(&self.text.strict, &self.config, is_sidecar);
-        self.reconciler.confine(self.text.strict != Strict::Off, here);
+    /// Records that the worker has sent a message.
+    pub(super) fn reset_silence(&mut self) {
+        self.worker.iter_mut().for_each(Child::reset_silence);
     }
 
     /// Tells the worker if Alertmanager has started since the last call.
-    pub(super) fn poll_alertmanager(&mut self, is_sidecar: bool) {
-        let Some(own) = self.config.own_address() else { return };
-        let list = || member::listeners((own, self.config.gossip_port()).into());
-        let listeners = match self.reconciler.place() {
-            Place::Own => list(),
-            _ => self.reconciler.in_its_namespace(list).unwrap_or(Ok(Vec::new())),
+    pub(super) fn poll_alertmanager(&mut self) {
+        let Some(own) = self.config().own_address() else { return };
+        let (address, reconciler) =
+            ((own, self.config().gossip_port()).into(), self.overlay.reconciler());
+        let list = move || member::listeners(address);
+        let listeners = match reconciler.place() {
+            NetnsTarget::Own => list(),
+            _ => reconciler.in_its_namespace(list).unwrap_or(Ok(Vec::new())),
         };
         if listeners.is_ok_and(|listeners| self.member.has_started(listeners)) {
-            if let Some(worker) = &self.worker {
-                worker.send(&ToWorker::AlertmanagerStarted, &[]);
-            }
+            self.send(&ToWorker::AlertmanagerStarted);
             // Its user may be new, or dynamic.
-            self.confine(is_sidecar);
+            self.apply_strict();
         }
     }
 
-    /// Returns the state as one line.
-    pub(super) fn line(&self) -> String {
-        let name = &self.config.interface.name;
-        let peers = if self.line.is_empty() { "starting" } else { &self.line };
-        let detail = &self.standing.detail;
-        let separator = if detail.is_empty() { "" } else { "; " };
-        let refused = if self.refusal.is_some() { "; reload refused, see the log" } else { "" };
-        let problem =
-            if self.text.problem.is_some() { "; old configuration, see the log" } else { "" };
-        format!("{name}: {peers}{separator}{detail}{refused}{problem}")
+    /// Declares the rules for `strict`, with the current uids of its users.
+    fn apply_strict(&mut self) {
+        let Generation { loaded, config, .. } = &self.current;
+        let confined = strict::confined(loaded.strict(), config, self.is_sidecar);
+        self.overlay.set_strict(*loaded.strict() != Strict::Off, confined);
     }
 
-    /// Sends the worker the state of the machine, unless it has that.
+    pub(super) fn is_conflict_scan_due(&self) -> bool {
+        self.conflicts.is_scan_due()
+    }
+
+    /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks are not blocked.
+    pub(super) fn scan_conflicts(&mut self, unblocked: &[String]) {
+        let (Generation { config, sockets, .. }, reconciler) =
+            (&self.current, self.overlay.reconciler());
+        let name = &config.interface.name;
+        let foreign = foreign_addresses(name, reconciler.tun(), |_, _| true);
+        let overlaps =
+            foreign.iter().filter_map(|(address, other)| config.overlap(*address, other));
+        let mut found: Vec<_> = overlaps.chain(unblocked.iter().cloned()).collect();
+        let misrouted =
+            if self.overlay.status().is_up { reconciler.misrouted() } else { Vec::new() };
+        found.extend(describe_misrouted(&misrouted, name));
+        found.extend(sockets.problems().cloned());
+        found.extend(self.member.has_strays(reconciler.strays()).then(|| STRAY_WARNING.to_owned()));
+        self.conflicts.update(found, &misrouted);
+    }
+
+    pub(super) fn set_summary(&mut self, summary: String) {
+        self.summary = summary;
+    }
+
+    /// Reports to the service manager. A start ends when packets can pass, or no container needs the interface yet.
+    ///
+    /// Returns true the first time that this configuration has got so far.
+    pub(super) fn report(&mut self, service: &mut Service, is_being_replaced: bool) -> bool {
+        let may_be_ready = self.overlay.status().can_end_start || service.has_started();
+        if self.summary.is_empty() || is_being_replaced || !may_be_ready {
+            service.status(self.status_line());
+            return false;
+        }
+        service.ready(self.status_line());
+        !std::mem::replace(&mut self.is_proven, true)
+    }
+
+    /// Saves the configuration as the last known good one, unless it is that.
+    pub(super) fn save(&mut self, source: &ConfigSource) {
+        if self.loaded().problem().is_some() {
+            return;
+        }
+        let problem = source.save(self.loaded());
+        if let (Some(problem), None) = (&problem, &self.unsaved) {
+            warn!("{problem}");
+        }
+        self.unsaved = problem;
+    }
+
+    /// Repeats [`Self::save`] if it has failed.
+    pub(super) fn retry_save(&mut self, source: &ConfigSource) {
+        if self.unsaved.is_some() {
+            self.save(source);
+        }
+    }
+
+    /// Sends the worker the state of the host, if it has changed.
     pub(super) fn publish(&mut self, parent: &ParentStatus) {
         let Some(worker) = &mut self.worker else { return };
+        let (Generation { loaded, config, .. }, status) = (&self.current, self.overlay.status());
         worker.publish(State {
-            attached: self.standing.is_up,
-            detail: self.standing.detail.clone(),
-            missing: self.standing.missing.clone(),
-            astray: self.astray.clone(),
-            mtu: self.reconciler.overlay().mtu,
+            attached: status.is_up,
+            detail: status.detail.clone(),
+            missing: status.missing.clone(),
+            astray: self.conflicts.misrouted().to_vec(),
+            mtu: self.overlay.reconciler().overlay().mtu,
             parent: ParentStatus { capabilities: sandbox::capabilities(), ..parent.clone() },
             configuration: ConfigurationStatus {
-                path: self.config.path.clone(),
-                problem: self.text.problem.clone(),
-                hash: self.text.hash,
-                reload_successful: self.refusal.is_none() && self.text.problem.is_none(),
+                path: config.path.clone(),
+                problem: loaded.problem().map(str::to_owned),
+                hash: loaded.hash(),
+                reload_successful: self.refusal.is_none() && loaded.problem().is_none(),
                 refusal: self.refusal.clone(),
                 unsaved: self.unsaved.clone(),
-                conflicts: self.conflicts.clone(),
-                loaded: self.text.loaded,
+                conflicts: self.conflicts.messages().to_vec(),
+                loaded: loaded.loaded_at(),
             },
-            container: self.container.clone(),
+            container: self.overlay.container().cloned(),
         });
     }
 
-    /// Makes the interface for a container that Docker is starting, or removes it.
-    pub(super) fn set_container(&mut self, container: Option<Endpoint>) {
-        self.reconciler.set_place(match &container {
-            Some(container) => Place::Docker {
-                sandbox: container::namespace(container),
-                routes: {
-                    let all = self.reconciler.overlay().routes.iter().copied();
-                    all.filter(|it| container.has_ipv6 || it.addr().is_ipv4()).collect()
-                },
-            },
-            None => Place::Nowhere,
-        });
-        self.container = container;
-        if self.container.is_none() {
-            container::forget();
-        }
+    /// Returns the status line for the service manager.
+    fn status_line(&self) -> String {
+        let name = &self.config().interface.name;
+        let peers = if self.summary.is_empty() { "starting" } else { &self.summary };
+        let detail = &self.overlay.status().detail;
+        let separator = if detail.is_empty() { "" } else { "; " };
+        let refused = if self.refusal.is_some() { "; reload refused, see the log" } else { "" };
+        let is_fallback = self.loaded().problem().is_some();
+        let fallback = if is_fallback { "; old configuration, see the log" } else { "" };
+        format!("{name}: {peers}{separator}{detail}{refused}{fallback}")
     }
-}
-
-/// Returns the overlay of a configuration. `mtu` is that of the paths to the peers, if it is known.
-pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
-    Overlay {
-        interface: config.interface.name.clone(),
-        mtu: match config.interface.mtu {
-            Mtu::Fixed(mtu) => mtu,
-            Mtu::Auto => mtu.unwrap_or(UNKNOWN_PATH),
-        },
-        addresses: config.interface.address.iter().copied().collect(),
-        routes: config.peers.iter().flat_map(|peer| &peer.allowed_ips).map(IpNet::trunc).collect(),
-        closed: BTreeSet::new(),
-        behind: config.interface.behind.iter().copied().collect(),
-        networks: {
-            let behind = config.interface.behind.iter().copied();
-            behind.chain(config.peers.iter().flat_map(Peer::networks)).collect()
-        },
-        gossip_ports: config.gossip.ports.clone(),
-        allow: config.filter.clone(),
-        exceptions: exceptions(config),
-    }
-}
-
-/// Returns the addresses of peers with rules of their own. Peers with the same rules are together.
-fn exceptions(config: &Config) -> Vec<(BTreeSet<IpNet>, Vec<Rule>)> {
-    let mut exceptions: Vec<(BTreeSet<IpNet>, Vec<Rule>)> = Vec::new();
-    for peer in &config.peers {
-        let Some(allow) = &peer.allow else { continue };
-        match exceptions.iter_mut().find(|(_, rules)| rules == allow) {
-            Some((networks, _)) => networks.extend(&peer.allowed_ips),
-            None => exceptions.push((peer.allowed_ips.iter().copied().collect(), allow.clone())),
-        }
-    }
-    exceptions
 }

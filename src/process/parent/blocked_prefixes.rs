@@ -1,4 +1,4 @@
-//! The prefixes that stay closed beside the tunnel, although no machine in the configuration has them.
+//! The prefixes that the firewall blocks outside the tunnel, although no machine in the configuration has them.
 //!
 //! Alertmanagers tell each other about members. So each of them also talks to a machine that was removed from the file
 //! here, or that is not in it yet.
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 use tracing::{info, warn};
 
-use super::state_dir::last_known_good::Kept;
+use super::state_dir::last_known_good::LastKnownGood;
 use super::state_dir::removed::Removed;
 use crate::config::Config;
 use crate::overlay::routing::foreign;
@@ -16,7 +16,7 @@ use crate::process::join;
 use crate::sys::netlink::ChangeMonitor;
 
 /// Keeps track of these prefixes while other interfaces come and go.
-pub(super) struct Closed {
+pub(super) struct BlockedPrefixes {
     removed: Removed,
     /// The names that the overlay interface has had. A reload to another name keeps the old interface for a moment.
     interfaces: Vec<String>,
@@ -24,16 +24,16 @@ pub(super) struct Closed {
     networks: Vec<IpNet>,
     /// The networks among them that stay open, each with the reason.
     open: Vec<String>,
-    /// `None` if the kernel sends no notifications: then each look counts.
+    /// `None` if the kernel sends no notifications: then each poll counts as a change.
     changes: Option<ChangeMonitor>,
 }
 
-impl Closed {
-    pub(super) fn new(kept: &Kept) -> Self {
+impl BlockedPrefixes {
+    pub(super) fn new(last_known_good: &LastKnownGood) -> Self {
         let changes = ChangeMonitor::subscribe();
         let changes = changes.inspect_err(|error| warn!(%error, "no notifications about routes"));
         Self {
-            removed: Removed::read(kept),
+            removed: Removed::read(last_known_good),
             interfaces: Vec::new(),
             networks: Vec::new(),
             open: Vec::new(),
@@ -73,7 +73,7 @@ impl Closed {
     }
 
     /// Returns the closed prefixes if an address or a route of the machine has changed.
-    pub(super) fn look(&mut self) -> Option<BTreeSet<IpNet>> {
+    pub(super) fn poll(&mut self) -> Option<BTreeSet<IpNet>> {
         let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
         has_changed.then(|| self.present())
     }
@@ -120,8 +120,8 @@ pub fn open_networks(config: &Config, interfaces: &[String]) -> Vec<String> {
 }
 
 /// Returns the prefixes that are closed while hushwire does not run. Writes nothing.
-pub fn closed_without_hushwire(config: &Config, kept: &Kept) -> BTreeSet<IpNet> {
-    let mut removed = Removed::read(kept);
+pub fn blocked_while_stopped(config: &Config, last_known_good: &LastKnownGood) -> BTreeSet<IpNet> {
+    let mut removed = Removed::read(last_known_good);
     removed.update(config);
     let interface = std::slice::from_ref(&config.interface.name);
     removed.release(|address| foreign::have_route(address, interface));

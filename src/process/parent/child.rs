@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::CHECK_INTERVAL;
-use super::active::Text;
+use super::loaded_config::LoadedConfig;
 use crate::process::channel::{FromWorker, Link, State, ToWorker};
 use crate::sys::end_with_starter;
 
@@ -21,31 +21,31 @@ use crate::sys::end_with_starter;
 pub(super) struct Child {
     process: process::Child,
     link: Link,
-    pub(super) silence: Silence,
+    silence: Silence,
     /// The last state that was sent to it.
     published: Option<State>,
 }
 
 /// The time without a message, as far as the parent could have read one.
 #[derive(Debug, Default)]
-pub(super) struct Silence(Duration);
+struct Silence(Duration);
 
 impl Silence {
     /// Counts the time between two checks.
     ///
     /// After a pause of the whole machine, or a change of the interface that took long, a message may be waiting. The
     /// parent reads it before its next check, so no pause counts for more than one interval.
-    pub(super) fn add(&mut self, time: Duration) {
+    fn add(&mut self, time: Duration) {
         self.0 += time.min(CHECK_INTERVAL);
     }
 
     /// Counts from zero again, after a message.
-    pub(super) fn end(&mut self) {
+    fn reset(&mut self) {
         self.0 = Duration::ZERO;
     }
 
     /// Returns true if there was no message for longer than this time.
-    pub(super) fn exceeds(&self, time: Duration) -> bool {
+    fn exceeds(&self, time: Duration) -> bool {
         self.0 > time
     }
 }
@@ -54,7 +54,7 @@ impl Child {
     /// Starts a worker, and sends it the text of a configuration.
     pub(super) fn start(
         config: &Path,
-        text: &Text,
+        loaded: &LoadedConfig,
         endpoints: &OwnedFd,
         log_level: Option<&str>,
     ) -> io::Result<Self> {
@@ -70,16 +70,29 @@ impl Child {
         let process = end_with_starter(&mut command).spawn()?;
         let worker = Self { process, link, silence: Silence::default(), published: None };
         let mut file = File::from(rustix::fs::memfd_create("configuration", MemfdFlags::CLOEXEC)?);
-        file.write_all(text.text.as_bytes())?;
+        file.write_all(loaded.text().as_bytes())?;
         let path = std::path::absolute(config)?;
-        let start = ToWorker::Start { path, revoked: text.revoked.clone() };
-        worker.link.send(&start, &[file.as_fd(), endpoints.as_fd(), text.settings()?])?;
+        let start = ToWorker::Start { path, revoked: loaded.revoked().clone() };
+        worker.link.send(&start, &[file.as_fd(), endpoints.as_fd(), loaded.settings()?])?;
         Ok(worker)
     }
 
     /// Returns its process id.
     pub(super) fn id(&self) -> u32 {
         self.process.id()
+    }
+
+    /// Counts the time between two checks as silence.
+    pub(super) fn add_silence(&mut self, elapsed: Duration) {
+        self.silence.add(elapsed);
+    }
+
+    pub(super) fn reset_silence(&mut self) {
+        self.silence.reset();
+    }
+
+    pub(super) fn is_silent_for(&self, timeout: Duration) -> bool {
+        self.silence.exceeds(timeout)
     }
 
     /// Waits for the next message; without a worker, forever. Returns `None` once the worker has ended.
@@ -111,7 +124,7 @@ impl Child {
     }
 
     /// Waits until a worker that has closed its socket exits, and returns its exit status.
-    pub(super) async fn end(&mut self) -> ExitStatus {
+    pub(super) async fn reap(&mut self) -> ExitStatus {
         for _ in 0..100 {
             if let Ok(Some(status)) = self.process.try_wait() {
                 return status;
@@ -142,7 +155,7 @@ mod tests {
         assert!(!silence.exceeds(limit), "{silence:?}");
         (0..4).for_each(|_| silence.add(CHECK_INTERVAL));
         assert!(silence.exceeds(limit), "{silence:?}");
-        silence.end();
+        silence.reset();
         assert!(!silence.exceeds(Duration::ZERO), "{silence:?}");
     }
 }

@@ -1,62 +1,68 @@
-//! Conflicts of the running overlay with other programs on the machine, which come and go.
+//! Conflicts of the running overlay with other software on the host, which come and go.
 //!
-//! They end nothing: the overlay leaves out what it cannot have, and goes on with the other peers. The log and `status`
-//! name them.
+//! None is fatal: the overlay leaves out what it cannot have. The log and `status` name them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{Parent, REPAIR_INTERVAL};
-use crate::health::status::STRAY_WARNING;
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+/// Both lists must fit into one message to the worker.
+const MAX_CONFLICTS: usize = 20;
+const MAX_MISROUTED: usize = 500;
 
-/// The largest number of conflicts that are shown. They must fit into a message to the worker.
-const MOST: usize = 20;
-/// The same for addresses with another way.
-const MOST_ASTRAY: usize = 500;
+#[derive(Default)]
+pub(super) struct Conflicts {
+    messages: Vec<String>,
+    /// Overlay addresses of peers whose packets leave by another interface.
+    misrouted: Vec<IpAddr>,
+    last_scan: Option<Instant>,
+}
 
-impl Parent {
-    /// Looks for conflicts, and logs the new ones.
-    pub(super) fn look_for_conflicts(&mut self) {
-        self.next_conflicts = Instant::now() + REPAIR_INTERVAL;
-        let has_strays =
-            self.serving.as_mut().is_some_and(|it| it.member.has_strays(it.reconciler.strays()));
-        let Some(serving) = &self.serving else { return };
-        let name = &serving.config.interface.name;
-        let others = self.addresses_of_others(name, |_, _| true);
-        let overlaps = others.iter().filter_map(|(it, other)| serving.config.overlap(*it, other));
-        let mut found: Vec<_> = overlaps.chain(self.closed.open().iter().cloned()).collect();
-        let mut astray = Vec::new();
-        if serving.standing.is_up {
-            let mut by_way = BTreeMap::<_, Vec<_>>::new();
-            for (address, way) in serving.reconciler.astray() {
-                astray.push(address);
-                by_way.entry(way).or_default().push(address);
-            }
-            found.extend(by_way.iter().filter_map(|(way, all)| describe(all, way, name)));
-        }
-        found.extend(serving.sockets.problems().cloned());
-        found.extend(has_strays.then(|| STRAY_WARNING.to_owned()));
-        found.truncate(MOST);
-        for new in found.iter().filter(|conflict| !serving.conflicts.contains(conflict)) {
+impl Conflicts {
+    pub(super) fn is_scan_due(&self) -> bool {
+        self.last_scan.is_none_or(|last| last.elapsed() >= SCAN_INTERVAL)
+    }
+
+    /// Makes the next scan due at once.
+    pub(super) fn invalidate(&mut self) {
+        self.last_scan = None;
+    }
+
+    /// Stores the result of a scan, and logs the new conflicts.
+    pub(super) fn update(&mut self, mut messages: Vec<String>, misrouted: &[(IpAddr, String)]) {
+        messages.truncate(MAX_CONFLICTS);
+        for new in messages.iter().filter(|it| !self.messages.contains(it)) {
             warn!("{new}");
         }
-        if let Some(serving) = &mut self.serving {
-            astray.truncate(MOST_ASTRAY);
-            (serving.conflicts, serving.astray) = (found, astray);
-        }
+        let misrouted = misrouted.iter().map(|(address, _)| *address).take(MAX_MISROUTED).collect();
+        *self = Self { messages, misrouted, last_scan: Some(Instant::now()) };
+    }
+
+    pub(super) fn messages(&self) -> &[String] {
+        &self.messages
+    }
+
+    pub(super) fn misrouted(&self) -> &[IpAddr] {
+        &self.misrouted
     }
 }
 
-/// Returns the conflict if packets to these addresses leave by another interface.
-fn describe(addresses: &[IpAddr], way: &str, interface: &str) -> Option<String> {
-    let (address, others) = addresses.split_first()?;
-    let more =
-        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    Some(format!(
-        "packets to {address}{more} leave by {way} instead of {interface}; `ip rule` and `ip route get {address}` show the \
-         reason: take the overlay addresses from that VPN or route"
-    ))
+/// Returns one message for each other interface by which packets to peers leave.
+pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str) -> Vec<String> {
+    let mut by_interface = BTreeMap::new();
+    for (address, other) in misrouted {
+        by_interface.entry(other).and_modify(|(_, more)| *more += 1).or_insert((address, 0));
+    }
+    let describe = |(other, (address, more))| {
+        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        format!(
+            "packets to {address}{more} leave by {other} instead of {interface}; `ip rule` and `ip route get {address}` show \
+             the reason: take the overlay addresses from that VPN or route"
+        )
+    };
+    by_interface.into_iter().map(describe).collect()
 }

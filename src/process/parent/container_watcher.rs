@@ -12,11 +12,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::Parent;
 use crate::config::Netns;
 use crate::config::netns::Container;
 use crate::container::engine::{self, Absent};
-use crate::overlay::Place;
+use crate::overlay::NetnsTarget;
 use crate::process::channel::Link;
 use crate::sys::end_with_starter;
 use crate::sys::namespace::Process;
@@ -24,8 +23,60 @@ use crate::sys::namespace::Process;
 /// Time from a failure of the process to the next start.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Runs a helper process for the container of `netns`, and restarts it if it exits.
+#[derive(Default)]
+pub(super) struct ContainerWatcher {
+    helper: Option<Helper>,
+    failures: Failures,
+}
+
+impl ContainerWatcher {
+    /// Starts the helper for the container that `netns` names, and stops that of another one.
+    pub(super) fn watch(&mut self, netns: Option<&Netns>) {
+        let wanted = match netns {
+            Some(Netns::Container(container)) => Some(container),
+            _ => None,
+        };
+        if self.helper.as_ref().map(|it| &it.container) == wanted {
+            return;
+        }
+        self.helper = None;
+        let now = Instant::now();
+        let Some(container) = wanted.filter(|_| self.failures.allow_start(now)) else { return };
+        match Helper::start(container, self.failures.0.is_some()) {
+            Ok(helper) => self.helper = Some(helper),
+            Err(error) => {
+                if self.failures.add(now) {
+                    warn!(%error, "cannot follow the container; trying again");
+                }
+            }
+        }
+    }
+
+    /// Waits until the container starts or stops; without one, forever. Returns `None` if the helper has exited.
+    pub(super) async fn next(&self) -> Option<NetnsTarget> {
+        match &self.helper {
+            Some(helper) => helper.next().await,
+            None => pending().await,
+        }
+    }
+
+    /// Records that the helper works.
+    pub(super) fn on_report(&mut self) {
+        self.helper.iter_mut().for_each(|helper| helper.has_worked = true);
+        self.failures = Failures::default();
+    }
+
+    /// Forgets the helper. The next call of [`Self::watch`] starts another one.
+    pub(super) fn on_exit(&mut self) {
+        if self.helper.take().is_some_and(|helper| !helper.has_worked) {
+            self.failures.add(Instant::now());
+        }
+    }
+}
+
 /// The process that follows one container. It is killed when this is dropped.
-pub(super) struct Following {
+struct Helper {
     container: Container,
     process: Child,
     link: Link,
@@ -35,7 +86,7 @@ pub(super) struct Following {
 
 /// The starts of the process that have failed since it last worked. The log has the first one alone.
 #[derive(Debug, Default)]
-pub(super) struct Failures(Option<Instant>);
+struct Failures(Option<Instant>);
 
 impl Failures {
     /// Returns true if the process may be started now.
@@ -49,7 +100,7 @@ impl Failures {
     }
 }
 
-impl Following {
+impl Helper {
     /// Starts the process. Its errors go to the log, unless `is_quiet`.
     fn start(container: &Container, is_quiet: bool) -> io::Result<Self> {
         let (link, theirs) = Link::pair()?;
@@ -66,86 +117,42 @@ impl Following {
         Ok(Self { container: container.clone(), process, link, has_worked: false })
     }
 
-    /// Waits until the container has another place; without a container, forever. Returns `None` once the process has ended.
-    pub(super) async fn next(this: Option<&Self>) -> Option<Place> {
-        let Some(this) = this else { return pending().await };
-        let (news, fds) = this.link.receive::<Result<i32, Absent>>().await.ok()??;
+    /// Waits for the next report. Returns `None` once the process has exited.
+    async fn next(&self) -> Option<NetnsTarget> {
+        let (news, fds) = self.link.receive::<Result<i32, Absent>>().await.ok()??;
         Some(match news {
             Ok(number) => {
                 let process = Process::new(number, fds.into_iter().next()?);
-                Place::Of(process, engine::not_running(&this.container.which))
+                NetnsTarget::Of(process, engine::not_running(&self.container.which))
             }
-            Err(Absent::NotRunning(reason)) => Place::Absent(reason),
-            Err(Absent::Unknown(reason) | Absent::Denied(reason)) => Place::Unknown(Some(reason)),
+            Err(Absent::NotRunning(reason)) => NetnsTarget::Absent(reason),
+            Err(Absent::Unknown(reason) | Absent::Denied(reason)) => {
+                NetnsTarget::Unknown(Some(reason))
+            }
         })
     }
 }
 
-impl Drop for Following {
+impl Drop for Helper {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Returns the place of the interface, as far as it is known without Docker.
-pub(super) fn place(netns: Option<&Netns>) -> Place {
+/// Returns where the interface belongs, as far as it is known without Docker.
+pub(super) fn initial_target(netns: Option<&Netns>) -> NetnsTarget {
     match netns {
-        None => Place::Own,
-        Some(Netns::At(path)) => Place::At(path.clone()),
+        None => NetnsTarget::Own,
+        Some(Netns::At(path)) => NetnsTarget::At(path.clone()),
         Some(Netns::Process(number)) => {
             let end = engine::has_ended(*number);
             match Process::find(*number) {
-                Ok(process) => Place::Of(process, end),
-                Err(_) => Place::Absent(end),
+                Ok(process) => NetnsTarget::Of(process, end),
+                Err(_) => NetnsTarget::Absent(end),
             }
         }
-        Some(Netns::Container(_)) => Place::Unknown(None),
-    }
-}
-
-impl Parent {
-    /// Starts the process that follows the container of the configuration, and ends that of an earlier one.
-    pub(super) fn follow(&mut self) {
-        let netns = self.serving.as_ref().and_then(|it| it.config.interface.netns.as_ref());
-        let wanted = match netns {
-            Some(Netns::Container(container)) => Some(container),
-            _ => None,
-        };
-        let now = Instant::now();
-        if self.following.as_ref().map(|it| &it.container) == wanted {
-            return;
-        }
-        self.following = None;
-        let Some(container) = wanted.filter(|_| self.follow_failures.allow_start(now)) else {
-            return;
-        };
-        match Following::start(container, self.follow_failures.0.is_some()) {
-            Ok(following) => self.following = Some(following),
-            Err(error) => {
-                if self.follow_failures.add(now) {
-                    warn!(%error, "cannot follow the container; trying again");
-                }
-            }
-        }
-    }
-
-    /// Moves the interface to another place. None means that nobody follows the container: the next check changes that.
-    pub(super) fn follow_to(&mut self, place: Option<Place>) {
-        let (Some(place), Some(serving)) = (place, &mut self.serving) else {
-            if self.following.take().is_some_and(|following| !following.has_worked) {
-                self.follow_failures.add(Instant::now());
-            }
-            return;
-        };
-        self.following.iter_mut().for_each(|following| following.has_worked = true);
-        self.follow_failures = Failures::default();
-        let is_there = matches!(place, Place::Of(..));
-        serving.reconciler.declare(serving.reconciler.overlay().clone(), place);
-        self.apply();
-        if is_there {
-            self.remove_earlier_firewalls();
-        }
+        Some(Netns::Container(_)) => NetnsTarget::Unknown(None),
     }
 }
 

@@ -8,33 +8,32 @@ use std::os::fd::AsFd;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::active::Serving;
+use super::child::Child;
 use crate::config::{Config, Host, PeerEndpoint};
 use crate::process::channel::{NameOf, ToWorker};
 use crate::process::resolver::{self, Question};
 
 /// The most processes at once. The worker asks for fewer.
-const MOST: usize = 64;
+const MAX_PROCESSES: usize = 64;
 
 /// The running processes.
 #[derive(Default)]
-pub(super) struct Names {
+pub(super) struct Resolvers {
     /// Each with the time at which it is killed.
     running: Vec<(Question, Instant)>,
     /// The process id of the worker that has asked last.
     worker: u32,
 }
 
-impl Names {
+impl Resolvers {
     /// Starts a process for the name of a peer, and gives its output to the worker.
-    pub(super) fn resolve(&mut self, serving: &Serving, name: NameOf) {
-        let Some(worker) = &serving.worker else { return };
+    pub(super) fn resolve(&mut self, config: &Config, worker: &Child, name: NameOf) {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
             // Nobody reads the answers to the last worker any more.
             let now = Instant::now();
             self.running.iter_mut().for_each(|(_, end)| *end = now);
         }
-        let output = self.start(&serving.config, name);
+        let output = self.start(config, name);
         let output = output.inspect_err(|error| warn!(%error, "cannot resolve the name of a peer"));
         let output = output.ok();
         let fds: Vec<_> = output.iter().map(AsFd::as_fd).collect();
@@ -42,7 +41,7 @@ impl Names {
     }
 
     fn start(&mut self, config: &Config, name: NameOf) -> io::Result<io::PipeReader> {
-        self.end_late();
+        self.reap();
         let endpoint =
             config.peers.get(name.peer).and_then(|peer| peer.endpoints.get(name.endpoint));
         let Some(PeerEndpoint { host: Host::Name(name), .. }) = endpoint else {
@@ -50,7 +49,7 @@ impl Names {
         };
         let now = Instant::now();
         // Those that were killed may not have ended yet.
-        if self.running.iter().filter(|(_, end)| *end > now).count() >= MOST {
+        if self.running.iter().filter(|(_, end)| *end > now).count() >= MAX_PROCESSES {
             return Err(io::Error::other("too many name servers do not answer"));
         }
         let (answer, output) = io::pipe()?;
@@ -59,7 +58,7 @@ impl Names {
     }
 
     /// Kills the processes that take too long, and forgets those that have ended.
-    pub(super) fn end_late(&mut self) {
+    pub(super) fn reap(&mut self) {
         self.running.retain_mut(|(question, end)| {
             if *end <= Instant::now() {
                 question.kill();

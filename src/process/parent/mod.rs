@@ -7,84 +7,85 @@
 //!                    └──sockets────> worker: carries packets
 //! ```
 //!
-//! A first start, a reload and a restart after a crash all take this path. The parent never reads a key, a byte
-//! from a peer or a byte from the control socket.
+//! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`] through [`Startup`] to
+//! [`Active`]. The parent never reads a key, a byte from a peer or a byte from the control socket.
 
 mod active;
 mod blocked_prefixes;
-mod change;
 mod child;
+mod config_source;
 mod conflicts;
 mod container;
 mod container_watcher;
+mod declared;
 mod dns;
+mod loaded_config;
+mod managed_overlay;
 mod member;
 mod overlay_status;
-mod routes;
 mod service;
 mod sockets;
-mod start;
+mod startup;
 mod state_dir;
 mod tables;
 mod tcp_ports;
 mod watch;
 
-pub(super) use active::declared;
-pub use blocked_prefixes::{closed_without_hushwire, open_networks};
-pub use change::rights_elsewhere;
+pub use blocked_prefixes::{blocked_while_stopped, open_networks};
+pub(super) use declared::declared;
 pub use service::{Service, ServiceEnvironment};
 pub(super) use sockets::bind_control;
 pub use sockets::without_metrics;
-pub use state_dir::last_known_good::Kept;
+pub use state_dir::last_known_good::LastKnownGood;
 pub use state_dir::removed::Removed;
 pub use tcp_ports::without_tcp;
 
-use std::io::ErrorKind;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rustix::fs::MemfdFlags;
 use rustix::thread::CapabilitySet;
-use tokio::time::{Instant, sleep_until};
-use tracing::{info, warn};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::{debug, error, info, warn};
 
 use crate::alertmanager::membership::Membership;
-use crate::config::{self, Mtu};
-use crate::container::driver;
+use crate::config::{self, Config, Mtu};
+use crate::container::driver::{self, Endpoint};
 use crate::health::status::ParentStatus;
-use crate::overlay::{self, Overlay, State};
+use crate::overlay::{self, NetnsTarget, Overlay};
 use crate::process::channel::{FromWorker, ToWorker};
 use crate::process::error::Error;
-use crate::process::{Signals, block_on, join};
+use crate::process::{Signals, block_on};
 use crate::sys::tun::Tun;
 use crate::sys::{inherit, sandbox};
-use active::{Serving, Text};
-use blocked_prefixes::Closed;
+use active::{Active, Generation, Replaced};
+use blocked_prefixes::BlockedPrefixes;
 use child::Child;
-use container_watcher::Following;
-use dns::Names;
-use overlay_status::Standing;
-use start::{START_TIMEOUT, Starting};
-use state_dir::history_file::Record;
+use config_source::ConfigSource;
+use container_watcher::ContainerWatcher;
+use declared::{foreign_addresses, usable_routes};
+use dns::Resolvers;
+use loaded_config::LoadedConfig;
+use managed_overlay::{Declaration, ManagedOverlay};
+use sockets::Sockets;
+use startup::{Attempt, Startup};
+use state_dir::history_file::HistoryFile;
 use tables::Tables;
-use watch::Watch;
 
-/// Interval of checks of the overlay and the workers.
+/// Interval between checks of the overlay and the workers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A worker that sends no message for this time is replaced.
-const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum interval between replacements of crashed workers.
-const RESTART_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which what failed on the disk is tried again.
+/// Interval at which an invalid file is read again, and failed writes are retried.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
+/// Time for a replaced worker to send its last responses. It carries packets until then.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Capabilities for interfaces, addresses, routes and the firewall, and for a port below 1024.
-const KEPT: CapabilitySet = CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE);
+const BASE_CAPABILITIES: CapabilitySet =
+    CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE);
 /// Capabilities to enter another network namespace, and to find that of another user's process.
-const ELSEWHERE: CapabilitySet = CapabilitySet::SYS_ADMIN.union(CapabilitySet::SYS_PTRACE);
+const NETNS_CAPABILITIES: CapabilitySet = CapabilitySet::SYS_ADMIN.union(CapabilitySet::SYS_PTRACE);
 
-/// The answer to Docker of a hushwire that does not serve it, although systemd holds a socket for that.
+/// The response to Docker if systemd holds the driver's socket, but hushwire does not run as the driver.
 const NO_DRIVER: &str =
     "it is not Docker's network driver: hushwire.service.d/docker-plugin.conf makes it one";
 
@@ -119,7 +120,7 @@ pub fn run(options: Options, service: Service) -> Result<(), Error> {
 /// Does the same as [`run`], with more options.
 pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(), Error> {
     // First of all: a program that this process starts must not regain capabilities.
-    sandbox::drop_rights(KEPT | ELSEWHERE).map_err(Error::Sandbox)?;
+    sandbox::drop_rights(BASE_CAPABILITIES | NETNS_CAPABILITIES).map_err(Error::Sandbox)?;
     let docker = service.copy_stored(sockets::DOCKER);
     block_on(async {
         let mut parent = Parent::new(mode, options, service)?;
@@ -133,9 +134,26 @@ pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(
     })
 }
 
-/// Tells Docker for a moment why hushwire cannot start. Without an answer, it would wait at the socket of systemd.
+/// Returns the capabilities needed for an interface in another network namespace.
+///
+/// # Errors
+/// One of them is not among the given ones.
+pub fn netns_capabilities(config: &Config, given: &[String]) -> Result<CapabilitySet, Error> {
+    let needed = match &config.interface.netns {
+        Some(netns) if netns.is_of_process() => NETNS_CAPABILITIES,
+        None if !config.docker_plugin => CapabilitySet::empty(),
+        _ => CapabilitySet::SYS_ADMIN,
+    };
+    match needed.iter_names().all(|(name, _)| given.contains(&format!("CAP_{name}"))) {
+        true => Ok(needed),
+        false if config.docker_plugin => Err(Error::NoRightForDocker),
+        false => Err(Error::NoRightToEnter),
+    }
+}
+
+/// Tells Docker for a moment why hushwire cannot start. Without a response, it would wait on systemd's socket.
 async fn refuse_docker(socket: OwnedFd, error: &Error) {
-    // This process is about to end, and must not read from outside with the rights of a parent.
+    // This process is about to exit, and must not read outside input with the parent's capabilities.
     if let (Ok(()), Ok(socket)) =
         (sandbox::drop_rights(CapabilitySet::empty()), inherit::listener(socket))
     {
@@ -144,77 +162,45 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
     }
 }
 
+/// The event loop. It decides the order of the steps; its parts own the state.
 struct Parent {
-    options: Options,
+    force_docker_plugin: bool,
     is_sidecar: bool,
-    watch: Option<Watch>,
-    /// The reason why a sidecar cannot start, as it was last logged.
-    start_error: Option<String>,
-    kept: Kept,
-    closed: Closed,
-    record: Record,
+    source: ConfigSource,
+    blocked: BlockedPrefixes,
+    history: HistoryFile,
     service: Service,
-    /// A file with the last endpoints of the peers, for the next worker. The parent does not read it.
-    endpoints: OwnedFd,
     /// The TUN that the service manager has stored, until the first worker serves.
-    tun: Option<Tun>,
-    serving: Option<Serving>,
-    starting: Option<Starting>,
-    /// The configuration of a first start that waits, because another process has its port or socket.
-    delayed: Option<Rc<Text>>,
-    /// The time since which it waits.
-    waits_since: Option<Instant>,
-    /// The process that asks Docker for the container of `netns`.
-    following: Option<Following>,
-    follow_failures: container_watcher::Failures,
-    names: Names,
-    /// The last text of a file that had errors at the start.
-    faulty: Option<String>,
-    /// The time at which a crashed worker was last replaced.
-    replaced: Option<Instant>,
-    next_check: Instant,
+    stored_tun: Option<Tun>,
+    active: Option<Active>,
+    startup: Startup,
+    container_watcher: ContainerWatcher,
+    resolvers: Resolvers,
     last_check: Instant,
+    next_check: Instant,
     next_repair: Instant,
-    next_conflicts: Instant,
-    /// Its process id, its capabilities, and how often it has corrected the machine.
     status: ParentStatus,
 }
 
 impl Parent {
     fn new(mode: Mode, options: Options, mut service: Service) -> Result<Self, Error> {
-        let endpoints = match service.take_stored("endpoints") {
-            Some(endpoints) => endpoints,
-            None => {
-                let endpoints = rustix::fs::memfd_create("endpoints", MemfdFlags::CLOEXEC);
-                endpoints.map_err(|error| Error::Start("a memory file", error.into()))?
-            }
-        };
-        service.store("endpoints", &endpoints);
-        let kept = Kept::of(&options.config, options.state_directory.as_deref());
+        let last_known_good =
+            LastKnownGood::of(&options.config, options.state_directory.as_deref());
         Ok(Self {
+            force_docker_plugin: options.docker_plugin,
             is_sidecar: mode.is_sidecar,
-            watch: mode.watch.map(|environment| Watch::new(options.config.clone(), environment)),
-            start_error: None,
-            closed: Closed::new(&kept),
-            record: Record::beside(&kept),
-            kept,
-            tun: service.take_stored("tun").and_then(|tun| Tun::from_fd(tun).ok()),
-            options,
+            startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
+            blocked: BlockedPrefixes::new(&last_known_good),
+            history: HistoryFile::beside(&last_known_good),
+            source: ConfigSource::new(options.config, last_known_good, mode.watch),
+            stored_tun: service.take_stored("tun").and_then(|tun| Tun::from_fd(tun).ok()),
             service,
-            endpoints,
-            serving: None,
-            starting: None,
-            delayed: None,
-            waits_since: None,
-            following: None,
-            follow_failures: container_watcher::Failures::default(),
-            names: Names::default(),
-            faulty: None,
-            replaced: None,
-            next_check: Instant::now(),
+            active: None,
+            container_watcher: ContainerWatcher::default(),
+            resolvers: Resolvers::default(),
             last_check: Instant::now(),
+            next_check: Instant::now(),
             next_repair: Instant::now() + REPAIR_INTERVAL,
-            next_conflicts: Instant::now(),
             status: ParentStatus { pid: std::process::id(), ..ParentStatus::default() },
         })
     }
@@ -224,170 +210,360 @@ impl Parent {
         let mut tables = Tables::watch();
         self.start()?;
         loop {
-            // Before the next event: whoever asks for the status finds all earlier ones in it.
-            if let Some(serving) = &mut self.serving {
-                serving.publish(&self.status);
+            // Publish before the next event, so that a status request sees all earlier ones.
+            if let Some(active) = &mut self.active {
+                active.publish(&self.status);
             }
-            let serving = self.serving.as_ref().and_then(|serving| serving.worker.as_ref());
-            let starting = self.starting.as_ref().map(|starting| &starting.worker);
             tokio::select! {
                 _ = signals.terminate.recv() => break,
                 _ = signals.interrupt.recv() => break,
                 _ = signals.hangup.recv() => self.reload(),
-                message = Child::next(serving) => match message {
-                    Some(message) => self.handle_message(message),
-                    None => self.worker_has_ended().await?,
+                message = Child::next(self.worker()) => match message {
+                    Some(message) => self.on_message(message),
+                    None => self.on_worker_exit().await?,
                 },
-                message = Child::next(starting) => match message {
-                    Some(message) => self.handle_start_message(message).await?,
-                    None => self.start_has_failed().await?,
+                message = Child::next(self.startup.worker()) => match message {
+                    Some(FromWorker::Machine(block)) => self.on_keys_read(block).await?,
+                    Some(FromWorker::Refused(errors)) => self.startup.set_refusal(errors),
+                    Some(_) => {}
+                    None => self.on_startup_exit().await?,
                 },
-                place = Following::next(self.following.as_ref()) => self.follow_to(place),
+                target = self.container_watcher.next() => self.on_container_change(target),
                 () = tables.change() => self.check().await?,
                 () = sleep_until(self.next_check) => self.check().await?,
             }
         }
         self.service.stopping();
-        if let Some(serving) = &self.serving {
-            serving.reconciler.remove_rules();
-            info!(interface = serving.config.interface.name, "overlay down");
+        if let Some(active) = &self.active {
+            active.overlay().reconciler().remove_rules();
+            info!(interface = active.config().interface.name, "overlay down");
         }
-        self.record.end();
+        self.history.end();
         Ok(())
     }
 
-    /// Corrects the overlay if it is not as declared, and sends a new TUN to the worker. Returns the error if that fails.
-    fn apply(&mut self) -> Option<overlay::Error> {
-        let closed = self.closed.look();
-        if closed.is_some() {
-            self.look_at_others();
-            self.next_conflicts = Instant::now();
+    fn worker(&self) -> Option<&Child> {
+        self.active.as_ref()?.worker()
+    }
+
+    fn tun(&self) -> Option<&Tun> {
+        let active = self.active.as_ref().and_then(|it| it.overlay().reconciler().tun());
+        active.or(self.stored_tun.as_ref())
+    }
+
+    /// Starts the first worker.
+    fn start(&mut self) -> Result<(), Error> {
+        let started = self.source.read().and_then(|loaded| self.spawn(loaded, false));
+        started.or_else(|error| self.start_fallback(error)).or_else(|error| self.give_up(error))
+    }
+
+    /// Reads the file again and starts a worker with it. If that fails, nothing changes.
+    fn reload(&mut self) {
+        self.service.reloading();
+        if self.worker().is_some() {
+            // This reload supersedes one that is under way.
+            self.startup.cancel();
         }
-        let serving = self.serving.as_mut()?;
-        if let Some(closed) = closed {
-            serving.reconciler.close(closed);
-        }
-        let mut state = serving.reconciler.apply();
-        if let State::Down(overlay::Error::Namespace { error, .. }) = &state
-            && serving.container.is_some()
-            && matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL))
-        {
-            // The container ended while hushwire was not running, so Docker could not report it.
-            serving.set_container(None);
-            state = serving.reconciler.apply();
-        }
-        if serving.reconciler.has_new_tun() {
-            match serving.reconciler.tun() {
-                Some(tun) => {
-                    self.service.store("tun", tun);
-                    if let Some(worker) = &serving.worker {
-                        worker.send(&ToWorker::Tun, &[tun.as_fd()]);
-                    }
-                }
-                None => self.service.remove_stored("tun"),
-            }
-        }
-        for part in serving.reconciler.corrected() {
-            self.status.corrections += 1;
-            warn!("another program had changed {part}: corrected");
-        }
-        let standing = Standing::of(&state, &serving.reconciler);
-        let before = std::mem::replace(&mut serving.standing, standing);
-        let Standing { is_up, detail, next_look, .. } = &serving.standing;
-        if *is_up && !before.is_up {
-            self.next_conflicts = Instant::now();
-            let Overlay { interface, addresses, mtu, .. } = serving.reconciler.overlay();
-            info!(interface, address = %join(addresses), mtu, "overlay up");
-            if let Some(container) = &serving.container
-                && let Err(error) = container::remember(container)
-            {
-                warn!(%error, "cannot remember the container: restart it after hushwire restarts");
-            }
-        } else if *detail != before.detail {
-            match state {
-                State::Down(_) | State::Waiting(Some(_)) => warn!("{detail}"),
-                _ => info!("{detail}"),
-            }
-        }
-        self.next_check = Instant::now() + *next_look;
-        self.report_state();
-        match state {
-            State::Down(error) => Some(error),
-            _ => None,
+        if let Err(error) = self.source.read().and_then(|loaded| self.spawn(loaded, false)) {
+            self.refuse_reload(&error);
         }
     }
 
-    /// Checks the overlay and the workers.
-    async fn check(&mut self) -> Result<(), Error> {
-        let before = std::mem::replace(&mut self.last_check, Instant::now());
-        let serving = self.serving.as_mut().and_then(|serving| serving.worker.as_mut());
-        let starting = self.starting.as_mut().map(|starting| &mut starting.worker);
-        for worker in serving.into_iter().chain(starting) {
-            worker.silence.add(before.elapsed());
+    /// Starts a worker with a new configuration.
+    fn spawn(&mut self, loaded: LoadedConfig, is_speculative: bool) -> Result<(), Error> {
+        // The firewalls of two overlays with the same addresses would block the gossip of both.
+        let config = loaded.for_all();
+        let others = foreign_addresses(&config.interface.name, self.tun(), overlay::is_hushwires);
+        match others.iter().find_map(|(address, name)| config.overlap(*address, name)) {
+            Some(overlap) => Err(Error::Taken(overlap)),
+            None => self.startup.spawn(Attempt { loaded: Rc::new(loaded), is_speculative }),
         }
-        self.next_check = Instant::now() + CHECK_INTERVAL;
-        self.names.end_late();
-        self.follow();
-        self.serving.iter_mut().for_each(|serving| serving.poll_alertmanager(self.is_sidecar));
-        // `apply` has logged the error, and `hushwire status` shows it.
-        self.apply();
-        if self.starting.as_ref().is_some_and(|it| it.worker.silence.exceeds(START_TIMEOUT)) {
-            self.start_has_failed().await?;
+    }
+
+    /// Starts a worker with the last known good configuration if the file is at fault. Otherwise returns the error.
+    fn start_fallback(&mut self, error: Error) -> Result<(), Error> {
+        match self.source.fallback(&error) {
+            Some(loaded) => self.spawn(loaded, false).map_err(|_| error),
+            None => Err(error),
         }
-        if let Some(text) = self.delayed.take() {
-            self.start_again(text)?;
+    }
+
+    /// Returns the error of a start, unless this is a sidecar, which waits for a fix.
+    fn give_up(&mut self, error: Error) -> Result<(), Error> {
+        if !self.is_sidecar {
+            return Err(error);
         }
-        self.watch_files()?;
-        let Some(serving) = &mut self.serving else { return Ok(()) };
-        let interface = &serving.config.interface.name;
-        for path in serving.sockets.restore(interface, serving.worker.as_ref()) {
-            self.status.corrections += 1;
-            warn!("another program had removed {}: corrected", path.display());
+        self.startup.wait_for_fix(&error);
+        Ok(())
+    }
+
+    fn refuse_reload(&mut self, error: &Error) {
+        error!("reload refused, nothing was changed:\n{error}");
+        if let Some(active) = &mut self.active {
+            active.refuse_reload(error, &mut self.service);
         }
-        if let Some(address) =
-            serving.sockets.restore_metrics(&serving.config, serving.worker.as_ref())
+    }
+
+    /// Handles a starting worker that has read its keys and found its `[[peer]]` block.
+    async fn on_keys_read(&mut self, block: Option<usize>) -> Result<(), Error> {
+        let Some((worker, attempt)) = self.startup.take_ready() else { return Ok(()) };
+        match self.activate(worker, attempt.loaded.clone(), block).await {
+            Err(error) => return self.on_failure(&attempt, error),
+            Ok(()) if attempt.is_speculative => {
+                info!("the configuration file has no errors any more");
+            }
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    /// Handles a starting worker that has exited or timed out.
+    async fn on_startup_exit(&mut self) -> Result<(), Error> {
+        let Some((error, attempt)) = self.startup.take_failed().await else { return Ok(()) };
+        self.on_failure(&attempt, error)
+    }
+
+    /// Handles a failed attempt. Returns the error if hushwire must exit, for its service manager to restart it.
+    fn on_failure(&mut self, attempt: &Attempt, error: Error) -> Result<(), Error> {
+        if attempt.is_speculative {
+            debug!("the configuration file cannot be used yet:\n{error}");
+            return Ok(());
+        }
+        if self.active.as_ref().is_some_and(|active| active.is_reload(&attempt.loaded)) {
+            self.refuse_reload(&error);
+            return Ok(());
+        }
+        self.active = None;
+        if self.startup.delay(attempt, &error) {
+            return Ok(());
+        }
+        let is_fallback = attempt.loaded.problem().is_some();
+        let started = if is_fallback { Err(error) } else { self.start_fallback(error) };
+        started.or_else(|error| self.give_up(error))
+    }
+
+    /// Puts a worker and its configuration into service. After an error, the previous worker and overlay remain.
+    async fn activate(
+        &mut self,
+        worker: Child,
+        loaded: Rc<LoadedConfig>,
+        block: Option<usize>,
+    ) -> Result<(), Error> {
+        let mut config = loaded.for_block(block);
+        config.docker_plugin |= self.force_docker_plugin;
+        let needed = netns_capabilities(&config, &sandbox::capabilities())?;
+        config.warnings.iter().for_each(|warning| warn!("{warning}"));
+        let current = self.active.as_ref().map(|active| (active.config(), active.sockets()));
+        let is_first = current.is_none();
+        let sockets = Sockets::open(&config, current, &mut self.service).await?;
+        let replaced = self.switch_to(Generation { loaded, config, sockets })?;
+        if let Some(error) = self.reconcile().filter(|error| is_first && error.is_lasting()) {
+            return Err(Error::Overlay(error));
+        }
+        if is_first {
+            self.remove_old_firewalls();
+        }
+        if let Err(error) = self.publish_membership() {
+            info!(%error, "cannot write to the state directory: `hushwire exec` needs the configuration file");
+        }
+        let mut is_reload_pending = false;
+        if let Some(previous) = replaced.worker {
+            is_reload_pending = self.drain(previous).await;
+            info!("configuration reloaded");
+        }
+        self.startup.clear_failure();
+        if let Some(active) = &mut self.active {
+            let history = self.history.open().map(AsFd::as_fd);
+            active.hand_over(worker, history, &mut self.service, &self.status);
+            if let Some((mut reconciler, _sockets)) = replaced.overlay {
+                reconciler.remove();
+            }
+            active.scan_conflicts(self.blocked.open());
+            self.container_watcher.watch(active.config().interface.netns.as_ref());
+        }
+        sandbox::drop_rights(BASE_CAPABILITIES | needed).map_err(Error::Sandbox)?;
+        if is_reload_pending {
+            // The file may have changed since it was read.
+            self.reload();
+        }
+        Ok(())
+    }
+
+    /// Declares the overlay of a configuration, and rolls back if that fails.
+    fn switch_to(&mut self, next: Generation) -> Result<Replaced, Error> {
+        let config = &next.config;
+        let (target, container) = self.netns_target(config);
+        let removed = self.blocked.removed().clone();
+        let mtu = self.active.as_ref().map(|it| it.overlay().reconciler().overlay().mtu);
+        let (closed, routes) = (self.blocked.declare(config), usable_routes(config, self.tun()));
+        let overlay = Overlay { closed, routes, ..declared(config, mtu) };
+        let declaration = Declaration { overlay, target, container };
+        let Some(active) = &mut self.active else {
+            // The stored interface may have an old name. In a container, Docker has chosen it.
+            let is_ours = |tun: &Tun| config.docker_plugin || tun.name() == config.interface.name;
+            let overlay = ManagedOverlay::new(declaration, self.stored_tun.take().filter(is_ours));
+            self.active = Some(Active::new(next, overlay, self.is_sidecar));
+            return Ok(Replaced::default());
+        };
+        let changed = active.change(next, declaration);
+        if changed.is_err() {
+            let blocked = self.blocked.restore(active.config(), removed);
+            active.overlay_mut().set_blocked(blocked);
+            self.reconcile();
+        }
+        changed
+    }
+
+    /// Returns where the interface of a configuration belongs, and the container that has it.
+    fn netns_target(&self, config: &Config) -> (NetnsTarget, Option<Endpoint>) {
+        let is_same = |active: &&Active| {
+            active.config().docker_plugin == config.docker_plugin
+                && active.config().interface.netns == config.interface.netns
+        };
+        match self.active.as_ref().filter(is_same).map(Active::overlay) {
+            Some(overlay) => (overlay.reconciler().place().clone(), overlay.container().cloned()),
+            None if config.docker_plugin => match container::previous(self.stored_tun.as_ref()) {
+                Some(container) => {
+                    (NetnsTarget::At(container::namespace(&container)), Some(container))
+                }
+                None => (NetnsTarget::Nowhere, None),
+            },
+            None => (container_watcher::initial_target(config.interface.netns.as_ref()), None),
+        }
+    }
+
+    /// Stops a replaced worker, once it has responded to Docker and its clients.
+    ///
+    /// Returns true if a client has requested another reload meanwhile.
+    async fn drain(&mut self, worker: Child) -> bool {
+        worker.send(&ToWorker::End, &[]);
+        let Some(active) = &mut self.active else { return false };
+        active.set_worker(Some(worker));
+        let (deadline, mut is_reload_pending) = (Instant::now() + DRAIN_TIMEOUT, false);
+        while let Ok(Some(message)) = timeout_at(deadline, Child::next(self.worker())).await {
+            match message {
+                FromWorker::Count | FromWorker::Docker(_) => self.on_message(message),
+                _ => is_reload_pending |= message == FromWorker::Reload,
+            }
+        }
+        if let Some(active) = &mut self.active {
+            active.set_worker(None);
+        }
+        is_reload_pending
+    }
+
+    /// Removes firewall tables of earlier runs that would block this overlay.
+    fn remove_old_firewalls(&self) {
+        let Some(active) = &self.active else { return };
+        let target = active.overlay().reconciler().place();
+        if let Err(error) = overlay::remove_legacy(target) {
+            warn!(%error, "cannot remove rules and routes of hushwire 0.1");
+        }
+        // The table that protects the addresses of an invalid file has no interface name.
+        overlay::remove_firewall("", target);
+        if let Ok(previous) = config::interface_name(self.source.last_known_good().path())
+            && previous != active.config().interface.name
         {
-            info!(%address, "the port for Prometheus is free: serving metrics");
+            overlay::remove_firewall(&previous, target);
         }
-        if serving.sockets.restore_port(&serving.config, serving.worker.as_ref(), &self.service) {
-            info!(port = serving.config.interface.listen_port, "the UDP port is free: using it");
+    }
+
+    /// Tells `hushwire exec` which member this machine is.
+    fn publish_membership(&self) -> std::io::Result<()> {
+        let membership = self.active.as_ref().and_then(|it| Membership::of(it.config()));
+        let path = Membership::path_beside(self.source.last_known_good().path());
+        // Without the file, the launcher reads the configuration. An outdated one would mislead it.
+        let published = membership.map_or(Ok(()), |membership| membership.publish(&path));
+        published.inspect_err(|_| drop(std::fs::remove_file(&path)))
+    }
+
+    /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is down.
+    fn reconcile(&mut self) -> Option<overlay::Error> {
+        let blocked = self.blocked.poll();
+        let active = self.active.as_mut()?;
+        let pass = active.reconcile(blocked, &self.service);
+        self.status.corrections += pass.corrections;
+        self.next_check = Instant::now() + active.overlay().status().poll_interval;
+        self.report();
+        pass.error
+    }
+
+    /// Reports to the service manager, and saves a configuration that has proved to work.
+    fn report(&mut self) {
+        if let Some(active) = &mut self.active
+            && active.report(&mut self.service, self.startup.is_busy())
+        {
+            active.save(&self.source);
         }
-        let fwmark = serving.config.interface.fwmark;
-        serving.sockets.tcp.restore(fwmark, serving.worker.as_ref());
-        if serving.worker.as_ref().is_some_and(|worker| worker.silence.exceeds(WORKER_TIMEOUT)) {
-            warn!("the worker does not answer, and is replaced");
-            serving.worker = None;
+    }
+
+    /// Runs the periodic checks of the overlay, the workers and the files.
+    async fn check(&mut self) -> Result<(), Error> {
+        let elapsed = std::mem::replace(&mut self.last_check, Instant::now()).elapsed();
+        self.next_check = Instant::now() + CHECK_INTERVAL;
+        self.resolvers.reap();
+        let netns = self.active.as_ref().and_then(|it| it.config().interface.netns.as_ref());
+        self.container_watcher.watch(netns);
+        self.active.iter_mut().for_each(Active::poll_alertmanager);
+        self.reconcile();
+        if self.startup.tick(elapsed) {
+            self.on_startup_exit().await?;
         }
-        let may_start = self.replaced.is_none_or(|replaced| replaced.elapsed() >= RESTART_INTERVAL);
-        if serving.worker.is_none() && self.starting.is_none() && may_start {
-            let text = serving.text.clone();
-            self.replaced = Some(Instant::now());
+        self.startup.spawn_delayed()?;
+        self.poll_files()?;
+        let Some(active) = &mut self.active else { return Ok(()) };
+        self.status.corrections += active.restore_sockets(&self.service);
+        active.tick(elapsed);
+        if active.worker().is_none() && self.startup.respawn(active.loaded())? {
             self.status.worker_restarts += 1;
-            self.start_again(text)?;
         }
-        if self.next_conflicts <= Instant::now() {
-            self.look_for_conflicts();
+        if active.is_conflict_scan_due() {
+            active.scan_conflicts(self.blocked.open());
         }
         if self.next_repair <= Instant::now() {
             self.next_repair = Instant::now() + REPAIR_INTERVAL;
-            self.look_for_repair();
-            if self.serving.as_ref().is_some_and(|serving| serving.unsaved.is_some()) {
-                self.save();
-            }
-            // Its first failure was logged.
-            let _ = self.publish_membership();
+            self.repair();
         }
         Ok(())
     }
 
-    /// Handles the end of the worker that serves. The next one starts at once.
-    async fn worker_has_ended(&mut self) -> Result<(), Error> {
-        let Some(mut worker) = self.serving.as_mut().and_then(|serving| serving.worker.take())
-        else {
+    /// Reloads if a watched file has changed, and retries the start of a sidecar.
+    fn poll_files(&mut self) -> Result<(), Error> {
+        if self.startup.is_busy() {
+            return Ok(());
+        }
+        let has_changed = self.source.has_changed();
+        if self.active.is_none() && (has_changed || self.startup.is_retry_due()) {
+            self.start()?;
+        } else if has_changed {
+            info!("the configuration or a key has changed");
+            self.reload();
+        }
+        Ok(())
+    }
+
+    /// Retries failed writes, and tries the file again if it was invalid at the start.
+    fn repair(&mut self) {
+        let Some(active) = &mut self.active else { return };
+        active.retry_save(&self.source);
+        if active.loaded().problem().is_some()
+            && !self.startup.is_busy()
+            && let Some(loaded) = self.source.poll_repaired()
+        {
+            // The next call tries again.
+            let _ = self.spawn(loaded, true);
+        }
+        // Its first failure was logged.
+        let _ = self.publish_membership();
+    }
+
+    /// Handles the exit of the active worker. The next one starts at once.
+    async fn on_worker_exit(&mut self) -> Result<(), Error> {
+        let Some(mut worker) = self.active.as_mut().and_then(|it| it.set_worker(None)) else {
             return Ok(());
         };
-        let status = worker.end().await;
-        // A worker that exits with an error has logged it, and the next one would fail in the same way.
+        let status = worker.reap().await;
+        // A worker that exits with an error has logged it, and the next one would fail alike.
         if status.code().is_some_and(|code| code != 0) {
             return Err(Error::Worker(status));
         }
@@ -395,113 +571,74 @@ impl Parent {
         self.check().await
     }
 
-    /// Handles a message from the worker that serves.
-    fn handle_message(&mut self, message: FromWorker) {
-        let Some(serving) = &mut self.serving else { return };
-        if let Some(worker) = &mut serving.worker {
-            worker.silence.end();
-        }
+    /// Handles a message from the active worker.
+    fn on_message(&mut self, message: FromWorker) {
+        let Some(active) = &mut self.active else { return };
+        active.reset_silence();
+        let Some(worker) = active.worker() else { return };
+        let fwmark = active.config().interface.fwmark;
         match message {
             FromWorker::Alive => self.service.alive(),
-            FromWorker::Ready(line) => {
-                serving.line = line;
-                self.report_state();
+            FromWorker::Ready(summary) => {
+                active.set_summary(summary);
+                self.report();
             }
             FromWorker::Mtu(mtu) => {
-                if serving.config.interface.mtu == Mtu::Auto {
-                    serving.reconciler.set_mtu(mtu);
-                    self.apply();
+                if active.config().interface.mtu == Mtu::Auto {
+                    active.overlay_mut().set_mtu(mtu);
+                    self.reconcile();
                 }
             }
-            FromWorker::ChangePort => {
-                let fwmark = serving.config.interface.fwmark;
-                serving.worker.iter().for_each(|worker| sockets::send_other_port(worker, fwmark));
-            }
-            FromWorker::TunFailed => drop(self.apply()),
-            FromWorker::Resolve(name) => self.names.resolve(serving, name),
+            FromWorker::ChangePort => sockets::send_other_port(worker, fwmark),
+            FromWorker::TunFailed => drop(self.reconcile()),
+            FromWorker::Resolve(name) => self.resolvers.resolve(active.config(), worker, name),
             FromWorker::OpenTcp { number, is_ipv4 } => {
-                let fwmark = serving.config.interface.fwmark;
-                let worker = serving.worker.iter();
-                worker.for_each(|worker| sockets::send_tcp(worker, number, is_ipv4, fwmark));
+                sockets::send_tcp(worker, number, is_ipv4, fwmark);
             }
             FromWorker::Count => {
-                let refused = serving.reconciler.refused().unwrap_or_default();
-                if let Some(worker) = &serving.worker {
-                    worker.send(&ToWorker::Counted(refused, serving.reconciler.strays()), &[]);
-                }
+                let reconciler = active.overlay().reconciler();
+                let refused = reconciler.refused().unwrap_or_default();
+                active.send(&ToWorker::Counted(refused, reconciler.strays()));
             }
             FromWorker::Reload => self.reload(),
-            FromWorker::Docker(container) => {
-                if serving.config.docker_plugin {
-                    serving.set_container(container.clone().filter(container::is_plain));
-                    self.apply();
-                }
-                let Some(serving) = &mut self.serving else { return };
-                if serving.container.is_some() && serving.reconciler.tun().is_none() {
-                    // Without an interface, Docker must not start the container.
-                    serving.set_container(None);
-                }
-                let answer = match serving.container == container {
-                    true => Ok(()),
-                    false if !serving.config.docker_plugin => Err(NO_DRIVER.to_owned()),
-                    false => Err(serving.standing.detail.clone()),
-                };
-                // Before the answer: that to Docker's next question depends on the container.
-                serving.publish(&self.status);
-                if let Some(worker) = &serving.worker {
-                    worker.send(&ToWorker::Docker(answer), &[]);
-                }
-            }
+            FromWorker::Docker(container) => self.on_docker_request(container.as_ref()),
             // Accepted only once, before the worker had a socket.
             FromWorker::Machine(_) | FromWorker::Refused(_) => {}
         }
     }
 
-    /// Reports the state to the service manager. A start ends when packets can pass, or when no container needs the
-    /// interface yet.
-    fn report_state(&mut self) {
-        let Some(serving) = &mut self.serving else { return };
-        let line = serving.line();
-        // The worker has reported nothing yet, or another one is about to replace it.
-        let is_starting = serving.line.is_empty() || self.starting.is_some();
-        if is_starting || !(serving.standing.can_end_start || self.service.has_started()) {
-            return self.service.status(line);
+    /// Gives the interface to a container that Docker is starting, or takes it from one that has stopped.
+    fn on_docker_request(&mut self, container: Option<&Endpoint>) {
+        if let Some(active) = self.active.as_mut().filter(|it| it.config().docker_plugin) {
+            active.overlay_mut().set_container(container.cloned().filter(container::is_plain));
+            self.reconcile();
         }
-        self.service.ready(line);
-        if !std::mem::replace(&mut serving.is_proven, true) {
-            self.save();
+        let Some(active) = &mut self.active else { return };
+        if active.overlay().container().is_some() && active.overlay().reconciler().tun().is_none() {
+            // Without an interface, Docker must not start the container.
+            active.overlay_mut().set_container(None);
         }
+        let response = match active.overlay().container() == container {
+            true => Ok(()),
+            false if !active.config().docker_plugin => Err(NO_DRIVER.to_owned()),
+            false => Err(active.overlay().status().detail.clone()),
+        };
+        // Publish first: the response to Docker's next request depends on the container.
+        active.publish(&self.status);
+        active.send(&ToWorker::Docker(response));
     }
 
-    /// Tells `hushwire exec` which member this machine is.
-    fn publish_membership(&self) -> std::io::Result<()> {
-        let membership = self.serving.as_ref().and_then(|it| Membership::of(&it.config));
-        let path = Membership::path_beside(self.kept.path());
-        // Without the file, the launcher reads the configuration. An outdated one would mislead it.
-        let published = membership.map_or(Ok(()), |membership| membership.publish(&path));
-        published.inspect_err(|_| drop(std::fs::remove_file(&path)))
-    }
-
-    /// Copies a configuration that works, for a start with a faulty file.
-    fn save(&mut self) {
-        let Some(serving) = self.serving.as_mut().filter(|it| it.text.problem.is_none()) else {
-            return;
+    /// Moves the interface when the container of `netns` has started or stopped.
+    fn on_container_change(&mut self, target: Option<NetnsTarget>) {
+        let (Some(target), Some(active)) = (target, &mut self.active) else {
+            return self.container_watcher.on_exit();
         };
-        let before = serving.unsaved.take();
-        let Err(error) = self.kept.write(&serving.text.text) else { return };
-        let path = self.kept.path();
-        let mut problem = format!("cannot copy the configuration to {}: {error}", path.display());
-        problem += match (error.kind(), path.exists()) {
-            (_, true) => "; delete that file, or a start with a faulty file will use it",
-            // A container without a volume for the copy.
-            (ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied, false) => {
-                return info!("{problem}; a start with a faulty file will fail");
-            }
-            _ => "; free some space, or a start with a faulty file will fail",
-        };
-        if before.is_none() {
-            warn!("{problem}");
+        self.container_watcher.on_report();
+        let is_running = matches!(target, NetnsTarget::Of(..));
+        active.overlay_mut().set_target(target);
+        self.reconcile();
+        if is_running {
+            self.remove_old_firewalls();
         }
-        serving.unsaved = Some(problem);
     }
 }

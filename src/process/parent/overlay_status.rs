@@ -1,34 +1,34 @@
-//! The texts for operators and the service manager, and the time of the next look, by the state of the overlay.
+//! Summarizes the state of the overlay for operators and the service manager, and sets the poll interval.
 
 use std::time::Duration;
 
 use ipnet::IpNet;
 
 use super::CHECK_INTERVAL;
-use crate::overlay::{Place, Reconciler, State};
+use crate::overlay::{NetnsTarget, Reconciler, State};
 
-/// Time to the next look after an error.
+/// Poll interval after an error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while Docker works on the interface.
+/// Poll interval while Docker works on the interface.
 const DOCKER_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Where the overlay stood at the last look.
+/// The state of the overlay after the last reconciliation.
 #[derive(Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct OverlayStatus {
     pub(super) is_up: bool,
-    /// The reason if it is not up, and what to do. It stands in `status`, in the log and in the line of systemd.
+    /// The reason if it is not up, and what to do. It appears in `status`, the log and systemd's status line.
     pub(super) detail: String,
     /// The declared addresses that the interface cannot have.
     pub(super) missing: Vec<IpNet>,
-    pub(super) next_look: Duration,
+    pub(super) poll_interval: Duration,
     /// True if the service manager need not wait for more: the overlay is up, or waits for a container.
     pub(super) can_end_start: bool,
 }
 
-impl Standing {
+impl OverlayStatus {
     /// Returns what follows from the state that a reconciler has returned.
     pub(super) fn of(state: &State, reconciler: &Reconciler) -> Self {
-        let (detail, next_look, can_end_start) = match state {
+        let (detail, poll_interval, can_end_start) = match state {
             State::Up => (String::new(), CHECK_INTERVAL, true),
             State::WithDocker => {
                 ("detached: its container is being started".to_owned(), DOCKER_INTERVAL, true)
@@ -46,11 +46,11 @@ impl Standing {
             State::Waiting(Some(reason)) => (format!("detached: {reason}"), CHECK_INTERVAL, true),
             // A container can start after hushwire, and its namespace is missing until then.
             State::Down(error) => {
-                (error.to_string(), RETRY_INTERVAL, *reconciler.place() != Place::Own)
+                (error.to_string(), RETRY_INTERVAL, *reconciler.place() != NetnsTarget::Own)
             }
         };
         let is_up = matches!(state, State::Up);
         let missing = if is_up { reconciler.missing_addresses() } else { Vec::new() };
-        Self { is_up, detail, missing, next_look, can_end_start }
+        Self { is_up, detail, missing, poll_interval, can_end_start }
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Sockets {
     metrics_problem: Option<String>,
     /// The reason why a removed socket cannot be made again.
     problem: Option<String>,
-    pub(super) tcp: TcpPorts,
+    tcp: TcpPorts,
 }
 
 impl Sockets {
@@ -143,9 +143,8 @@ impl Sockets {
                 Err(BindError::System(path, error))
                     if error.kind() == io::ErrorKind::PermissionDenied =>
                 {
-                    let cure = "restart the service, which makes its directory";
-                    problem =
-                        Some(format!("cannot make {} again: {error}; {cure}", path.display()));
+                    let fix = "restart the service, which makes its directory";
+                    problem = Some(format!("cannot make {} again: {error}; {fix}", path.display()));
                 }
                 Err(error) => problem = Some(error.to_string()),
             }
@@ -191,6 +190,11 @@ impl Sockets {
         (self.udp, self.port_problem) = (Rc::new(udp), None);
         self.store(service);
         true
+    }
+
+    /// Opens the TCP ports that another program had before, and sends them to the worker.
+    pub(super) fn restore_tcp(&mut self, fwmark: u32, worker: Option<&Child>) {
+        self.tcp.restore(fwmark, worker);
     }
 
     /// Tells a new worker if its sockets have another port than the configuration, for `status`.

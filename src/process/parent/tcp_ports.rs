@@ -27,9 +27,9 @@ impl TcpPorts {
     pub(super) fn open(interface: &Interface, present: Option<&Self>) -> Self {
         let mut ports = Self::default();
         for &port in &interface.tcp_ports {
-            let mut kept = present.into_iter().flat_map(|present| &present.open);
-            match kept.find(|(open, _)| *open == port) {
-                Some(kept) => ports.open.push(kept.clone()),
+            let mut existing = present.into_iter().flat_map(|present| &present.open);
+            match existing.find(|(open, _)| *open == port) {
+                Some(existing) => ports.open.push(existing.clone()),
                 None => match tcp::listen(port, interface.fwmark) {
                     Ok(listener) => ports.open.push((port, Rc::new(listener))),
                     Err(error) => ports.closed.push((port, without_tcp(&error))),

@@ -10,20 +10,20 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{MemfdFlags, memfd_create};
 use tracing::info;
 
-use super::last_known_good::Kept;
+use super::last_known_good::LastKnownGood;
 use crate::health::history::slots::{LIFE, REPLACED, STOPPED, write};
 use crate::process::clock::unix_time;
 
 /// The record of one configuration file.
-pub(crate) struct Record {
+pub(crate) struct HistoryFile {
     path: PathBuf,
     /// `None` before the first worker.
     file: Option<File>,
 }
 
-impl Record {
-    pub(crate) fn beside(kept: &Kept) -> Self {
-        Self { path: kept.path().with_extension("record"), file: None }
+impl HistoryFile {
+    pub(crate) fn beside(last_known_good: &LastKnownGood) -> Self {
+        Self { path: last_known_good.path().with_extension("record"), file: None }
     }
 
     /// Returns the file for the next worker. Where none can be made, as in a container without a volume, it is in memory,

@@ -15,9 +15,9 @@ const DIRECTORY: &str = "/var/lib/hushwire";
 
 /// The copy of a configuration file.
 #[derive(Clone, Debug)]
-pub struct Kept(PathBuf);
+pub struct LastKnownGood(PathBuf);
 
-impl Kept {
+impl LastKnownGood {
     /// Returns the copy that belongs to a configuration file. `directory` is `$STATE_DIRECTORY`.
     pub fn of(config: &Path, directory: Option<&Path>) -> Self {
         let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());

@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 
-use super::last_known_good::{self, Kept};
+use super::last_known_good::{self, LastKnownGood};
 use crate::config::{self, Config};
 use crate::sys::file;
 
 /// The oldest addresses beyond this number are opened.
-const MOST: usize = 1000;
+const MAX_ADDRESSES: usize = 1000;
 /// No list is longer, in bytes.
-const SIZE_MAX: usize = 64 << 10;
+const MAX_FILE_LEN: usize = 64 << 10;
 const HEADER: &str = "\
 # Overlay addresses that no machine in the configuration has any more. The firewall drops packets for them,
 # because Alertmanager remembers a removed member for hours. To use such an address for something else, delete
@@ -38,11 +38,11 @@ pub struct Removed {
 
 impl Removed {
     /// Reads the list, and the last configuration that worked: a machine may be removed while hushwire is stopped.
-    pub(crate) fn read(kept: &Kept) -> Self {
-        let parse = |text: String| config::parse_for_all(&text, kept.path());
-        let last = kept.read().and_then(|text| parse(text).ok());
+    pub(crate) fn read(last_known_good: &LastKnownGood) -> Self {
+        let parse = |text: String| config::parse_for_all(&text, last_known_good.path());
+        let last = last_known_good.read().and_then(|text| parse(text).ok());
         Self {
-            path: Self::path_beside(kept),
+            path: Self::path_beside(last_known_good),
             addresses: Vec::new(),
             earlier: last.iter().flat_map(Config::single_addresses).collect(),
             is_written: true,
@@ -50,13 +50,13 @@ impl Removed {
     }
 
     /// Returns the path of the list that belongs to a configuration file.
-    pub fn path_beside(kept: &Kept) -> PathBuf {
-        kept.path().with_extension("removed")
+    pub fn path_beside(last_known_good: &LastKnownGood) -> PathBuf {
+        last_known_good.path().with_extension("removed")
     }
 
     /// Returns the addresses in the file.
-    pub fn listed(kept: &Kept) -> Vec<IpNet> {
-        read(&Self::path_beside(kept)).into_iter().map(IpNet::from).collect()
+    pub fn listed(last_known_good: &LastKnownGood) -> Vec<IpNet> {
+        read(&Self::path_beside(last_known_good)).into_iter().map(IpNet::from).collect()
     }
 
     /// Returns the path of the list.
@@ -83,7 +83,7 @@ impl Removed {
         self.addresses.extend(new.iter().map(IpNet::addr));
         let mut known = BTreeSet::new();
         self.addresses.retain(|address| !is_present(*address) && known.insert(*address));
-        self.addresses.drain(..self.addresses.len().saturating_sub(MOST));
+        self.addresses.drain(..self.addresses.len().saturating_sub(MAX_ADDRESSES));
     }
 
     /// Deletes the addresses that others have. Returns them.
@@ -112,9 +112,9 @@ impl Removed {
 /// Returns the addresses in a list. Other lines are comments.
 fn read(path: &Path) -> Vec<IpAddr> {
     // A missing list is empty.
-    let bytes = file::read(path, SIZE_MAX).unwrap_or_default();
+    let bytes = file::read(path, MAX_FILE_LEN).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    text.lines().filter_map(|line| line.trim().parse().ok()).take(MOST).collect()
+    text.lines().filter_map(|line| line.trim().parse().ok()).take(MAX_ADDRESSES).collect()
 }
 
 #[cfg(test)]
@@ -147,14 +147,14 @@ mod tests {
     #[test]
     fn address_stays_in_the_list_until_a_file_has_it_again() {
         let directory = tempfile::tempdir().unwrap();
-        let kept = Kept::of(Path::new("t.toml"), Some(directory.path()));
-        kept.write(&file(&[1, 2, 3])).unwrap();
+        let last_known_good = LastKnownGood::of(Path::new("t.toml"), Some(directory.path()));
+        last_known_good.write(&file(&[1, 2, 3])).unwrap();
         // The machine was removed while hushwire was stopped.
-        let mut removed = Removed::read(&kept);
+        let mut removed = Removed::read(&last_known_good);
         assert_eq!(after(&mut removed, &[1, 2]), [3]);
         removed.write().unwrap();
-        kept.write(&file(&[1, 2])).unwrap();
-        let mut removed = Removed::read(&kept);
+        last_known_good.write(&file(&[1, 2])).unwrap();
+        let mut removed = Removed::read(&last_known_good);
         assert_eq!(after(&mut removed, &[1]), [3, 2]);
         removed.write().unwrap();
         assert_eq!(after(&mut removed, &[1, 3]), [2]);
@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn list_counts_although_it_cannot_be_written() {
-        let kept = Kept::of(Path::new("t.toml"), Some(Path::new("/dev/null")));
-        let mut removed = Removed::read(&kept);
+        let last_known_good = LastKnownGood::of(Path::new("t.toml"), Some(Path::new("/dev/null")));
+        let mut removed = Removed::read(&last_known_good);
         assert!(after(&mut removed, &[1, 2]).is_empty());
         for _ in 0..2 {
             assert_eq!(after(&mut removed, &[1]), [2]);

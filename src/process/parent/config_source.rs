@@ -1,0 +1,96 @@
+//! Where the configuration comes from: the file, or the last known good copy while the file is invalid.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use tracing::{error, info};
+
+use super::loaded_config::LoadedConfig;
+use super::state_dir::last_known_good::LastKnownGood;
+use super::watch::Watch;
+use crate::config;
+use crate::process::error::Error;
+
+pub(super) struct ConfigSource {
+    path: PathBuf,
+    last_known_good: LastKnownGood,
+    /// Present with `--watch`.
+    watch: Option<Watch>,
+    /// The text of the file at the last poll, while the copy stands in for it.
+    polled: Option<String>,
+}
+
+impl ConfigSource {
+    /// `watch` tells where the key files are, if changes are to be noticed.
+    pub(super) fn new(
+        path: PathBuf,
+        last_known_good: LastKnownGood,
+        watch: Option<config::Environment>,
+    ) -> Self {
+        let watch = watch.map(|environment| Watch::new(path.clone(), environment));
+        Self { path, last_known_good, watch, polled: None }
+    }
+
+    pub(super) fn last_known_good(&self) -> &LastKnownGood {
+        &self.last_known_good
+    }
+
+    /// Reads the file.
+    pub(super) fn read(&mut self) -> Result<LoadedConfig, Error> {
+        self.watch.iter_mut().for_each(Watch::reset);
+        Ok(LoadedConfig::parse(config::read(&self.path)?, &self.path)?)
+    }
+
+    /// Returns true if the file or a key file has changed since [`Self::read`]. Always false without `--watch`.
+    pub(super) fn has_changed(&mut self) -> bool {
+        self.watch.as_mut().is_some_and(Watch::has_changed)
+    }
+
+    /// Returns the last known good configuration, if there is one and the file has caused this error.
+    pub(super) fn fallback(&mut self, error: &Error) -> Option<LoadedConfig> {
+        let text = self.last_known_good.read().filter(|_| error.is_of_file())?;
+        let loaded = LoadedConfig::parse(text, &self.path).ok()?;
+        error!("{error}");
+        let fault = if error.takes_right() { "needs more rights" } else { "has errors" };
+        let mut problem = format!(
+            "{} {fault}; hushwire runs with the last configuration that worked, {}",
+            self.path.display(),
+            self.last_known_good.path().display()
+        );
+        // A machine may have been removed from the file since.
+        let current = config::read(&self.path).unwrap_or_default();
+        let revoked = loaded.for_all().keys_missing_in(&current);
+        match revoked.len() {
+            0 => {}
+            1 => problem += ", without a public key that is not in the file",
+            count => problem += &format!(", without {count} public keys that are not in the file"),
+        }
+        error!("{problem}; repair this, then `hushwire reload`");
+        self.polled = Some(current);
+        Some(loaded.into_fallback(problem, revoked))
+    }
+
+    /// Returns the file if it is valid, and unchanged since the last call: an editor may not have finished writing.
+    pub(super) fn poll_repaired(&mut self) -> Option<LoadedConfig> {
+        let text = config::read(&self.path).ok()?;
+        let is_stable = self.polled.replace(text.clone()).as_ref() == Some(&text);
+        LoadedConfig::parse(text, &self.path).ok().filter(|_| is_stable)
+    }
+
+    /// Saves a configuration as the last known good one. Returns the problem if the operator must act.
+    pub(super) fn save(&self, loaded: &LoadedConfig) -> Option<String> {
+        let error = self.last_known_good.write(loaded.text()).err()?;
+        let path = self.last_known_good.path();
+        let problem = format!("cannot copy the configuration to {}: {error}", path.display());
+        let fix = match (error.kind(), path.exists()) {
+            (_, true) => "delete that file, or a start with a faulty file will use it",
+            // A container without a volume for the copy.
+            (ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied, false) => {
+                info!("{problem}; a start with a faulty file will fail");
+                return None;
+            }
+            _ => "free some space, or a start with a faulty file will fail",
+        };
+        Some(format!("{problem}; {fix}"))
+    }
+}

@@ -1,0 +1,76 @@
+//! Derives the declared overlay from a configuration and the other interfaces of the host.
+
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+
+use crate::config::{Config, Mtu, Peer, Rule, UsedAddress};
+use crate::overlay::{self, Overlay};
+use crate::sys::tun::Tun;
+
+/// The MTU before the paths to the peers are known. It fits a path of 1500 bytes over IPv6.
+const INITIAL_MTU: u16 = 1420;
+
+/// Returns the overlay of a configuration. `mtu` is that of the paths to the peers, if it is known.
+pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
+    Overlay {
+        interface: config.interface.name.clone(),
+        mtu: match config.interface.mtu {
+            Mtu::Fixed(mtu) => mtu,
+            Mtu::Auto => mtu.unwrap_or(INITIAL_MTU),
+        },
+        addresses: config.interface.address.iter().copied().collect(),
+        routes: routes(config).collect(),
+        closed: BTreeSet::new(),
+        behind: config.interface.behind.iter().copied().collect(),
+        networks: {
+            let behind = config.interface.behind.iter().copied();
+            behind.chain(config.peers.iter().flat_map(Peer::networks)).collect()
+        },
+        gossip_ports: config.gossip.ports.clone(),
+        allow: config.filter.clone(),
+        exceptions: exceptions(config),
+    }
+}
+
+/// Returns the routes of a configuration, except to networks in which another interface has an address.
+///
+/// Such a route would cut the host off from that network. A host route cuts off nothing else, and always stays.
+pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
+    let foreign = foreign_addresses(&config.interface.name, tun, |_, _| true);
+    let is_usable = |route: &IpNet| {
+        route.prefix_len() == route.max_prefix_len()
+            || !foreign.iter().any(|(address, _)| route.contains(address))
+    };
+    routes(config).filter(is_usable).collect()
+}
+
+/// Returns the addresses of the interfaces that `include` selects by name and group, except our own.
+pub(super) fn foreign_addresses(
+    interface: &str,
+    tun: Option<&Tun>,
+    include: impl Fn(&str, u32) -> bool,
+) -> Vec<UsedAddress> {
+    // Another program may have renamed our interface.
+    let current = tun.and_then(|tun| Tun::present_name(tun).ok());
+    overlay::addresses_of_others(|other, group| {
+        other == interface || Some(other) == current.as_deref() || !include(other, group)
+    })
+}
+
+fn routes(config: &Config) -> impl Iterator<Item = IpNet> {
+    config.peers.iter().flat_map(|peer| &peer.allowed_ips).map(IpNet::trunc)
+}
+
+/// Returns the addresses of peers with rules of their own, grouped by those rules.
+fn exceptions(config: &Config) -> Vec<(BTreeSet<IpNet>, Vec<Rule>)> {
+    let mut exceptions: Vec<(BTreeSet<IpNet>, Vec<Rule>)> = Vec::new();
+    for peer in &config.peers {
+        let Some(allow) = &peer.allow else { continue };
+        match exceptions.iter_mut().find(|(_, rules)| rules == allow) {
+            Some((networks, _)) => networks.extend(&peer.allowed_ips),
+            None => exceptions.push((peer.allowed_ips.iter().copied().collect(), allow.clone())),
+        }
+    }
+    exceptions
+}

@@ -1,0 +1,91 @@
+//! A valid configuration as the parent has read it: for all machines, and without keys.
+
+use std::cell::OnceCell;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::Path;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use crate::config::strict::Strict;
+use crate::config::{self, Config, Errors, Revoked};
+use crate::process::clock;
+
+/// One reading of the configuration. A worker that replaces a crashed one gets the same instance.
+pub(super) struct LoadedConfig {
+    text: String,
+    config: Config,
+    strict: Strict,
+    /// Why the file is not in use, if this is the last known good configuration.
+    problem: Option<String>,
+    /// Public keys that the file no longer has. No peer may use them.
+    revoked: Revoked,
+    /// The changes of `wg set` since this was read, for the next worker. The parent does not read the file.
+    settings: OnceCell<OwnedFd>,
+    hash: u64,
+    /// The Unix time at which it was read.
+    loaded_at: f64,
+}
+
+impl LoadedConfig {
+    /// Parses the text of the file at `path`.
+    ///
+    /// # Errors
+    /// All errors, except those of keys.
+    pub(super) fn parse(text: String, path: &Path) -> Result<Self, Errors> {
+        let (config, config::Additions { strict, .. }) = config::parse_with_additions(&text, path)?;
+        let (revoked, settings, loaded_at) = (Revoked::new(), OnceCell::new(), clock::unix_time());
+        let hash = config::hash(&text);
+        Ok(Self { text, config, strict, problem: None, revoked, settings, hash, loaded_at })
+    }
+
+    /// Marks this as the stand-in for an unusable file.
+    pub(super) fn into_fallback(self, problem: String, revoked: Revoked) -> Self {
+        Self { problem: Some(problem), revoked, ..self }
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub(super) fn strict(&self) -> &Strict {
+        &self.strict
+    }
+
+    /// Returns why the file is not in use, if this stands in for it.
+    pub(super) fn problem(&self) -> Option<&str> {
+        self.problem.as_deref()
+    }
+
+    pub(super) fn revoked(&self) -> &Revoked {
+        &self.revoked
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        self.hash
+    }
+
+    pub(super) fn loaded_at(&self) -> f64 {
+        self.loaded_at
+    }
+
+    /// Returns the memory file for the changes of `wg set`.
+    pub(super) fn settings(&self) -> io::Result<BorrowedFd<'_>> {
+        if self.settings.get().is_none() {
+            let _ = self.settings.set(memfd_create("settings", MemfdFlags::CLOEXEC)?);
+        }
+        self.settings.get().map(AsFd::as_fd).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    /// Returns the configuration for all machines, including revoked ones.
+    pub(super) fn for_all(&self) -> &Config {
+        &self.config
+    }
+
+    /// Returns the configuration of the machine with this `[[peer]]` block.
+    pub(super) fn for_block(&self, block: Option<usize>) -> Config {
+        let mut config = self.config.clone().for_block(block);
+        config.revoke(&self.revoked, None);
+        config
+    }
+}

@@ -1,0 +1,198 @@
+//! The overlay in service: its reconciler, the container that has the interface, and the state after the last pass.
+
+use std::collections::BTreeSet;
+use std::os::fd::AsFd;
+
+use ipnet::IpNet;
+use tracing::{info, warn};
+
+use super::child::Child;
+use super::container;
+use super::overlay_status::OverlayStatus;
+use super::service::Service;
+use crate::container::driver::Endpoint;
+use crate::overlay::{self, Confined, NetnsTarget, Overlay, Reconciler, State};
+use crate::process::channel::ToWorker;
+use crate::process::error::Error;
+use crate::process::join;
+use crate::sys::tun::Tun;
+
+/// An overlay to put into service.
+pub(super) struct Declaration {
+    pub(super) overlay: Overlay,
+    pub(super) target: NetnsTarget,
+    /// The container that has the interface, with Docker's network driver.
+    pub(super) container: Option<Endpoint>,
+}
+
+/// The result of one reconciliation.
+pub(super) struct Pass {
+    /// The number of parts that another program had changed.
+    pub(super) corrections: u64,
+    pub(super) has_come_up: bool,
+    /// Why the overlay is down. It has been logged.
+    pub(super) error: Option<overlay::Error>,
+}
+
+pub(super) struct ManagedOverlay {
+    reconciler: Reconciler,
+    container: Option<Endpoint>,
+    status: OverlayStatus,
+}
+
+impl ManagedOverlay {
+    /// `tun` is the interface of a previous hushwire.
+    pub(super) fn new(
+        Declaration { overlay, target, container }: Declaration,
+        tun: Option<Tun>,
+    ) -> Self {
+        let reconciler = Reconciler::new(overlay, target, tun);
+        Self { reconciler, container, status: OverlayStatus::default() }
+    }
+
+    pub(super) fn reconciler(&self) -> &Reconciler {
+        &self.reconciler
+    }
+
+    pub(super) fn container(&self) -> Option<&Endpoint> {
+        self.container.as_ref()
+    }
+
+    pub(super) fn status(&self) -> &OverlayStatus {
+        &self.status
+    }
+
+    /// Corrects the host where it differs from the declaration, and passes a new TUN on.
+    pub(super) fn reconcile(&mut self, service: &Service, worker: Option<&Child>) -> Pass {
+        let mut state = self.reconciler.apply();
+        if let State::Down(overlay::Error::Namespace { error, .. }) = &state
+            && self.container.is_some()
+            && matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL))
+        {
+            // The container exited while hushwire was not running, so Docker could not report it.
+            self.set_container(None);
+            state = self.reconciler.apply();
+        }
+        if self.reconciler.has_new_tun() {
+            match self.reconciler.tun() {
+                Some(tun) => {
+                    service.store("tun", tun);
+                    if let Some(worker) = worker {
+                        worker.send(&ToWorker::Tun, &[tun.as_fd()]);
+                    }
+                }
+                None => service.remove_stored("tun"),
+            }
+        }
+        for part in self.reconciler.corrected() {
+            warn!("another program had changed {part}: corrected");
+        }
+        Pass {
+            corrections: self.reconciler.corrected().len() as u64,
+            has_come_up: self.update_status(&state),
+            error: if let State::Down(error) = state { Some(error) } else { None },
+        }
+    }
+
+    /// Logs a change of the state. Returns true if the overlay has come up.
+    fn update_status(&mut self, state: &State) -> bool {
+        let before =
+            std::mem::replace(&mut self.status, OverlayStatus::of(state, &self.reconciler));
+        let OverlayStatus { is_up, detail, .. } = &self.status;
+        let has_come_up = *is_up && !before.is_up;
+        if has_come_up {
+            let Overlay { interface, addresses, mtu, .. } = self.reconciler.overlay();
+            info!(interface, address = %join(addresses), mtu, "overlay up");
+            if let Some(Err(error)) = self.container.as_ref().map(container::remember) {
+                warn!(%error, "cannot remember the container: restart it after hushwire restarts");
+            }
+        } else if *detail != before.detail {
+            match state {
+                State::Down(_) | State::Waiting(Some(_)) => warn!("{detail}"),
+                _ => info!("{detail}"),
+            }
+        }
+        has_come_up
+    }
+
+    /// Switches to another overlay, and runs `commit` as the last step. After an error, the current one stays declared.
+    ///
+    /// An interface with a new name comes up beside the old one, whose reconciler is returned for removal.
+    ///
+    /// # Errors
+    /// That of `commit`; or, in a reload, the new overlay cannot come up although the current one can.
+    pub(super) fn change(
+        &mut self,
+        Declaration { overlay: wanted, target, container }: Declaration,
+        is_reload: bool,
+        commit: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<Option<Reconciler>, Error> {
+        let must_work = is_reload && !matches!(self.reconciler.apply(), State::Down(_));
+        let commit = |state| match state {
+            State::Down(error) if must_work => Err(Error::Overlay(error)),
+            _ => commit(),
+        };
+        let before = self.reconciler.overlay().clone();
+        let replaced = if before.interface == wanted.interface {
+            let target_before = self.reconciler.place().clone();
+            self.reconciler.declare(wanted, target);
+            commit(self.reconciler.apply())
+                .inspect_err(|_| self.reconciler.declare(before, target_before))?;
+            None
+        } else {
+            // Create the interface first: its name may be taken, and the firewall would interrupt the current overlay.
+            let tun = match overlay::make_bare(&wanted.interface, wanted.mtu) {
+                Err(error) if must_work => return Err(Error::Overlay(error)),
+                created => created.ok(),
+            };
+            let mut next = Reconciler::new(wanted, target, tun);
+            commit(next.apply()).inspect_err(|_| next.remove())?;
+            self.status = OverlayStatus::default();
+            Some(std::mem::replace(&mut self.reconciler, next))
+        };
+        self.container = container;
+        Ok(replaced)
+    }
+
+    /// Declares the interface for a container that Docker is starting, or its removal.
+    pub(super) fn set_container(&mut self, container: Option<Endpoint>) {
+        self.reconciler.set_place(match &container {
+            Some(container) => NetnsTarget::Docker {
+                sandbox: container::namespace(container),
+                routes: {
+                    let all = self.reconciler.overlay().routes.iter().copied();
+                    all.filter(|it| container.has_ipv6 || it.addr().is_ipv4()).collect()
+                },
+            },
+            None => NetnsTarget::Nowhere,
+        });
+        self.container = container;
+        if self.container.is_none() {
+            container::forget();
+        }
+    }
+
+    pub(super) fn set_target(&mut self, target: NetnsTarget) {
+        self.reconciler.declare(self.reconciler.overlay().clone(), target);
+    }
+
+    pub(super) fn set_routes(&mut self, routes: BTreeSet<IpNet>) {
+        let current = self.reconciler.overlay();
+        if current.routes != routes {
+            let target = self.reconciler.place().clone();
+            self.reconciler.declare(Overlay { routes, ..current.clone() }, target);
+        }
+    }
+
+    pub(super) fn set_blocked(&mut self, prefixes: BTreeSet<IpNet>) {
+        self.reconciler.close(prefixes);
+    }
+
+    pub(super) fn set_mtu(&mut self, mtu: u16) {
+        self.reconciler.set_mtu(mtu);
+    }
+
+    pub(super) fn set_strict(&mut self, is_strict: bool, confined: Confined) {
+        self.reconciler.confine(is_strict, confined);
+    }
+}

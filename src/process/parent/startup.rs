@@ -1,0 +1,188 @@
+//! Starts workers, and tracks each until it has read its keys: timeouts, retries and the restart rate.
+
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::time::Instant;
+use tracing::{error, warn};
+
+use super::child::Child;
+use super::loaded_config::LoadedConfig;
+use super::service::Service;
+use crate::process::error::Error;
+
+/// Time for a new worker to read its keys. The service manager waits for 10 s.
+const START_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a first start waits for a port or socket in use. With the first and last attempt, it stays below 10 s.
+const IN_USE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Minimum interval between replacements of crashed workers.
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a sidecar retries a failed start.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// One attempt to put a configuration into service.
+#[derive(Clone)]
+pub(super) struct Attempt {
+    pub(super) loaded: Rc<LoadedConfig>,
+    /// True if nobody has requested it: it tests whether an invalid file was repaired.
+    pub(super) is_speculative: bool,
+}
+
+impl From<Rc<LoadedConfig>> for Attempt {
+    fn from(loaded: Rc<LoadedConfig>) -> Self {
+        Self { loaded, is_speculative: false }
+    }
+}
+
+/// A worker that is reading its keys.
+struct Starting {
+    worker: Child,
+    attempt: Attempt,
+    /// The errors that it has found in the configuration.
+    refusal: Option<String>,
+}
+
+pub(super) struct Startup {
+    config_path: PathBuf,
+    log_level: Option<String>,
+    /// The last endpoints of the peers, for the next worker. The parent does not read the file.
+    endpoints: OwnedFd,
+    starting: Option<Starting>,
+    /// A first start that waits because another process has its port or socket.
+    delayed: Option<Attempt>,
+    delayed_since: Option<Instant>,
+    last_restart: Option<Instant>,
+    /// Why a sidecar cannot start, as last logged, and when to retry.
+    failure: Option<(String, Instant)>,
+}
+
+impl Startup {
+    pub(super) fn new(
+        config_path: PathBuf,
+        log_level: Option<String>,
+        service: &mut Service,
+    ) -> Result<Self, Error> {
+        let endpoints = match service.take_stored("endpoints") {
+            Some(endpoints) => endpoints,
+            None => memfd_create("endpoints", MemfdFlags::CLOEXEC)
+                .map_err(|error| Error::Start("a memory file", error.into()))?,
+        };
+        service.store("endpoints", &endpoints);
+        let (starting, delayed, delayed_since, last_restart, failure) = Default::default();
+        Ok(Self {
+            config_path,
+            log_level,
+            endpoints,
+            starting,
+            delayed,
+            delayed_since,
+            last_restart,
+            failure,
+        })
+    }
+
+    /// Starts a worker, in place of one that is still starting.
+    pub(super) fn spawn(&mut self, attempt: Attempt) -> Result<(), Error> {
+        self.delayed = None;
+        let log_level = self.log_level.as_deref();
+        let started = Child::start(&self.config_path, &attempt.loaded, &self.endpoints, log_level);
+        let worker = started.map_err(|error| Error::Start("the worker", error))?;
+        self.starting = Some(Starting { worker, attempt, refusal: None });
+        Ok(())
+    }
+
+    /// Replaces a crashed worker, unless the last restart is too recent. Returns true if it has started one.
+    pub(super) fn respawn(&mut self, loaded: &Rc<LoadedConfig>) -> Result<bool, Error> {
+        if self.is_busy() || self.last_restart.is_some_and(|it| it.elapsed() < RESTART_INTERVAL) {
+            return Ok(false);
+        }
+        self.last_restart = Some(Instant::now());
+        self.spawn(loaded.clone().into()).map(|()| true)
+    }
+
+    /// Returns the worker that is starting.
+    pub(super) fn worker(&self) -> Option<&Child> {
+        self.starting.as_ref().map(|starting| &starting.worker)
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.starting.is_some()
+    }
+
+    /// Kills the worker that is starting.
+    pub(super) fn cancel(&mut self) {
+        self.starting = None;
+    }
+
+    /// Adds time to the silence of the worker that is starting. Returns true if it has timed out.
+    pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
+        self.starting.as_mut().is_some_and(|starting| {
+            starting.worker.add_silence(elapsed);
+            starting.worker.is_silent_for(START_TIMEOUT)
+        })
+    }
+
+    /// Records the errors that the worker reports before it exits.
+    pub(super) fn set_refusal(&mut self, errors: String) {
+        if let Some(starting) = &mut self.starting {
+            starting.refusal = Some(errors);
+        }
+    }
+
+    /// Hands out the worker, which has read its keys.
+    pub(super) fn take_ready(&mut self) -> Option<(Child, Attempt)> {
+        self.starting.take().map(|starting| (starting.worker, starting.attempt))
+    }
+
+    /// Reaps the worker, which has exited or timed out, and returns the reason.
+    pub(super) async fn take_failed(&mut self) -> Option<(Error, Attempt)> {
+        let Starting { mut worker, attempt, refusal } = self.starting.take()?;
+        let error = match refusal {
+            Some(errors) => Error::Refused(errors),
+            None if worker.is_silent_for(START_TIMEOUT) => Error::Silent(START_TIMEOUT),
+            None => Error::Worker(worker.reap().await),
+        };
+        Some((error, attempt))
+    }
+
+    /// Schedules another try if a port or socket is in use, as by a hushwire that is exiting. Returns false otherwise.
+    pub(super) fn delay(&mut self, attempt: &Attempt, error: &Error) -> bool {
+        if !error.is_in_use() {
+            return false;
+        }
+        let since = *self.delayed_since.get_or_insert_with(|| {
+            warn!("{error}");
+            warn!("trying again for {} s", IN_USE_TIMEOUT.as_secs());
+            Instant::now()
+        });
+        self.delayed = (since.elapsed() < IN_USE_TIMEOUT).then(|| attempt.clone());
+        self.delayed.is_some()
+    }
+
+    /// Repeats a start that [`Self::delay`] has scheduled.
+    pub(super) fn spawn_delayed(&mut self) -> Result<(), Error> {
+        self.delayed.take().map_or(Ok(()), |attempt| self.spawn(attempt))
+    }
+
+    /// Records why a sidecar cannot start, and logs it if it is new.
+    pub(super) fn wait_for_fix(&mut self, error: &Error) {
+        let text = error.to_string();
+        if self.failure.as_ref().is_none_or(|(logged, _)| *logged != text) {
+            error!("cannot start, waiting for a fix:\n{text}");
+        }
+        self.failure = Some((text, Instant::now() + RETRY_INTERVAL));
+    }
+
+    /// Returns true if a sidecar should retry its start.
+    pub(super) fn is_retry_due(&self) -> bool {
+        self.failure.as_ref().is_some_and(|(_, due)| *due <= Instant::now())
+    }
+
+    /// Forgets the failure of a sidecar, once a worker serves.
+    pub(super) fn clear_failure(&mut self) {
+        self.failure = None;
+    }
+}

@@ -1,0 +1,216 @@
+//! Checks what the modules of `src/` import: the privilege boundary and the layers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+/// What the privileged parent may use. None of it reads a key, or bytes from a peer or a client.
+///
+/// An entry that ends in `::` allows a whole module. Before you add one, check what its code reads.
+const PARENT_MAY_USE: &str = "
+    process::parent:: process::channel:: process::clock:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
+    process::resolver::{LIMIT, Question} overlay:: health::status::
+    config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
+    config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::netns:: config::strict::
+    alertmanager::membership:: alertmanager::strict:: health::history::slots::{LIFE, REPLACED, STOPPED, write}
+    container::driver::{Endpoint, SANDBOXES, listen, listen_for_manager, refuse} container::engine::{Absent, has_ended, not_running}
+    control::metrics::listen control::uapi::{BindError, SocketFile, listen_for}
+    sys::{end_with_starter, readable} sys::file:: sys::inherit:: sys::namespace:: sys::netlink:: sys::notify:: sys::sandbox::
+    sys::tcp::{change_fwmark, listen, open} sys::tun::Tun sys::udp::{Family, Paths, Udp}";
+
+/// The parent owns sockets and the TUN, and passes them on unread.
+const PARENT_MUST_NOT_NAME: &str =
+    "Read accept incoming peek read_exact read_to_end recv_from recvmsg";
+
+#[test]
+fn parent_reads_no_key_and_no_outside_input() {
+    let modules = modules();
+    let parent: Vec<_> =
+        modules.iter().filter(|it| is_within(&it.path, "process::parent")).collect();
+    assert!(parent.len() > 10, "only {} files found", parent.len());
+    for module in parent {
+        assert_eq!(breaches(module), [""; 0], "in {}", module.path);
+    }
+}
+
+#[test]
+fn breach_of_the_privilege_boundary_is_found() {
+    for (code, expected) in [
+        ("use crate::config; fn f() { config::load(p, e); }", "config::load"),
+        ("use crate::config::{self as c}; fn f() { c::parse(t, p, e); }", "config::parse"),
+        ("use crate::{config::{Config, load}};", "config::load"),
+        ("use crate::config::*;", "config::*"),
+        ("fn f() { super::super::worker::run(); }", "process::worker::run"),
+        ("#[cfg(test)] const A: u8 = 0; fn f(_: crate::tunnel::Device) {}", "tunnel::Device"),
+        ("fn f() { self.control.accept(); }", "accept"),
+        ("fn f() { tun.recv(&mut buffer); }", "recv"),
+    ] {
+        assert_eq!(
+            breaches(&Module::parse("process::parent::x".into(), code)),
+            [expected],
+            "{code}"
+        );
+    }
+}
+
+/// The map in lib.rs lists the top-level modules from the highest layer to the lowest.
+#[test]
+fn module_imports_only_those_below_it_in_the_map() {
+    let lib = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/lib.rs")).unwrap();
+    let items = lib.lines().filter(|line| line.starts_with("//! - "));
+    let layers: Vec<_> =
+        items.filter_map(|line| line.split_once("[`")?.1.split('`').next()).collect();
+    // A path of version 0.3 has no layer, and fails too.
+    let layer = |path: &str| {
+        layers
+            .iter()
+            .position(|it| is_within(path, it))
+            .unwrap_or_else(|| panic!("{path} is not in the map"))
+    };
+    for module in modules().iter().filter(|it| !is_within(&it.path, "compat")) {
+        for used in &module.uses {
+            assert!(layer(used) >= layer(&module.path), "{} uses {used}", module.path);
+        }
+    }
+}
+
+/// Returns what a module of the parent uses although it must not.
+fn breaches(module: &Module) -> Vec<String> {
+    let (mut allowed, tokens) =
+        (Vec::new(), tokenize(&PARENT_MAY_USE.replace(":: ", "::* ").replace("::\n", "::*\n")));
+    let mut rest = &tokens[..];
+    while !rest.is_empty() {
+        rest = use_tree(rest, "", &mut allowed);
+    }
+    let is_allowed = |used: &str| {
+        // Naming a module uses nothing of it yet.
+        allowed
+            .iter()
+            .any(|(it, _)| is_within(used, it.trim_end_matches("::*")) || is_within(it, used))
+    };
+    let paths = module.uses.iter().filter(|used| !is_allowed(used));
+    let words =
+        module.tokens.iter().filter(|it| PARENT_MUST_NOT_NAME.split(' ').any(|word| word == *it));
+    // Signals have a `recv` too, without arguments.
+    let receives = module.tokens.windows(3).filter(|it| it[0] == "recv" && it[2] != ")");
+    paths.chain(words).chain(receives.map(|it| &it[0])).cloned().collect()
+}
+
+fn is_within(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+/// One source file, without its comments and tests.
+struct Module {
+    path: String,
+    tokens: Vec<String>,
+    /// The paths within the crate that it names, from the crate's root.
+    uses: BTreeSet<String>,
+}
+
+impl Module {
+    fn parse(path: String, text: &str) -> Self {
+        let code = text.split("mod tests {").next().unwrap();
+        let lines: Vec<_> =
+            code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+        let tokens = tokenize(&lines.join("\n"));
+        let (mut names, mut uses) = (BTreeMap::new(), BTreeSet::new());
+        names.insert("crate".to_owned(), String::new());
+        names.insert("super".to_owned(), format!("{path}::super"));
+        let mut rest = &tokens[..];
+        while let [first, second, ..] = rest {
+            let mut found = Vec::new();
+            let is_import = first == "use";
+            rest = match (is_import, second == "::") {
+                (true, _) => use_tree(&rest[1..], "", &mut found),
+                (_, true) => use_tree(rest, "", &mut found),
+                _ => &rest[1..],
+            };
+            for (written, name) in found {
+                let (head, tail) = written.split_once("::").unwrap_or((&written, ""));
+                let Some(base) = names.get(head) else { continue };
+                let full = normalize(&format!("{base}::{tail}"));
+                if is_import {
+                    names.insert(name, full.clone());
+                }
+                uses.insert(full);
+            }
+        }
+        Self { path, tokens, uses }
+    }
+}
+
+fn modules() -> Vec<Module> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let (mut pending, mut modules) = (vec![root.clone()], Vec::new());
+    while let Some(file) = pending.pop() {
+        if file.is_dir() {
+            pending.extend(fs::read_dir(file).unwrap().map(|entry| entry.unwrap().path()));
+        } else if let Some(name) =
+            file.strip_prefix(&root).unwrap().to_str().unwrap().strip_suffix(".rs")
+            && !["lib", "main"].contains(&name)
+            && !name.ends_with("/tests")
+        {
+            let path = name.trim_end_matches("/mod").replace('/', "::");
+            modules.push(Module::parse(path, &fs::read_to_string(&file).unwrap()));
+        }
+    }
+    modules
+}
+
+/// Splits code into words, `::` and single characters.
+fn tokenize(code: &str) -> Vec<String> {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let (mut tokens, mut rest) = (Vec::new(), code.trim());
+    while let Some(first) = rest.chars().next() {
+        let length = match first {
+            _ if is_word(first) => rest.find(|c| !is_word(c)).unwrap_or(rest.len()),
+            _ if rest.starts_with("::") => 2,
+            _ => first.len_utf8(),
+        };
+        tokens.push(rest[..length].to_owned());
+        rest = rest[length..].trim_start();
+    }
+    tokens
+}
+
+/// Expands a path or an import such as `a::{b, c as d}` into paths and their local names. Returns the tokens after it.
+fn use_tree<'a>(
+    tokens: &'a [String],
+    prefix: &str,
+    found: &mut Vec<(String, String)>,
+) -> &'a [String] {
+    let [word, rest @ ..] = tokens else { return tokens };
+    let path = [prefix, if word == "self" { "" } else { word }].join("::");
+    let path = path.trim_matches(':');
+    match rest {
+        _ if word == "{" => {
+            let mut rest = rest;
+            while rest.first().is_some_and(|it| it != "}") {
+                rest = if rest[0] == "," { &rest[1..] } else { use_tree(rest, prefix, found) };
+            }
+            rest.get(1..).unwrap_or_default()
+        }
+        [next, rest @ ..] if next == "::" => use_tree(rest, path, found),
+        [next, name, rest @ ..] if next == "as" => {
+            found.push((path.to_owned(), name.clone()));
+            rest
+        }
+        _ => {
+            found.push((path.to_owned(), path.rsplit("::").next().unwrap().to_owned()));
+            rest
+        }
+    }
+}
+
+/// Resolves each `super` in a path.
+fn normalize(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split("::").filter(|part| !part.is_empty()) {
+        match part {
+            "super" => drop(parts.pop()),
+            _ => parts.push(part),
+        }
+    }
+    parts.join("::")
+}
