@@ -11,11 +11,10 @@ use std::path::Path;
 use clap::ValueEnum;
 
 use super::membership::Membership;
+pub(crate) use super::membership::{LISTEN, PEER};
 use crate::sys::file;
 
-pub(crate) const LISTEN: &str = "--cluster.listen-address";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
-pub(crate) const PEER: &str = "--cluster.peer";
 const PEER_NAME: &str = "--cluster.peer-name";
 /// The flags that decide where gossip goes.
 pub(crate) const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];

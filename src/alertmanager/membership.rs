@@ -9,9 +9,11 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::flags::{LISTEN, PEER};
 use crate::config::{self, Config};
 use crate::sys::{self, file};
+
+pub(crate) const LISTEN: &str = "--cluster.listen-address";
+pub(crate) const PEER: &str = "--cluster.peer";
 
 /// Where the Alertmanager of this machine listens, and where its peers do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

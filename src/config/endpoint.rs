@@ -8,12 +8,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU16;
 use std::str::FromStr;
 
-use super::blocks::Block;
 use super::error::ValueError;
 use super::section::Section;
 use super::values::invalid;
 
-const KEY: &str = "endpoint";
+pub(super) const KEY: &str = "endpoint";
 /// The most endpoints of one machine. All of them are tried before Alertmanager misses a member.
 const MOST: usize = 8;
 const ALLOWED: &str = "a name, or an address that other machines can reach, with a port: \
@@ -162,61 +161,6 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
         !endpoint.is_unset()
     });
     endpoints
-}
-
-/// Returns true if versions 0.1 and 0.2 refuse the endpoints of a block.
-pub(super) fn is_new(block: &Block<'_>) -> bool {
-    // A value in a list has a place of its own.
-    let is_in_list = |at: usize| block.section.place(KEY) != Some(at);
-    let is_new = |(at, it): &(usize, PeerEndpoint)| is_in_list(*at) || it.protocol == Protocol::Tcp;
-    block.endpoints.len() > 1 || block.endpoints.iter().any(is_new)
-}
-
-/// Warns of machines with the same endpoint: only one of them can be reached there. It may have replaced the other.
-pub(super) fn compare(blocks: &[Block<'_>]) {
-    for (index, block) in blocks.iter().enumerate() {
-        for (at, endpoint) in &block.endpoints {
-            let has_it = |other: &&Block<'_>| other.endpoints.iter().any(|(_, it)| it == endpoint);
-            if let Some(other) = blocks.iter().take(index).find(has_it) {
-                let warning = ValueError::new(format!("same as that of {other}"));
-                let hint = "machines behind one address need different ports";
-                block.section.warn_at(*at, KEY, warning.hint(hint));
-            }
-        }
-    }
-}
-
-/// Warns of endpoints at which this machine and its peers cannot reach each other. `listen_port` is 0 if the file has none.
-pub(super) fn compare_with_own(blocks: &[Block<'_>], own: usize, listen_port: u16) {
-    let Some(block) = blocks.get(own) else { return };
-    let mut by_udp = block.endpoints.iter().filter(|(_, it)| it.protocol == Protocol::Udp);
-    let port = match by_udp.clone().next() {
-        Some((_, first)) if listen_port == 0 => first.port,
-        _ => listen_port,
-    };
-    if let Some((at, PeerEndpoint { port: other, .. })) = by_udp.find(|(_, it)| it.port != port) {
-        let warning = match listen_port {
-            0 => ValueError::new(format!(
-                "peers send to port {other}, but this machine receives on {port}, the first port"
-            ))
-            .hint("give all of them one port, unless a router forwards one to the other"),
-            _ => ValueError::new(format!(
-                "peers send to port {other}, but this machine has listen_port = {port}"
-            ))
-            .hint("remove listen_port, unless a router forwards one port to the other"),
-        };
-        block.section.warn_at(*at, KEY, warning);
-    }
-    if block.endpoints.is_empty() {
-        let others = blocks.iter().enumerate().filter(|(at, _)| *at != own);
-        for (_, other) in others.filter(|(_, other)| other.endpoints.is_empty()) {
-            let problem =
-                format!("{other} has none, and neither has this machine, so they cannot connect");
-            let hint =
-                "give one of them an endpoint: a port that its router forwards, or an IPv6 address";
-            other.section.warn(KEY, ValueError::new(problem).hint(hint));
-        }
-    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
 use super::strict::Strict;
 use super::syntax::document;
-use super::{Additions, Config, Environment, Interface, Keys, Mtu, Rule, endpoint, text, values};
+use super::{Additions, Config, Environment, Interface, Keys, Mtu, Rule, text, values};
 use crate::sys::file;
 use crate::tunnel::{Gossip, PublicKey};
 
@@ -176,7 +176,7 @@ fn read_document(
     }
 
     if let Some(own) = own {
-        endpoint::compare_with_own(&blocks, own, interface.listen_port);
+        blocks::compare_with_own_endpoints(&blocks, own, interface.listen_port);
     }
 
     let peers = blocks.iter().map(Block::peer).collect::<Option<_>>()?;
@@ -185,7 +185,7 @@ fn read_document(
         path,
         interface,
         peers,
-        has_new_endpoints: blocks.iter().any(endpoint::is_new),
+        has_new_endpoints: blocks.iter().any(blocks::has_new_endpoints),
         gossip,
         filter,
         network,

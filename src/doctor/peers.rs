@@ -19,7 +19,7 @@ use crate::control::uapi::fetch_status;
 use crate::health::cause::{Cause, Context};
 use crate::health::cluster::GossipPort;
 use crate::health::status::{PeerStatus, Status};
-use crate::overlay::routing::foreign;
+use crate::overlay::foreign;
 use crate::text::wrap::duration;
 use crate::tunnel::Trouble;
 

@@ -7,16 +7,17 @@
 mod device;
 mod error;
 mod firewall;
+pub mod foreign;
 mod interface;
 mod reconciler;
-pub mod routing;
+mod routing;
 
 // Paths of version 0.3.
 #[doc(hidden)]
 pub use {
     self::NetnsTarget as Place,
     crate::sys::{namespace, netlink},
-    routing::foreign as others,
+    foreign as others,
 };
 
 use std::collections::BTreeSet;
@@ -33,8 +34,8 @@ pub use firewall::tables::{
     remove_legacy,
 };
 pub use firewall::{ALL_TABLES, table_name};
+pub use foreign::{addresses_of_others, is_hushwires};
 pub use reconciler::Reconciler;
-pub use routing::foreign::{addresses_of_others, is_hushwires};
 
 use crate::config::Rule;
 use crate::sys::namespace::Process;

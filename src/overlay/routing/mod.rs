@@ -1,6 +1,5 @@
-//! Keeps other software on the host from diverting overlay traffic: policy rules, IPsec policies, foreign routes.
+//! Keeps other software on the host from diverting overlay traffic: policy rules and IPsec policies.
 
-pub mod foreign;
 pub(super) mod ipsec;
 pub(super) mod legacy;
 pub(super) mod policy_rules;

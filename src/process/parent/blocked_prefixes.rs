@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::state_dir::last_known_good::LastKnownGood;
 use super::state_dir::removed::Removed;
 use crate::config::Config;
-use crate::overlay::routing::foreign;
+use crate::overlay::foreign;
 use crate::process::join;
 use crate::sys::netlink::ChangeMonitor;
 

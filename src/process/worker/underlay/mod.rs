@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tracing::{debug, info};
 
 use crate::config::{Config, Mtu, Protocol};
-use crate::overlay::routing::foreign;
+use crate::overlay::foreign;
 use crate::packets::{Ended, Handle};
 use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::clock::Clock;
