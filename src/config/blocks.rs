@@ -16,7 +16,7 @@ const ALLOWED_IPS: &str =
     "overlay addresses of that machine, such as [\"10.99.0.2/32\", \"fd00::2/128\"]";
 
 /// The most keys of one machine.
-const MOST_KEYS: usize = 2;
+const MAX_KEYS: usize = 2;
 
 const KEEPALIVE: &str = "persistent_keepalive";
 
@@ -43,7 +43,7 @@ impl<'a> Block<'a> {
         section.require("allowed_ips", ALLOWED_IPS);
         let name = section.text("name", values::machine_name);
         let public_keys = section.list("public_key", values::public_key);
-        if public_keys.as_ref().is_some_and(|keys| ![1, MOST_KEYS].contains(&keys.len())) {
+        if public_keys.as_ref().is_some_and(|keys| ![1, MAX_KEYS].contains(&keys.len())) {
             let error = ValueError::new("this list has no key, or too many");
             section.error(
                 "public_key",

@@ -14,7 +14,7 @@ use super::values::invalid;
 
 pub(super) const KEY: &str = "endpoint";
 /// The most endpoints of one machine. All of them are tried before Alertmanager misses a member.
-const MOST: usize = 8;
+const MAX_ENDPOINTS: usize = 8;
 const ALLOWED: &str = "a name, or an address that other machines can reach, with a port: \
     \"alert1.example.org:51820\", \"192.0.2.1:51820\", \"[2001:db8::1]:51820\"";
 const ALLOWED_FOR_TCP: &str = "a name, or an address that other machines can reach, with a TCP port: \
@@ -134,10 +134,10 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
         let error = ValueError::new("this list is empty").allowed(ALLOWED).hint(FOR_NAT);
         section.error(KEY, error);
     }
-    if endpoints.len() > MOST {
+    if endpoints.len() > MAX_ENDPOINTS {
         let error = ValueError::new(format!("this list has {} values", endpoints.len()));
         let hint = "a name may have several addresses, which count as one value here";
-        section.error(KEY, error.allowed(format!("1 to {MOST} endpoints")).hint(hint));
+        section.error(KEY, error.allowed(format!("1 to {MAX_ENDPOINTS} endpoints")).hint(hint));
         return Vec::new();
     }
     let is_list = endpoints.len() > 1;

@@ -30,7 +30,7 @@ impl ValueError {
         self.line("  allowed: ", text.as_ref())
     }
 
-    /// Adds the way to correct the error.
+    /// Adds how to fix the error.
     #[must_use]
     pub fn hint(self, text: impl AsRef<str>) -> Self {
         self.line("  hint:    ", text.as_ref())

@@ -46,7 +46,7 @@ pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Er
 /// The file cannot be read.
 pub fn read(path: &Path) -> Result<String, Errors> {
     let report = Report::new(path, "");
-    let bytes = file::read(path, file::MOST).map_err(|error| {
+    let bytes = file::read(path, file::MAX_LEN).map_err(|error| {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
         let hint = is_denied.then(|| hint_to_open(path)).flatten();
         let hint = hint.unwrap_or_else(|| "name the configuration file with --config".to_owned());

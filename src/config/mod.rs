@@ -12,7 +12,7 @@
 //! - `network` proposes the network of the overlay, `members` finds the addresses of the Alertmanagers
 //! - `values` parses single values, `keyfile` reads keys
 //! - `strict` reads whose gossip must stay in the tunnel
-//! - `revoked` finds keys that a faulty file no longer has
+//! - `revoked` finds keys that an invalid file no longer has
 //! - `service` finds files that the systemd service cannot read
 //! - `error` formats the errors
 

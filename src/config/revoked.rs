@@ -1,6 +1,6 @@
-//! Finds the keys that a faulty file no longer has.
+//! Finds the keys that an invalid file no longer has.
 //!
-//! A start with a faulty file uses an older configuration, and a machine that was removed since must not get back in.
+//! A start with an invalid file uses an older configuration, and a machine that was removed since must not get back in.
 
 use std::collections::BTreeSet;
 

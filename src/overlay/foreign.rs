@@ -64,7 +64,7 @@ pub fn have_network(overlay: &[String]) -> bool {
     others.any(|(_, _, addresses)| addresses.iter().any(is_given))
 }
 
-/// Returns true if packets to an address have a way of their own, other than the overlay or a default route.
+/// Returns true if packets to an address have a route of their own, other than the overlay or a default route.
 pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
     let find = || {
         let kernel = Netlink::route()?;
@@ -74,8 +74,8 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
             return Ok(false);
         }
         // A route with several ways has no single interface.
-        let way = way(&kernel, &route);
-        Ok::<_, io::Error>(!way.is_some_and(|(_, its_group)| is_in(its_group, overlay)))
+        let egress = egress_interface(&kernel, &route);
+        Ok::<_, io::Error>(!egress.is_some_and(|(_, its_group)| is_in(its_group, overlay)))
     };
     // Without any route, the kernel answers with an error.
     find().unwrap_or(false)
@@ -85,7 +85,7 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
 pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
     let find = || {
         let kernel = Netlink::route().ok()?;
-        way(&kernel, &route_to(&kernel, address, 0).ok()?)
+        egress_interface(&kernel, &route_to(&kernel, address, 0).ok()?)
     };
     find().is_some_and(|(_, its_group)| is_hushwires(overlay, its_group))
 }
@@ -97,7 +97,7 @@ pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<
         let route = route_to(&kernel, address, 0).ok()?;
         // Byte 7 is the type. Packets to an address of the machine itself do not leave.
         let (name, its_group) =
-            way(&kernel, &route).filter(|_| route.get(7) != Some(&libc::RTN_LOCAL))?;
+            egress_interface(&kernel, &route).filter(|_| route.get(7) != Some(&libc::RTN_LOCAL))?;
         (!is_hushwires(overlay, its_group)).then_some((address, name))
     };
     addresses.filter_map(find).collect()
@@ -112,7 +112,7 @@ fn route_to(kernel: &Netlink, address: IpAddr, flags: u32) -> io::Result<Vec<u8>
 }
 
 /// Returns name and group of a route's interface.
-fn way(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
+fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
     let index = number(route.get(12..)?, libc::RTA_OIF)?;
     let link = [[0; 4], index.to_ne_bytes(), [0; 4], [0; 4]].concat();
     let link = kernel.request(&message(libc::RTM_GETLINK, 0, &[&link])).ok()?.concat();

@@ -28,7 +28,7 @@ const WITHOUT_IPSEC: [u16; 2] = [15, 16];
 const QUEUE: u32 = 4096;
 
 /// Segments in one large packet. Encrypted, they stay just below 64 KiB and are sent with one system call.
-const MOST_SEGMENTS: u32 = 44;
+const MAX_SEGMENTS: u32 = 44;
 
 /// A route, with all that the kernel compares before it deletes one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -283,7 +283,7 @@ impl<'k> Interface<'k> {
             .and_then(|()| self.correct_address_mode())
             .map_err(|error| self.refused("change its settings", error))?;
         // An old kernel keeps its own limit, which costs one more system call per large packet.
-        let _ = self.correct_number(libc::IFLA_GSO_MAX_SEGS, MOST_SEGMENTS);
+        let _ = self.correct_number(libc::IFLA_GSO_MAX_SEGS, MAX_SEGMENTS);
         Ok(())
     }
 

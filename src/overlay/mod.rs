@@ -92,7 +92,7 @@ pub enum NetnsTarget {
     Unknown(Option<String>),
 }
 
-/// Where an overlay stands after a look at the machine.
+/// The state of an overlay after a reconciliation.
 #[derive(Debug)]
 pub enum State {
     /// The machine is as declared.

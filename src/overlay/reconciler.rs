@@ -19,8 +19,8 @@ use crate::sys::namespace::{self, Namespace};
 use crate::sys::netlink::Netlink;
 use crate::sys::tun::Tun;
 
-/// How often one call looks at the interface after a change. Another program may change it as often.
-const MOST_LOOKS: usize = 4;
+/// How often one call checks the interface after a change. Another program may change it as often.
+const MAX_PASSES: usize = 4;
 
 /// Keeps one overlay as declared, and owns its TUN.
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl Reconciler {
     }
 
     fn correct(&mut self) -> Result<State, Error> {
-        for _ in 0..MOST_LOOKS {
+        for _ in 0..MAX_PASSES {
             // Correct the firewall first: it must protect an address before the interface gets it.
             let Self { overlay, tun, own_firewall, .. } = self;
             let netfilter = Netlink::netfilter().map_err(Error::Firewall)?;

@@ -39,7 +39,7 @@ const MTU: u16 = 1420;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Capabilities that `wg` and `ip` commands can need at any time: for a firewall mark and the buffers of new
 /// sockets, for a port below 1024, and to read an interface that was moved to another namespace.
-const KEPT: CapabilitySet =
+const CAPABILITIES: CapabilitySet =
     CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE).union(CapabilitySet::SYS_ADMIN);
 
 /// The name of the device, and parts of it that another program has opened.
@@ -103,7 +103,7 @@ fn adopt<T>(
 fn confine(socket: Option<&SocketFile>) -> Result<Rights, Error> {
     // The file of the socket is removed at the end.
     let directory = socket.and_then(|socket| socket.path().parent()).map(Path::to_owned);
-    sandbox::drop_rights(KEPT).map_err(Error::Sandbox)?;
+    sandbox::drop_rights(CAPABILITIES).map_err(Error::Sandbox)?;
     let files = Files { sockets: directory };
     let landlock = sandbox::confine(&files).map_err(Error::Sandbox)?;
     Ok(Rights::read(landlock, false))

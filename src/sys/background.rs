@@ -96,9 +96,9 @@ impl Background {
     /// Reports success, so that the starter exits with 0. Closes standard input first, and output unless
     /// `keep_output`: a caller that reads the starter's output until its end would wait forever.
     pub fn ready(&mut self, keep_output: bool) {
-        let first_kept = if keep_output { 1 } else { 3 };
+        let first_open = if keep_output { 1 } else { 3 };
         if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
-            for standard in 0..first_kept {
+            for standard in 0..first_open {
                 // SAFETY: both descriptors belong to this process; dup2 takes and returns integers.
                 unsafe { libc::dup2(null.as_raw_fd(), standard) };
             }

@@ -12,35 +12,38 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use zeroize::Zeroizing;
 
 /// The most bytes of a file that hushwire reads. The configuration of 300 machines has 60,000.
-pub const MOST: usize = 1 << 20;
+pub const MAX_LEN: usize = 1 << 20;
+// The name of version 0.3.
+#[doc(hidden)]
+pub use self::MAX_LEN as MOST;
 /// The longest wait for a program that writes to a named pipe.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WRITER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The type of the file system of pipes without a name (`PIPEFS_MAGIC`).
 const PIPES: i128 = 0x5049_5045;
 
-/// Reads a file of at most `most` bytes.
+/// Reads a file of at most `max_len` bytes.
 ///
 /// # Errors
 /// The file is larger, or cannot be read. Nobody writes to a named pipe for 5 s.
-pub fn read(path: &Path, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+pub fn read(path: &Path, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     // Otherwise, opening a pipe waits until another program opens it.
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     // A pipe without a name, as in `--config <(ssh …)`, has a program that will write to it.
     let has_writer =
         rustix::fs::fstatfs(&file).is_ok_and(|found| i128::from(found.f_type) == PIPES);
-    read_stream(Patient(file, (!has_writer).then_some(PATIENCE)), most)
+    read_stream(TimedReader(file, (!has_writer).then_some(WRITER_TIMEOUT)), max_len)
 }
 
-/// Reads a stream of at most `most` bytes to its end.
+/// Reads a stream of at most `max_len` bytes to its end.
 ///
 /// # Errors
 /// The stream is longer, or cannot be read.
-pub fn read_stream(stream: impl Read, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     // With this capacity, the buffer does not grow. Growing would leave a copy of a key in memory.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(most + 1));
-    stream.take(most as u64 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() > most {
-        let limit = if most < MOST { format!("{most} bytes") } else { "1 MiB".to_owned() };
+    let mut bytes = Zeroizing::new(Vec::with_capacity(max_len + 1));
+    stream.take(max_len as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > max_len {
+        let limit = if max_len < MAX_LEN { format!("{max_len} bytes") } else { "1 MiB".to_owned() };
         let error = format!("it is larger than {limit}, the limit for such a file");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, error));
     }
@@ -94,12 +97,12 @@ pub(crate) fn create_readable_directory(directory: &Path) -> io::Result<()> {
 }
 
 /// A non-blocking file, and the longest wait for its next bytes.
-struct Patient(File, Option<Duration>);
+struct TimedReader(File, Option<Duration>);
 
-impl Read for Patient {
+impl Read for TimedReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Self(file, patience) = self;
-        let limit = patience.and_then(|patience| Timespec::try_from(patience).ok());
+        let Self(file, timeout) = self;
+        let limit = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         if poll(&mut [PollFd::new(&file.as_fd(), PollFlags::IN)], limit.as_ref())? == 0 {
             let error = "it is a pipe, and no program writes to it";
             return Err(io::Error::new(io::ErrorKind::TimedOut, error));
@@ -114,9 +117,9 @@ mod tests {
 
     #[test]
     fn endless_file_is_refused_at_its_limit() {
-        let read = |most| read(Path::new("/dev/zero"), most).unwrap_err().to_string();
+        let read = |max_len| read(Path::new("/dev/zero"), max_len).unwrap_err().to_string();
         assert_eq!(read(7), "it is larger than 7 bytes, the limit for such a file");
-        assert_eq!(read(MOST), "it is larger than 1 MiB, the limit for such a file");
+        assert_eq!(read(MAX_LEN), "it is larger than 1 MiB, the limit for such a file");
         assert_eq!(*read_stream(&[1, 2][..], 2).unwrap(), [1, 2]);
         assert!(read_stream(&[1, 2, 3][..], 2).is_err());
     }
@@ -126,10 +129,11 @@ mod tests {
         let (reader, mut writer) = io::pipe().unwrap();
         let reader = std::os::fd::OwnedFd::from(reader);
         let open = || File::from(reader.try_clone().unwrap());
-        let silent = read_stream(Patient(open(), Some(Duration::from_millis(1))), 9).unwrap_err();
+        let silent =
+            read_stream(TimedReader(open(), Some(Duration::from_millis(1))), 9).unwrap_err();
         assert_eq!(silent.to_string(), "it is a pipe, and no program writes to it");
         writer.write_all(b"text").unwrap();
         drop(writer);
-        assert_eq!(*read_stream(Patient(open(), None), 9).unwrap(), *b"text");
+        assert_eq!(*read_stream(TimedReader(open(), None), 9).unwrap(), *b"text");
     }
 }

@@ -16,9 +16,9 @@ use rustix::net::SendFlags;
 use tokio::sync::Notify;
 
 /// The most bytes that wait for a reader.
-const MOST_WAITING: usize = 64 << 10;
+const MAX_BUFFERED: usize = 64 << 10;
 /// The most bytes in one write: a pipe that is ready takes as many without waiting (`PIPE_BUF`).
-const MOST_AT_ONCE: usize = 4096;
+const MAX_WRITE_LEN: usize = 4096;
 /// Interval at which lines that wait are tried again.
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -26,7 +26,7 @@ static LOG: Mutex<Option<Log>> = Mutex::new(None);
 /// Wakes [`keep_writing`] when lines wait.
 static IS_WAITING: Notify = Notify::const_new();
 
-/// Opens the log, before hushwire gives up rights that this can need. A closed standard error gets no log.
+/// Opens the log, before hushwire drops the privileges that this can need. A closed standard error gets no log.
 pub fn start() {
     let stderr = io::stderr().as_fd().try_clone_to_owned();
     *LOG.lock().unwrap_or_else(PoisonError::into_inner) = stderr.ok().map(Log::new);
@@ -94,7 +94,7 @@ impl Log {
 
     fn write_line(&mut self, line: &[u8]) {
         self.write_waiting();
-        let is_full = !self.waiting.is_empty() && self.waiting.len() + line.len() > MOST_WAITING;
+        let is_full = !self.waiting.is_empty() && self.waiting.len() + line.len() > MAX_BUFFERED;
         if is_full || self.lost > 0 {
             self.lost += 1;
             return;
@@ -134,7 +134,7 @@ impl Log {
         if !self.is_ready(Duration::ZERO) {
             return Err(Errno::AGAIN);
         }
-        let bytes = bytes.get(..MOST_AT_ONCE).unwrap_or(bytes);
+        let bytes = bytes.get(..MAX_WRITE_LEN).unwrap_or(bytes);
         rustix::io::write(self.own.as_ref().unwrap_or(&self.stderr), bytes)
     }
 

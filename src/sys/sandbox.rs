@@ -1,4 +1,4 @@
-//! Gives up rights that a process does not need: capabilities, new privileges, core dumps and files.
+//! Drops the privileges that a process does not need: capabilities, new privileges, core dumps and files.
 //!
 //! This cannot be undone. Call it before the first thread starts: most of it applies to the calling thread and
 //! to threads that it starts later.
@@ -74,14 +74,14 @@ pub struct SandboxError {
 
 impl fmt::Display for SandboxError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let cure = if is_out_of_files(&self.error) {
+        let fix = if is_out_of_files(&self.error) {
             MORE_FILES
         } else {
             "allow the system calls capset and prctl"
         };
         write!(
             f,
-            "cannot give up {}: {}; hushwire does not run with rights that it does not need: {cure}",
+            "cannot give up {}: {}; hushwire does not run with rights that it does not need: {fix}",
             self.right, self.error
         )
     }
@@ -126,9 +126,12 @@ fn keep_only(keep: CapabilitySet) -> rustix::io::Result<()> {
             }
         }
     }
-    let kept = before.permitted & keep;
-    let sets =
-        CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() };
+    let retained = before.permitted & keep;
+    let sets = CapabilitySets {
+        effective: retained,
+        permitted: retained,
+        inheritable: CapabilitySet::empty(),
+    };
     thread::set_capabilities(None, sets)
 }
 
@@ -179,8 +182,8 @@ mod tests {
         let test = || {
             let had = thread::capabilities(None).unwrap().permitted;
             drop_rights(CapabilitySet::NET_ADMIN).unwrap();
-            let kept = thread::capabilities(None).unwrap().permitted;
-            assert_eq!(kept, had & CapabilitySet::NET_ADMIN);
+            let retained = thread::capabilities(None).unwrap().permitted;
+            assert_eq!(retained, had & CapabilitySet::NET_ADMIN);
             drop_rights(CapabilitySet::empty()).unwrap();
             assert_eq!(capabilities(), [""; 0]);
             let all = CapabilitySets { effective: had, permitted: had, inheritable: had };

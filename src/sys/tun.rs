@@ -38,7 +38,10 @@ pub struct Tun {
 /// Where a packet begins in the buffer of [`Tun::recv`], with or without a header before it.
 pub const HEADROOM: usize = VnetHeader::LEN;
 /// The most parts of one packet in [`Tun::send`], not counting its header.
-pub const MOST_PARTS: usize = 64;
+pub const MAX_PARTS: usize = 64;
+// The name of version 0.3.
+#[doc(hidden)]
+pub use self::MAX_PARTS as MOST_PARTS;
 
 impl Tun {
     /// Makes a TUN device in the namespace of the calling thread, or takes over a persistent one that is free.
@@ -145,7 +148,7 @@ impl Tun {
 
     /// Writes one packet, or a large one that stands for several, to the local network stack.
     ///
-    /// Its parts are written back to back; those after the first [`MOST_PARTS`] are ignored.
+    /// Its parts are written back to back; those after the first [`MAX_PARTS`] are ignored.
     ///
     /// # Errors
     ///
@@ -162,7 +165,7 @@ impl Tun {
         if parts.len() <= 1 {
             self.write::<2>(header, parts)
         } else {
-            self.write::<{ 1 + MOST_PARTS }>(header, parts)
+            self.write::<{ 1 + MAX_PARTS }>(header, parts)
         }
     }
 

@@ -107,8 +107,8 @@ impl<R: BufRead> Reader<R> {
     /// Returns the first [`MAX_STRING_LEN`] of the bytes up to `end`, and skips the rest.
     pub(super) fn string(&mut self, end: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        let kept_end = end.min(self.position.saturating_add(MAX_STRING_LEN));
-        self.chunks(kept_end, |chunk| bytes.extend(chunk))?;
+        let prefix_end = end.min(self.position.saturating_add(MAX_STRING_LEN));
+        self.chunks(prefix_end, |chunk| bytes.extend(chunk))?;
         self.skip_to(end).map(|()| bytes)
     }
 

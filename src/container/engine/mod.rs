@@ -32,8 +32,8 @@ use crate::sys::{fd_passing, http};
 pub const LIMIT: Duration = Duration::from_secs(2);
 /// The same for [`follow`], because Docker does not answer about a container while it starts it. The start of hushwire waits
 /// for the first answer, and systemd for that start.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Times between two looks for a container that does not run. The first ones are for one that is being restarted.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
+/// Intervals between polls for a container that does not run. The first ones are for one that is being restarted.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(400));
 /// The most characters of an error of Docker that are shown.
 const MESSAGE: usize = 200;
@@ -73,7 +73,7 @@ impl Absent {
     }
 }
 
-/// Returns the reason and the cure for a container that has ended.
+/// Returns the reason and the fix for a container that has ended.
 pub fn not_running(which: &Selector) -> String {
     match which {
         Selector::Name(name) => format!("container {name} is not running; start it"),
@@ -83,7 +83,7 @@ pub fn not_running(which: &Selector) -> String {
     }
 }
 
-/// Returns the reason and the cure for a process that has ended.
+/// Returns the reason and the fix for a process that has ended.
 pub fn has_ended(number: i32) -> String {
     format!("process {number} has ended; name another one in netns, then run `hushwire reload`")
 }
@@ -138,7 +138,7 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
     let (mut last, mut told, mut pause) = (None, None, PAUSES.0);
     let mut is_first = true;
     loop {
-        match find(container, PATIENCE) {
+        match find(container, FOLLOW_TIMEOUT) {
             Ok(process) => {
                 tell(&Ok(process.number()), Some(&process))?;
                 process.wait_for_end()?;

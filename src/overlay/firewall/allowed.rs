@@ -52,11 +52,11 @@ pub fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8]) {
         table.rules_to(members, RETURN);
         table.rule(&[], jump("clear"));
     }
-    let look_at_networks = |table: &mut Table| {
+    let check_networks = |table: &mut Table| {
         table.rules_for(SADDR, networks(), jump("host"));
         table.rules_to(networks(), jump("to_host"));
     };
-    add_chain(table, overlay, "gossip", look_at_networks, |table, rules| {
+    add_chain(table, overlay, "gossip", check_networks, |table, rules| {
         allow(table, rules, overlay);
     });
 }

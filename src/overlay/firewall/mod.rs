@@ -124,7 +124,7 @@ impl Firewall {
         }
         let was_there = self.installed.is_some();
         let is_intact = match nftables::listing(kernel, &self.table) {
-            // Other programs change their tables without a pause. The next call looks again.
+            // Other programs change their tables without a pause. The next call retries.
             Err(error) if was_there && error.kind() == io::ErrorKind::Interrupted => {
                 return Ok(false);
             }
@@ -137,7 +137,7 @@ impl Firewall {
             let confined = self.confined.clone();
             self.install(kernel, |features| table(&name, overlay, &present, &confined, features))?;
         }
-        // Delete stale tables last, so that no packet can leave in clear in between.
+        // Delete stale tables last, so that no packet can leave unencrypted in between.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
             self.generation = None;
         }
@@ -200,14 +200,14 @@ impl Firewall {
 
 /// Deletes the table of one interface, or of all. Returns the names of the tables.
 ///
-/// `is_kept` returns true if a running hushwire would install the table of an interface again.
+/// `is_managed` returns true if a running hushwire would install the table of an interface again.
 ///
 /// # Errors
 /// Fails if a table cannot be deleted; the others are deleted all the same.
 pub fn remove(
     kernel: &Netlink,
     interface: Option<&str>,
-    is_kept: impl Fn(&str) -> bool,
+    is_managed: impl Fn(&str) -> bool,
 ) -> io::Result<Vec<String>> {
     let mut tables = nftables::tables(kernel)?;
     tables.retain(|table| match interface {
@@ -216,7 +216,7 @@ pub fn remove(
     });
     let mut result = Ok(());
     for table in &tables {
-        let deleted = match is_kept(&interface_of(table)) {
+        let deleted = match is_managed(&interface_of(table)) {
             true => Err(io::Error::from_raw_os_error(libc::EPERM)),
             false => nftables::delete(kernel, table),
         };

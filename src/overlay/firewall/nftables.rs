@@ -29,7 +29,7 @@ const FIRST_WORD: i32 = 8;
 const COUNTER: i32 = 1;
 
 /// The largest number of elements that a set remembers, as in a set of `nft` without a size.
-const MOST_REMEMBERED: i32 = 65_535;
+const MAX_SET_SIZE: i32 = 65_535;
 
 /// A field of a packet: the expression that loads it, and its attributes behind the register.
 pub type Field = (&'static str, &'static [i32]);
@@ -172,7 +172,7 @@ impl Table {
             let (address, width) = if is_ipv6 { (8, 16) } else { (7, 4) };
             let kind = number(address << 12 | 13 << 6 | 13);
             let (width, id) = (number(width + 8), number(self.messages.len() as i32));
-            let size = list(&[&number(MOST_REMEMBERED)]);
+            let size = list(&[&number(MAX_SET_SIZE)]);
             let time = (time.as_millis() as u64).to_be_bytes();
             let values: [&[u8]; 10] =
                 [&name, &flags, &kind, &width, &[], &[], &[], &size, &id, &time];

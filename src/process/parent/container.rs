@@ -29,7 +29,7 @@ pub(super) fn is_plain(container: &Endpoint) -> bool {
 
 /// Returns the container that had the interface when hushwire ended. `tun` is the interface if it is still there.
 pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
-    let text = file::read(Path::new(FILE), file::MOST).ok();
+    let text = file::read(Path::new(FILE), file::MAX_LEN).ok();
     let remembered = text.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_plain);
     // hushwire 0.1 has no such file, and that of another version may be older than the interface.
     match tun.and_then(with_interface) {

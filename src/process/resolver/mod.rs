@@ -18,7 +18,10 @@ use crate::sys::end_with_starter;
 /// The longest time for an answer. The C library asks three silent name servers for 5 s each before it asks again.
 pub const LIMIT: Duration = Duration::from_secs(20);
 /// The most bytes of an answer that are read.
-pub const MOST: u64 = 16 << 10;
+pub const MAX_OUTPUT_LEN: u64 = 16 << 10;
+// The name of version 0.3.
+#[doc(hidden)]
+pub use self::MAX_OUTPUT_LEN as MOST;
 /// The status of `getent` for a name without an address. It is the same if no name server answers.
 const NOT_FOUND: i32 = 2;
 

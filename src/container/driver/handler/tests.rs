@@ -223,7 +223,7 @@ fn network_has_this_machines_address_and_no_other() {
 }
 
 #[test]
-fn unsupported_settings_are_refused_with_a_cure() {
+fn unsupported_settings_are_refused_with_a_fix() {
     let mut docker = Docker::new();
     assert_eq!(
         docker.create("a", "10.99.0.9/24", ""),

@@ -1,6 +1,6 @@
-//! A copy of the last configuration that worked, for a start with a faulty file.
+//! A copy of the last configuration that worked, for a start with an invalid file.
 //!
-//! Otherwise, one faulty file on all machines would end the cluster at their next reboot.
+//! Otherwise, one invalid file on all machines would end the cluster at their next reboot.
 
 use std::fs;
 use std::io;
@@ -32,7 +32,7 @@ impl LastKnownGood {
 
     /// Returns the last configuration that worked, if there is one.
     pub fn read(&self) -> Option<String> {
-        let text = file::read(&self.0, file::MOST).ok()?;
+        let text = file::read(&self.0, file::MAX_LEN).ok()?;
         str::from_utf8(&text).ok().map(strict::reveal)
     }
 

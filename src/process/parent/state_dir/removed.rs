@@ -1,7 +1,7 @@
 //! The overlay addresses of removed machines, in a file beside the last configuration that worked.
 //!
-//! Alertmanager remembers a member for hours, and goes on sending to it. Nothing for these addresses may leave in
-//! clear, also after a restart of the machine.
+//! Alertmanager remembers a member for hours, and goes on sending to it. Nothing for these addresses may leave
+//! unencrypted, also after a restart of the machine.
 
 use std::collections::BTreeSet;
 use std::io;
