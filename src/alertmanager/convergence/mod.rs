@@ -53,6 +53,8 @@ pub(crate) struct Progress {
 /// The state of the checks, across polls.
 pub(crate) struct Convergence {
     config: Config,
+    /// True if the configuration has `strict`, which rules out a migration.
+    is_strict: bool,
     /// The cluster label, if the user has given one.
     label: Option<String>,
     replication: Replication,
@@ -61,8 +63,19 @@ pub(crate) struct Convergence {
 
 impl Convergence {
     /// `resend` is how long each member must have run, so that Prometheus has resent its alerts.
-    pub(crate) fn new(config: Config, label: Option<String>, resend: Duration) -> Self {
-        Self { config, label, replication: Replication::default(), warmup: Warmup::new(resend) }
+    pub(crate) fn new(
+        config: Config,
+        is_strict: bool,
+        label: Option<String>,
+        resend: Duration,
+    ) -> Self {
+        Self {
+            config,
+            is_strict,
+            label,
+            replication: Replication::default(),
+            warmup: Warmup::new(resend),
+        }
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -182,7 +195,7 @@ impl Convergence {
     fn strays(&self, lists: &[(&Member, &Alive)], listeners: &[Listener]) -> Vec<String> {
         let is_wildcard =
             |it: SocketAddr| it.ip().is_unspecified() && it.port() == self.config.gossip_port();
-        if listeners.iter().any(|it| is_wildcard(it.address)) {
+        if !self.is_strict && listeners.iter().any(|it| is_wildcard(it.address)) {
             return Vec::new();
         }
         let all = lists.iter().flat_map(|(_, alive)| *alive).map(|(address, _)| address);

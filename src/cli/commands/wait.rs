@@ -11,6 +11,7 @@ use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::Wait;
 use crate::cli::additions::WaitOptions;
 use crate::config;
+use crate::config::strict::Strict;
 use crate::control::uapi::fetch_status_within;
 use crate::doctor::OverlayNetns;
 use crate::health::status::{PeerStatus, Status};
@@ -91,9 +92,18 @@ fn convergence(
         let text = "--cluster needs a configuration file, and this interface has none";
         return Err(Failure::failed(text));
     };
-    let parse = |text: &str| config::parse(text, &running.path, &environment.config);
-    let (config, _) = read_or_kept(&running.path, environment, parse)?;
-    Ok(Convergence::new(config, options.label.clone(), options.alert_resend.unwrap_or_default()))
+    let parse = |text: &str| {
+        let (config, _) = config::parse(text, &running.path, &environment.config)?;
+        let (_, additions) = config::parse_with_additions(text, &running.path)?;
+        Ok((config, additions.strict != Strict::Off))
+    };
+    let (config, is_strict) = read_or_kept(&running.path, environment, parse)?;
+    Ok(Convergence::new(
+        config,
+        is_strict,
+        options.label.clone(),
+        options.alert_resend.unwrap_or_default(),
+    ))
 }
 
 fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Progress, Failure> {
