@@ -99,7 +99,8 @@ fn map_of_the_code_names_existing_functions() {
     for line in map.lines().filter(|line| line.contains(".rs`, `")) {
         let words: Vec<_> = line.split('`').collect();
         let text = fs::read_to_string(source.join(words[1])).unwrap();
-        assert!(text.contains(&format!("fn {}(", words[3])), "{line}");
+        let is_defined = |next| text.contains(&format!("fn {}{next}", words[3]));
+        assert!(is_defined("(") || is_defined("<"), "{line}");
         steps += 1;
     }
     assert!(steps > 20, "only {steps} steps found");
