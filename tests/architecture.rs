@@ -1,4 +1,4 @@
-//! Checks what the modules of `src/` import: the privilege boundary and the layers.
+//! Checks what the modules of `src/` import: the privilege boundary, the layers, and that there is no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -74,6 +74,33 @@ fn module_imports_only_those_below_it_in_the_map() {
     }
 }
 
+/// A module counts together with its children, which may use what it defines.
+#[test]
+fn sibling_modules_do_not_import_each_other_in_a_cycle() {
+    let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
+    for module in modules() {
+        for used in &module.uses {
+            let (from, to): (Vec<_>, Vec<_>) =
+                (module.path.split("::").collect(), used.split("::").collect());
+            if let Some(fork) = from.iter().zip(&to).position(|(a, b)| a != b) {
+                imports.entry(from[..=fork].join("::")).or_default().insert(to[..=fork].join("::"));
+            }
+        }
+    }
+    assert!(imports.len() > 50, "only {} modules found", imports.len());
+    // Only cycles survive the removal of all sources and sinks.
+    loop {
+        let before = imports.clone();
+        imports.values_mut().for_each(|used| used.retain(|it| before.contains_key(it)));
+        imports
+            .retain(|it, used| !used.is_empty() && before.values().any(|used| used.contains(it)));
+        if imports == before {
+            break;
+        }
+    }
+    assert!(imports.is_empty(), "{imports:#?}");
+}
+
 /// Returns what a module of the parent uses although it must not.
 fn breaches(module: &Module) -> Vec<String> {
     let (mut allowed, tokens) =
@@ -111,6 +138,10 @@ struct Module {
 impl Module {
     fn parse(path: String, text: &str) -> Self {
         let code = text.split("mod tests {").next().unwrap();
+        // Hidden re-exports keep the paths of version 0.3, and are no dependency.
+        let mut parts = code.split("#[doc(hidden)]\npub use");
+        let head = parts.next().unwrap().to_owned();
+        let code = parts.fold(head, |code, part| code + part.split_once(';').unwrap().1);
         let lines: Vec<_> =
             code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
         let tokens = tokenize(&lines.join("\n"));
