@@ -379,6 +379,32 @@ fn key_files_are_private_and_never_overwritten() {
 }
 
 #[test]
+fn key_file_loads_as_powershell_saves_it() {
+    let scratch = Scratch::new();
+    let (config, file) = (scratch.path("hushwire.toml"), scratch.path("private.key"));
+    std::fs::write(&config, "[interface]\naddress = [\"10.99.0.1/24\"]\n").unwrap();
+    assert!(hushwire(&["genkey", "--out", &file]).status.success());
+    let key = std::fs::read_to_string(&file).unwrap();
+    let public = hushwire_with_input(&["pubkey"], key.as_bytes()).stdout;
+    let line = key.replace('\n', "\r\n");
+    let marked = format!("\u{feff}{line}");
+    let utf_16 =
+        |text: &str, order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+    let encodings: [Vec<u8>; 4] = [
+        utf_16(&marked, u16::to_le_bytes),
+        utf_16(&marked, u16::to_be_bytes),
+        utf_16(&line, u16::to_le_bytes),
+        marked.clone().into(),
+    ];
+    for bytes in encodings {
+        std::fs::write(&file, &bytes).unwrap();
+        let checked = hushwire(&["check", "--config", &config]);
+        assert!(text(&checked.stdout).contains(text(&public).trim()), "{checked:?}");
+        assert_eq!(hushwire_with_input(&["pubkey"], &bytes).stdout, public);
+    }
+}
+
+#[test]
 fn pubkey_accepts_the_same_input_as_wg() {
     let key = "yAnz5TF+lXXJte14tji3zlMNq+hd2rYUIgJBgB3fBmk=";
     let long = format!("{key}{}x", "\n".repeat(5000));

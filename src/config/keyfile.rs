@@ -8,6 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use zeroize::Zeroizing;
+
 use super::blocks::Block;
 use super::error::ValueError;
 use super::section::Section;
@@ -130,12 +132,28 @@ fn find<K: FromStr<Err = KeyError>>(
 /// Reads a key file, whatever its mode.
 pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
     let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
-    // Some editors write a byte order mark.
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&text).trim_ascii();
-    let text = str::from_utf8(text).map_err(|_| KeyError::Encoding);
+    let text = decode_key(text);
+    let text = str::from_utf8(text.trim_ascii()).map_err(|_| KeyError::Encoding);
     text.and_then(str::parse).map_err(|error| {
         ValueError::new(format!("{} has no valid key: {error}", path.display())).hint(NEW_KEY)
     })
+}
+
+/// Returns the text of a key without a byte order mark, as ASCII if it was UTF-16, which PowerShell writes.
+///
+/// It works in place, so that no copy of the key stays in memory.
+pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
+    let (mark, is_utf_16) = match text[..] {
+        [0xef, 0xbb, 0xbf, ..] => (3, false),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => (2, true),
+        [0, _, 0, ..] | [_, 0, _, 0, ..] => (0, true),
+        _ => (0, false),
+    };
+    text.drain(..mark);
+    if is_utf_16 {
+        text.retain(|byte| *byte != 0);
+    }
+    text
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> ValueError {

@@ -43,7 +43,7 @@ use crate::tunnel::{Gossip, PresharedKey, PrivateKey, PublicKey};
 
 pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
-pub(crate) use keyfile::{key_paths, read_key};
+pub(crate) use keyfile::{decode_key, key_paths, read_key};
 use load::DEFAULT_LISTEN_PORT;
 pub(crate) use load::parse_with_additions;
 pub use load::{

@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use super::keyfile::{KeyFile, NotWritten};
 use super::{Failure, remark};
+use crate::config;
 use crate::sys::file;
 use crate::tunnel::{KEY_BASE64_LEN, KEY_LEN, PresharedKey, PrivateKey, PublicKey};
 
@@ -86,6 +87,7 @@ fn warn_if_others_may_read() {
 fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
     let text = file::read_stream(input, file::MOST)
         .map_err(|error| Failure::failed(format_args!("cannot read standard input: {error}")))?;
+    let text = config::decode_key(text);
     let no_key = || Failure::failed("Key is not the correct length or format");
     let (key, rest) = text.split_at_checked(KEY_BASE64_LEN).ok_or_else(no_key)?;
     // `is_ascii_whitespace` leaves out the vertical tab, which `isspace` in `wg` has.
