@@ -22,9 +22,9 @@ use std::time::Duration;
 use libc::{IPPROTO_ICMP as ICMP, IPPROTO_ICMPV6 as ICMP6, IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
 use super::nftables::{
-    ACCEPT, DADDR, DPORT, DROP, Field, ICMP_TYPE, L4PROTO, OIFGROUP, PORTS, RETURN, SADDR, SPORT,
-    Table, goto, is, is_between, is_later_fragment, is_remembered, jump, opens_no_connection,
-    remember,
+    ACCEPT, CT_DIRECTION, DADDR, DPORT, DROP, Field, ICMP_TYPE, L4PROTO, OIFGROUP, PORTS, RETURN,
+    SADDR, SPORT, Table, goto, is, is_between, is_later_fragment, is_remembered, jump,
+    opens_no_connection, remember,
 };
 use super::{is_single, own_addresses};
 use crate::config::Rule;
@@ -37,9 +37,20 @@ const ANSWER_TIME: Duration = Duration::from_secs(30);
 /// All ports, for hosts that may only answer.
 const EVERYTHING: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
 
+/// How the table recognises the reply to a UDP request. Gossip does not depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UdpReplies {
+    /// By a dynamic set, in which Linux before 5.4 refuses lookups.
+    Set,
+    /// By connection tracking, which costs throughput.
+    Conntrack,
+    /// Not at all: they are dropped.
+    Dropped,
+}
+
 /// Adds the chain `gossip`, and those that it needs. `clear` must be there.
-pub fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8]) {
-    add_question_chains(table, group);
+pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], replies: UdpReplies) {
+    add_question_chains(table, group, replies);
     let networks = || overlay.networks.iter().copied();
     if !overlay.networks.is_empty() {
         add_chain(table, overlay, "answers", |_| {}, allow_answers);
@@ -87,20 +98,28 @@ fn add_chain(
 
 /// Adds the chains for UDP packets to and from an allowed port. An answer passes if its question has left through the
 /// interface: a source port alone would let a peer reach any port.
-fn add_question_chains(table: &mut Table, group: &[u8]) {
+fn add_question_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     let leaves = is(OIFGROUP, group);
-    table.memory(ASKED, ANSWER_TIME);
     table.chain("ask", None);
-    for is_ipv6 in [false, true] {
-        let question = remember(ASKED, is_ipv6, DADDR, [DPORT, SPORT]);
-        table.rule(&[leaves.clone(), question], ACCEPT);
+    if replies == UdpReplies::Set {
+        table.memory(ASKED, ANSWER_TIME);
+        for is_ipv6 in [false, true] {
+            let question = remember(ASKED, is_ipv6, DADDR, [DPORT, SPORT]);
+            table.rule(&[leaves.clone(), question], ACCEPT);
+        }
     }
     table.rule(&[], ACCEPT);
     table.chain("answer", None);
     // The peer knows what it has asked.
     table.rule(&[leaves], ACCEPT);
-    for is_ipv6 in [false, true] {
-        table.rule(&[is_remembered(ASKED, is_ipv6, SADDR, [SPORT, DPORT])], ACCEPT);
+    match replies {
+        UdpReplies::Set => {
+            for is_ipv6 in [false, true] {
+                table.rule(&[is_remembered(ASKED, is_ipv6, SADDR, [SPORT, DPORT])], ACCEPT);
+            }
+        }
+        UdpReplies::Conntrack => table.rule(&[is(CT_DIRECTION, &[1])], ACCEPT),
+        UdpReplies::Dropped => {}
     }
 }
 

@@ -53,6 +53,7 @@ use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 use super::{Overlay, group};
 use crate::health::status::Refused;
 use crate::sys::netlink::Netlink;
+use allowed::UdpReplies;
 use egress::{Confined, Egress, STRAY};
 use nftables::{
     ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIFGROUP, IIFNAME, L4PROTO, LOOPBACK, OIFGROUP, OIFNAME,
@@ -76,11 +77,26 @@ const INSTALLATIONS: usize = 3;
 /// The two counters of packets through the interface that no rule allows.
 const REFUSED: [&str; 2] = ["refused_in", "refused_out"];
 
-/// The optional expressions of a kernel: `CONFIG_NFT_FIB_INET` and `CONFIG_NFT_REJECT_INET`.
+/// The optional parts of a kernel: `CONFIG_NFT_FIB_INET`, `CONFIG_NFT_REJECT_INET`, and dynamic sets or `CONFIG_NFT_CT`.
 #[derive(Clone, Copy)]
 struct Features {
     has_fib: bool,
     can_reject: bool,
+    udp_replies: UdpReplies,
+}
+
+impl Features {
+    /// Returns all combinations, the best first.
+    fn all() -> impl Iterator<Item = Self> {
+        let expressions = [(true, true), (false, true), (true, false), (false, false)];
+        expressions.into_iter().flat_map(|(has_fib, can_reject)| {
+            [UdpReplies::Set, UdpReplies::Conntrack, UdpReplies::Dropped].map(|udp_replies| Self {
+                has_fib,
+                can_reject,
+                udp_replies,
+            })
+        })
+    }
 }
 
 /// The table of one interface, in one network namespace.
@@ -149,12 +165,11 @@ impl Firewall {
         for _ in 0..INSTALLATIONS {
             let before = nftables::generation(kernel)?;
             let mut installed = Ok(());
-            for (has_fib, can_reject) in
-                [(true, true), (false, true), (true, false), (false, false)]
-            {
-                installed = table(Features { has_fib, can_reject }).install(kernel);
-                // That is the error for an expression that the kernel lacks.
-                if !installed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            for features in Features::all() {
+                installed = table(features).install(kernel);
+                // The errors for an expression that the kernel lacks, and for a set that it refuses.
+                let code = installed.as_ref().err().and_then(io::Error::raw_os_error);
+                if !matches!(code, Some(libc::ENOENT | libc::EOPNOTSUPP)) {
                     break;
                 }
             }
@@ -271,7 +286,7 @@ fn table(
     confined: &Confined,
     features: Features,
 ) -> Table {
-    let Features { has_fib, can_reject } = features;
+    let Features { has_fib, can_reject, udp_replies } = features;
     let group = group(&overlay.interface).to_ne_bytes();
     let mut table = Table::new(name);
     REFUSED.iter().for_each(|name| table.counter(name));
@@ -329,7 +344,7 @@ fn table(
     table.rule(&[], DROP);
 
     // Packets through the interface, in both directions.
-    allowed::add_chains(&mut table, overlay, &group);
+    allowed::add_chains(&mut table, overlay, &group, udp_replies);
 
     table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
     table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
@@ -380,3 +395,6 @@ fn single(address: &IpNet) -> IpNet {
 pub(super) fn is_single(network: &IpNet) -> bool {
     network.prefix_len() == network.max_prefix_len()
 }
+
+#[cfg(test)]
+mod tests;

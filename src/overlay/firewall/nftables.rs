@@ -56,6 +56,8 @@ pub const DADDR: Address = [("payload", &[NETWORK, 16, 4]), ("payload", &[NETWOR
 pub const DADDR_OF_IIF: Field = ("fib", &[3, 0x2 | 0x8]);
 /// The kind of the source, as seen by the interface through which the packet leaves: `fib saddr . oif type`.
 pub const SADDR_OF_OIF: Field = ("fib", &[3, 0x1 | 0x10]);
+/// `ct direction`: 1 for a reply. Using it enables connection tracking in the namespace.
+pub const CT_DIRECTION: Field = ("ct", &[libc::NFT_CT_DIRECTION]);
 const TCP_FLAGS: Field = ("payload", &[TRANSPORT, 13, 1]);
 
 /// The end of a rule: its code and, for a jump, the chain.
