@@ -5,9 +5,11 @@
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, spawn};
 
+use crate::names::fake_program;
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
 use crate::support::manager::Manager;
@@ -32,6 +34,9 @@ enum Answer {
 struct Docker {
     socket: PathBuf,
     answer: Arc<Mutex<Answer>>,
+    /// The clients that have subscribed to events.
+    subscribers: Arc<Mutex<Vec<UnixStream>>>,
+    connections: Arc<AtomicUsize>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -40,11 +45,15 @@ impl Docker {
         let socket = PathBuf::from(format!("/proc/{}/root/run/docker.sock", machine.pid()));
         let listener = UnixListener::bind(&socket).expect("/run of a machine is empty");
         let answer = Arc::new(Mutex::new(Answer::Missing));
-        let shared = answer.clone();
+        let (subscribers, connections) =
+            (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicUsize::new(0)));
+        let (shared, subscribed, count) =
+            (answer.clone(), subscribers.clone(), connections.clone());
         let thread = spawn(move || {
             let mut open = Vec::new();
             for client in listener.incoming() {
                 let mut client = client.expect("a client");
+                count.fetch_add(1, Ordering::Relaxed);
                 let answer = *shared.lock().expect("no panic");
                 let (status, pid) = match answer {
                     Answer::Missing => ("404 Not Found", 0),
@@ -55,17 +64,34 @@ impl Docker {
                     }
                     Answer::End => return,
                 };
-                let _ = client.read(&mut [0; 1024]);
+                let mut request = [0; 1024];
+                let _ = client.read(&mut request);
+                if request.starts_with(b"GET /events?") {
+                    let mut subscribed = subscribed.lock().expect("no panic");
+                    let _ = client.write_all(b"HTTP/1.0 200 OK\r\n\r\n");
+                    subscribed.push(client);
+                    continue;
+                }
                 let body = format!(r#"{{"State":{{"Running":{},"Pid":{pid}}}}}"#, pid != 0);
                 // A client that was too slow is gone.
                 let _ = client.write_all(format!("HTTP/1.0 {status}\r\n\r\n{body}").as_bytes());
             }
         });
-        Self { socket, answer, thread: Some(thread) }
+        Self { socket, answer, subscribers, connections, thread: Some(thread) }
     }
 
     fn says(&self, answer: Answer) {
         *self.answer.lock().expect("no panic") = answer;
+        for subscriber in self.subscribers.lock().expect("no panic").iter_mut() {
+            let _ = subscriber.write_all(b"{\"Type\":\"container\"}\n");
+        }
+    }
+
+    /// Returns the number of connections during some time.
+    fn connections_in(&self, time: std::time::Duration) -> usize {
+        let before = self.connections.load(Ordering::Relaxed);
+        std::thread::sleep(time);
+        self.connections.load(Ordering::Relaxed) - before
     }
 
     /// Starts a container: a process in a network namespace of its own.
@@ -137,6 +163,50 @@ fn interface_is_in_each_container_of_that_name() {
     }
     let log = first.process().log();
     assert!(!log.contains("another program"), "{log}");
+}
+
+#[test]
+fn missing_container_is_awaited_by_events() {
+    let machine = Machine::new("machine1");
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let docker = Docker::start(&machine);
+    let mut tunnel = Tunnel::start(&machine, &identities[0], &shared_file(HEAD, &identities));
+    waits_for(&tunnel, "there is no container am");
+    wait_for("three seconds without a request", seconds(20), || {
+        (docker.connections_in(seconds(3)) == 0).then_some(())
+    });
+    assert_eq!(docker.subscribers.lock().expect("no panic").len(), 1);
+    let _container = docker.run(&machine);
+    tunnel.wait_until_attached();
+}
+
+/// systemd keeps listening on the socket of a stopped Docker, and a connection would start it.
+#[test]
+fn stopped_docker_gets_no_connection() {
+    let machine = Machine::new("machine1");
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let (_directory, path) = fake_program("systemctl", "echo active; cat /run/docker-state");
+    let set_state = |state| {
+        let script =
+            "mkdir -p /run/systemd/system; echo $0 >/run/new; mv /run/new /run/docker-state";
+        machine.run("sh", &["-ec", script, state])
+    };
+    set_state("active");
+    let docker = Docker::start(&machine);
+    let mut container = docker.run(&machine);
+    let file = shared_file(HEAD, &identities);
+    let mut tunnel = Tunnel::start_through(&machine, &identities[0], &file, &["env", &path]);
+    tunnel.wait_until_attached();
+    let before = docker.connections.load(Ordering::Relaxed);
+    set_state("deactivating");
+    container.kill();
+    waits_for(&tunnel, "Docker is stopped; run `systemctl start docker`");
+    set_state("inactive");
+    std::thread::sleep(seconds(2));
+    assert_eq!(docker.connections.load(Ordering::Relaxed), before);
+    let _container = docker.run(&machine);
+    set_state("activating");
+    tunnel.wait_until_attached();
 }
 
 #[test]

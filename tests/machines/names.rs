@@ -83,6 +83,29 @@ fn name_is_resolved_after_the_hosts_file_was_replaced() {
     assert_eq!(tunnels[0].worker(), worker, "sessions with other peers were lost");
 }
 
+/// Writes a shell script to a new directory. Returns that, and the argument of `env` that puts it first in the path.
+pub(crate) fn fake_program(name: &str, script: &str) -> (Scratch, String) {
+    let directory = Scratch::new(name);
+    let program = directory.path().join(name);
+    fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("cannot write a file");
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("it is there");
+    let path = format!("PATH={}:/usr/bin:/bin", directory.path().display());
+    (directory, path)
+}
+
+/// glibc takes this long if two of three name servers are silent for two search domains.
+#[test]
+fn name_that_getent_resolves_slowly_is_resolved() {
+    let (lab, identities) = (Lab::new(2), identities());
+    let address = underlay(2, Family::V4);
+    let (_directory, path) = fake_program("getent", &format!("sleep 22; echo {address}"));
+    let file = shared_file("", &identities);
+    let mut tunnel = Tunnel::start_through(lab.machine(1), &identities[0], &file, &["env", &path]);
+    let _other = Tunnel::start(lab.machine(2), &identities[1], &file);
+    tunnel.wait_until_attached();
+    wait_for_session(&tunnel, &address, 40);
+}
+
 /// A name can come from any source that the machine has, such as mDNS. One name server never answers.
 #[test]
 fn name_is_found_as_getent_finds_it_while_another_hangs() {
@@ -91,15 +114,11 @@ fn name_is_found_as_getent_finds_it_while_another_hangs() {
     identities[0].endpoint = None;
     identities[1].endpoint = Some("machine2.local:51820".into());
     identities[2].endpoint = Some("machine3.local:51820".into());
-    let directory = Scratch::new("getent");
-    let program = directory.path().join("getent");
     let answer = format!("{} STREAM machine2.local", underlay(2, Family::V4));
-    let script = format!(
-        "#!/bin/sh\n[ \"$*\" = 'ahosts machine2.local' ] || exec sleep 1000\necho '{answer}'\n"
+    let (_directory, path) = fake_program(
+        "getent",
+        &format!("[ \"$*\" = 'ahosts machine2.local' ] || exec sleep 1000\necho '{answer}'"),
     );
-    fs::write(&program, script).expect("cannot write a file");
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("it is there");
-    let path = format!("PATH={}:/usr/bin:/bin", directory.path().display());
     let file = shared_file("", &identities);
     let mut tunnel = Tunnel::start_through(lab.machine(1), &identities[0], &file, &["env", &path]);
     let _other = Tunnel::start(lab.machine(2), &identities[1], &file);
@@ -126,11 +145,7 @@ fn next_worker_need_not_wait_for_the_questions_of_earlier_ones() {
     for (number, identity) in identities.iter_mut().enumerate() {
         identity.endpoint = Some(format!("machine{number}.local:51820"));
     }
-    let directory = Scratch::new("getent");
-    let program = directory.path().join("getent");
-    fs::write(&program, "#!/bin/sh\nexec sleep 1000\n").expect("cannot write a file");
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("it is there");
-    let path = format!("PATH={}:/usr/bin:/bin", directory.path().display());
+    let (_directory, path) = fake_program("getent", "exec sleep 1000");
     let file = shared_file("", &identities);
     let mut tunnel = Tunnel::start_through(&machine, &identities[0], &file, &["env", &path]);
     tunnel.wait_until_attached();

@@ -11,11 +11,13 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
+mod events;
+
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::thread::sleep;
+use std::process::Command;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -27,14 +29,13 @@ use crate::config::netns::{Container, Selector};
 use crate::sys::namespace::{Namespace, Process};
 use crate::sys::timed_stream::TimedStream;
 use crate::sys::{fd_passing, http};
+use events::Pauses;
 
 /// The longest time in which a command waits for Docker.
 pub const LIMIT: Duration = Duration::from_secs(2);
 /// The same for [`follow`], because Docker does not answer about a container while it starts it. The start of hushwire waits
 /// for the first answer, and systemd for that start.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
-/// Intervals between polls for a container that does not run. The first ones are for one that is being restarted.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(400));
 /// The most characters of an error of Docker that are shown.
 const MESSAGE: usize = 200;
 
@@ -103,6 +104,9 @@ pub fn namespace(netns: &Netns) -> Option<Namespace> {
 /// # Errors
 /// The container does not run, or Docker does not answer.
 pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
+    if is_stopped_docker(&container.socket) {
+        return Err(Absent::Unknown("Docker is stopped; run `systemctl start docker`".to_owned()));
+    }
     let docker = Docker { socket: &container.socket, end: Instant::now() + limit };
     let number = docker.first_process(&container.which)?;
     let process = Process::find(number);
@@ -125,6 +129,22 @@ pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
     }
 }
 
+/// Returns true if a connection to this socket would make systemd start a Docker that is stopped or stopping.
+///
+/// podman differs: its socket is meant to start it on demand.
+fn is_stopped_docker(socket: &Path) -> bool {
+    let is_docker = socket.canonicalize().is_ok_and(|path| path == Path::new("/run/docker.sock"));
+    if !is_docker || !Path::new("/run/systemd/system").exists() {
+        return false;
+    }
+    let output =
+        Command::new("systemctl").args(["is-active", "docker.socket", "docker.service"]).output();
+    let states = output.map(|output| output.stdout).unwrap_or_default();
+    let states = String::from_utf8_lossy(&states);
+    let states: Vec<_> = states.lines().collect();
+    matches!(states[..], ["active", "inactive" | "deactivating" | "failed"])
+}
+
 /// Tells the parent each change of a container, until one of the two ends. A message is the number of the first process with
 /// its descriptor, or the reason why there is none.
 ///
@@ -135,14 +155,14 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
         let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
         fd_passing::send(&parent, &serde_json::to_vec(news)?, &fds)
     };
-    let (mut last, mut told, mut pause) = (None, None, PAUSES.0);
+    let (mut last, mut told, mut pauses) = (None, None, Pauses::new());
     let mut is_first = true;
     loop {
         match find(container, FOLLOW_TIMEOUT) {
             Ok(process) => {
                 tell(&Ok(process.number()), Some(&process))?;
+                (last, told, pauses) = (None, None, Pauses::new());
                 process.wait_for_end()?;
-                (last, told, pause) = (None, None, PAUSES.0);
             }
             Err(absent) => {
                 // During a restart, a reason can hold for a moment only. The log leaves it out.
@@ -150,12 +170,15 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
                     tell(&Err(&absent), None)?;
                     told = Some(absent.clone());
                 }
+                // A restart is over before the reason is the same twice.
+                if matches!(absent, Absent::NotRunning(_)) && last.as_ref() == Some(&absent) {
+                    pauses.subscribe(container);
+                }
                 last = Some(absent);
             }
         }
         is_first = false;
-        sleep(pause);
-        pause = (pause * 2).min(PAUSES.1);
+        pauses.wait();
     }
 }
 

@@ -15,8 +15,9 @@ use std::time::Duration;
 
 use crate::sys::end_with_starter;
 
-/// The longest time for an answer. The C library asks three silent name servers for 5 s each before it asks again.
-pub const LIMIT: Duration = Duration::from_secs(20);
+/// The time after which a lookup counts as hung. glibc waits up to 30 s for silent name servers, for each search domain,
+/// before it tries the next source of nsswitch.conf(5).
+pub const LIMIT: Duration = Duration::from_secs(120);
 /// The most bytes of an answer that are read.
 pub const MAX_OUTPUT_LEN: u64 = 16 << 10;
 // The name of version 0.3.

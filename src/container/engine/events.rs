@@ -1,0 +1,74 @@
+//! Waits for the next reason to ask the engine about a container that is not running.
+//!
+//! An event only ends a pause early, and is never parsed. So an engine without events still works, by slow polling.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::thread::sleep;
+use std::time::Duration;
+
+use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use tokio::time::Instant;
+
+use crate::config::netns::{Container, Selector};
+use crate::sys::http;
+
+/// The first pause, for a container that is being restarted. Each further one is twice as long.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause with a subscription, in case that misses an event. Also the least time between two subscriptions.
+const MAX_SUBSCRIBED_PAUSE: Duration = Duration::from_secs(10);
+
+/// The pauses while one container is absent.
+pub(super) struct Pauses {
+    next: Duration,
+    events: Option<UnixStream>,
+    subscribed: Option<Instant>,
+}
+
+impl Pauses {
+    pub(super) fn new() -> Self {
+        Self { next: MIN_PAUSE, events: None, subscribed: None }
+    }
+
+    /// Subscribes to the events of a container. Call this only while the engine answers: a connection can start it.
+    pub(super) fn subscribe(&mut self, container: &Container) {
+        let is_due = self.subscribed.is_none_or(|last| last.elapsed() >= MAX_SUBSCRIBED_PAUSE);
+        if self.events.is_none() && is_due {
+            self.subscribed = Some(Instant::now());
+            self.events = request_events(container).ok();
+        }
+    }
+
+    /// Sleeps until the next pause is over or an event arrives.
+    pub(super) fn wait(&mut self) {
+        let longest = if self.events.is_some() { MAX_SUBSCRIBED_PAUSE } else { MAX_PAUSE };
+        let pause = self.next.min(longest);
+        self.next = pause * 2;
+        let Some(events) = &mut self.events else { return sleep(pause) };
+        let read = events.set_read_timeout(Some(pause)).and_then(|()| events.read(&mut [0; 8192]));
+        match read {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+            Ok(0) | Err(_) => self.events = None,
+            Ok(_) => {}
+        }
+        self.next = MIN_PAUSE;
+        sleep(MIN_PAUSE);
+    }
+}
+
+fn request_events(container: &Container) -> io::Result<UnixStream> {
+    let filters = match &container.which {
+        Selector::Name(name) => serde_json::json!({ "type": ["container"], "container": [name] }),
+        Selector::Label(label) => serde_json::json!({ "type": ["container"], "label": [label] }),
+    };
+    // A blocking `connect` would wait for an engine whose backlog is full.
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+    net::connect(&socket, &SocketAddrUnix::new(&container.socket)?)?;
+    let mut stream = UnixStream::from(socket);
+    let path = format!("/events?filters={}", http::escape(&filters.to_string()));
+    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
+    stream.set_nonblocking(false)?;
+    Ok(stream)
+}
