@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the Debian package on a booted machine, with Debian's own Alertmanager, Docker and podman.
+# Tests the packages on a booted machine, with Debian's own Alertmanager, Docker and podman.
 #
 #      this host                               a Debian tree, booted by systemd-nspawn
 #   prometheus-alertmanager                   prometheus-alertmanager.service
@@ -11,7 +11,7 @@
 # underlay.
 #
 # The machine runs the Debian release of this host, or the one that is named, such as trixie. Needs root and some minutes.
-# With --short, it runs the steps of boot_attach.sh instead of those of boot_steps.sh.
+# With --short, it runs the steps of boot_attach.sh and boot_package.sh instead of those of boot_steps.sh.
 # The first run takes longer: it downloads a tree of 150 MB for each release, and builds three packages.
 set -euo pipefail
 
@@ -41,6 +41,7 @@ main() {
   programs $PROGRAMS
   mkdir -p "$BOOT"
   cp "$(scripts/package.sh)" "$BOOT/new.deb"
+  cp "$(scripts/package.sh --rpm)" "$BOOT/new.rpm"
   if [[ $steps == short_steps && ! -e $BOOT/0.3.deb ]]; then
     sources "$LAST" "$BOOT/0.3"
     mkdir -p "$BOOT/0.3/target"
@@ -56,7 +57,7 @@ main() {
     cp "$BOOT/previous/$("$BOOT/previous/scripts/package.sh")" "$BOOT/previous.deb"
   fi
   local packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,nftables,curl,prometheus-alertmanager
-  packages+=,docker.io,docker-compose,ufw,firewalld
+  packages+=,docker.io,docker-compose,ufw,firewalld,rpm
   # Debian 12 has Docker's client in docker.io, and a podman without Quadlet.
   [[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit
   if [[ ! -e $BOOT/$release.tar || $(cat "$BOOT/$release.packages" 2>/dev/null) != "$packages" ]]; then
@@ -82,6 +83,7 @@ inside() {
   at=1 alerts=0
   . scripts/boot_steps.sh
   . scripts/boot_attach.sh
+  . scripts/boot_package.sh
   exec {lock}>"$BOOT/lock"
   flock --nonblock "$lock" || { echo 'another scripts/boot.sh runs here' >&2; exit 1; }
   trap clean_up EXIT
@@ -150,7 +152,7 @@ prepare() {
   rm -rf --one-file-system "$tree" "$BOOT"/{peer,clear}
   mkdir -p "$tree" "$BOOT/peer"
   tar --extract --file "$BOOT/$release.tar" --directory "$tree" --numeric-owner
-  cp "$BOOT"/*.deb "$tree/root/"
+  cp "$BOOT"/*.{deb,rpm} "$tree/root/"
   printf '[Match]\nName=eth0\n[Network]\nAddress=192.0.2.2/24\nGateway=192.0.2.1\n' >"$tree/etc/systemd/network/eth0.network"
   systemctl --root="$tree" enable --quiet systemd-networkd nftables
   # udev gives this device the same mode.

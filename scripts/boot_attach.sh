@@ -6,7 +6,11 @@ readonly DEBIAN=prometheus-alertmanager DEFAULTS=/etc/default/prometheus-alertma
 readonly BASICS='--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager'
 
 short_steps() {
+  step 'the RPM: install, reinstall and erase' rpm_package
   step 'install version 0.3, and upgrade' upgrade_from_0_3
+  step 'beside another WireGuard' other_wireguard
+  step 'TCP port 443' https_port
+  step 'systemd without LoadCredential=' old_systemd
   step "Debian's unit, with flags of the operator" debian_unit
   step 'the binary is missing' missing_binary
   step 'roll back to version 0.3, and upgrade again' rollback
@@ -72,14 +76,15 @@ upgrade_from_0_3() {
   succeeds systemctl enable --now hushwire
   succeeds systemctl enable --now "$DEBIAN"
   is_member
-  local before log
-  before=$(main_pid "$DEBIAN") log=$(on head -n 1 /var/lib/hushwire/etc-hushwire-hushwire.record)
-  succeeds dpkg --install /root/new.deb
+  create_state
+  local before
+  before=$(main_pid "$DEBIAN")
+  install_keeping_state /root/new.deb
+  has_no_private_directories
   succeeds hushwire status --json
   said "\"version\": \"$(target/image/hushwire --version | cut -d ' ' -f 2)\""
   is_member
   [[ $(main_pid "$DEBIAN") == "$before" ]] || fail 'the upgrade restarted Alertmanager'
-  [[ $(on head -n 1 /var/lib/hushwire/etc-hushwire-hushwire.record) == "$log" ]] || fail 'the outage log is lost'
   restart "$DEBIAN"
   is_member
   sed -i '/^allow = /a strict = ["prometheus", "nobody"]' "$tree/etc/hushwire/hushwire.toml"
@@ -119,13 +124,15 @@ missing_binary() {
 
 # The file has `strict`, which version 0.3 refuses.
 rollback() {
-  succeeds dpkg --install /root/0.3.deb
+  install_keeping_state /root/0.3.deb
+  wg_finds hush0
   succeeds hushwire status --json
   said '"version": "0.3.0"'
   power_off
   boot
   is_member
-  succeeds dpkg --install /root/new.deb
+  install_keeping_state /root/new.deb
+  has_no_private_directories
   restart "$DEBIAN"
   is_member
 }

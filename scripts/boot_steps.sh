@@ -498,10 +498,17 @@ purge() {
     fail 'the files that must stay are gone'
   on systemctl daemon-reload
   local left
-  left=$(on find / -xdev -path /root -prune -o -path /proc -prune -o -path /sys -prune -o -iname '*hushwire*' \
-    -not -path '/var/log/*' -print; on systemctl list-units --all --no-legend 'hushwire*'; rules | grep -i hush;
-    on ip -brief link | grep -e hush0 -e office0; on grep 1 /proc/sys/net/ipv4/ip_nonlocal_bind) || true
+  left=$(leftovers)
   [[ -z $left ]] || fail "left: $left"
+}
+
+# Prints the files, units, rules, interfaces and settings of hushwire.
+leftovers() {
+  on find / /run -xdev -path /root -prune -o -iname '*hushwire*' -not -path '/var/log/*' -print
+  on systemctl list-units --all --no-legend 'hushwire*'
+  rules | grep -i hush || true
+  on ip -brief link | grep -e hush0 -e office0 || true
+  on grep 1 /proc/sys/net/ipv4/ip_nonlocal_bind || true
 }
 
 install_new() {

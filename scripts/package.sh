@@ -83,7 +83,7 @@ $(script postinst)
 [ "\$1" != 0 ] || set -- remove
 $(script prerm)
 %postun
-[ "\$1" != 0 ] || set -- remove
+[ "\$1" != 0 ] || set -- remove disable
 $(script postrm)
 %files
 $(cd "$tree" && find . ! -type d -printf '/%P\n' -o -path '*/hushwire*' -printf '%%dir /%P\n' | LC_ALL=C sort)

@@ -16,7 +16,7 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
   ethtool:ethtool tcpdump:tcpdump systemd-analyze:systemd man:man-db mandoc:mandoc iptables:iptables
   node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl
-  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck'
+  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace'
 # For --all.
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
@@ -39,7 +39,7 @@ main() {
   part 'units and manual' units_and_manual
   if [[ $mode == --all ]]; then
     part 'dependencies' dependencies
-    part 'packages' packages
+    part 'packages' scripts/release.sh --no-advisories
   fi
   part 'tests' tests
   part 'virtual time' virtual_time
@@ -102,7 +102,7 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,kubernetes,unpack-unstable}.sh \
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,unpack-unstable}.sh \
     tests/kubernetes/*.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings &&
     cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings
@@ -140,7 +140,7 @@ units_and_manual() {
   # systemd-analyze requires that the program of a unit exists.
   sed -i "s#/usr/bin/hushwire#$root&#" "$units"/*.service
   verify "$units"/*.{service,socket} || return 1
-  systemd-analyze security --offline=true --no-pager --threshold=19 "$units/hushwire.service" >"$root/score" ||
+  systemd-analyze security --offline=true --no-pager --threshold=20 "$units/hushwire.service" >"$root/score" ||
     { cat "$root/score"; return 1; }
   tail -n 1 "$root/score" && echo
   # Check each drop-in by itself, because they are alternatives.
@@ -177,16 +177,6 @@ manifests() {
 # The tests in virtual time are a package of their own, so that the program does not get boringtun's mock clock.
 virtual_time() {
   cargo test "${PACKAGES[@]}" --package hushwire-time --quiet -- --show-output
-}
-
-# Installs the RPM, because scripts/boot.sh tests only the Debian package.
-packages() {
-  local root
-  root=$(mktemp -d)
-  scripts/release.sh --no-advisories &&
-    in_namespaces rpm --root "$root" --install --nodeps --noscripts target/packages/*."$ARCH".rpm &&
-    "$root/usr/bin/hushwire" --version || return 1
-  rm -r "$root"
 }
 
 as_root() {

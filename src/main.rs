@@ -5,6 +5,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::ValueEnum;
@@ -81,7 +82,9 @@ fn exit_code(result: Result<(), Failure>, print: impl FnOnce(String)) -> ExitCod
 fn environment() -> Environment {
     Environment {
         config: hushwire::config::Environment {
-            credentials_directory: variable("CREDENTIALS_DIRECTORY").map(Into::into),
+            credentials_directory: variable("CREDENTIALS_DIRECTORY")
+                .map(Into::into)
+                .or_else(key_copies),
             service: None,
         },
         device: DeviceEnvironment {
@@ -101,6 +104,11 @@ fn environment() -> Environment {
         },
         state_directory: variable("STATE_DIRECTORY").map(Into::into),
     }
+}
+
+/// Returns the directory that replaces `$CREDENTIALS_DIRECTORY` before systemd 247, if the unit has created it.
+fn key_copies() -> Option<PathBuf> {
+    variable("HUSHWIRE_KEY_COPIES").map(PathBuf::from).filter(|copies| copies.exists())
 }
 
 fn text(name: &str) -> Option<String> {

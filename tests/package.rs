@@ -238,3 +238,51 @@ fn removal_takes_the_networks_out_of_docker() {
     assert!(root.run(PRERM, &["remove"], "").status.success());
     assert!(asked().ends_with("network rm gossip\n"), "{}", asked());
 }
+
+#[test]
+fn upgrade_returns_the_directories_of_the_dynamic_user() {
+    let root = Root::new();
+    let directories = [("var/lib", "hushwire"), ("run", "hushwire"), ("run", "wireguard")];
+    for (parent, name) in directories {
+        fs::create_dir_all(root.path(&format!("{parent}/private/{name}"))).unwrap();
+        root.write(&format!("{parent}/private/{name}/file"), name);
+        std::os::unix::fs::symlink(format!("private/{name}"), root.path(parent).join(name))
+            .unwrap();
+    }
+    let output = root.run("hushwire maintainer-script post-install", &[], "");
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    for (parent, name) in directories {
+        let directory = root.path(parent).join(name);
+        assert!(!directory.is_symlink());
+        assert_eq!(fs::read_to_string(directory.join("file")).unwrap(), name);
+    }
+}
+
+#[test]
+fn service_gets_copies_of_its_keys_only_from_a_systemd_that_makes_none() {
+    let root = Root::new();
+    fs::create_dir(root.path("run/hushwire")).unwrap();
+    let drop_in =
+        "LoadCredential=cluster.psk:/etc/other.psk\nLoadCredential=missing.psk:/etc/missing\n";
+    root.write("cat", &format!("{}{drop_in}", include_str!("../config/systemd/hushwire.service")));
+    root.write("etc/other.psk", "secret");
+    let hook = |environment: &str, name: &str| {
+        let script = format!("{environment} hushwire maintainer-script {name} hushwire.service");
+        let output = root.run(&script, &[], "");
+        assert!(output.status.success(), "{output:?}");
+    };
+    let copies = root.path("run/hushwire-keys/hushwire.service");
+    hook("CREDENTIALS_DIRECTORY=/run/credentials/hushwire.service", "pre-start");
+    assert!(!copies.exists());
+    // The second start follows a crash that has left the copies.
+    for _ in 0..2 {
+        hook("HUSHWIRE_KEY_COPIES=/run/hushwire-keys/hushwire.service", "pre-start");
+        assert_eq!(fs::read_to_string(copies.join("cluster.psk")).unwrap(), "secret");
+        assert_eq!(
+            copies.join("private.key").metadata().unwrap().permissions().mode() & 0o777,
+            0o400
+        );
+    }
+    hook("", "post-stop");
+    assert!(!copies.exists());
+}

@@ -256,12 +256,18 @@ fn site_name(text: &str) -> Result<String, &'static str> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Script {
-    /// Update the scripts of attached services
+    /// Migrate the directories of older versions, and update the scripts of attached services
     PostInstall,
     /// Take every Alertmanager off the overlay, and stop hushwire
     PreRemove,
     /// Prepare for a version before 0.3, and print the overlay addresses
     PreDowngrade,
+    /// Copy the keys for the service, if systemd is too old to do so
+    PreStart { unit: String },
+    /// Link the control sockets of the service into /run/wireguard
+    LinkSockets,
+    /// Delete the copies of the keys and stale links
+    PostStop { unit: String },
     /// Start the containers that failed without the network driver
     StartContainers,
     /// Write the environment file of the drop-in for Debian's Alertmanager

@@ -157,6 +157,37 @@ fn restart_keeps_the_interface_and_its_queue() {
     wait_for("the interface to go", seconds(3), || (!machine.has_interface("hush0")).then_some(()));
 }
 
+/// The SELinux policy of Red Hat lets systemd hold the sockets, and not the TUN.
+#[test]
+fn restart_without_the_stored_interface_creates_a_new_one() {
+    let lab = Lab::new(2);
+    let mut setup = Setup::new(&lab);
+    let mut process = setup.start();
+    setup.ping();
+    let gossip = setup.machine().udp("10.99.0.2:9094").unwrap();
+    gossip.set_read_timeout(Some(millis(100))).unwrap();
+    let member = lab.machine(1).udp("10.99.0.1:9094").unwrap();
+    for is_killed in [false, true] {
+        setup.manager.store.retain(|name, _| name.starts_with("udp"));
+        let index = setup.index();
+        if is_killed {
+            process.kill();
+        } else {
+            process.terminate(seconds(3));
+        }
+        process = setup.start();
+        assert_ne!(setup.index(), index);
+        // Alertmanager's socket outlives the interface.
+        let message = [u8::from(is_killed)];
+        wait_for("gossip", seconds(10), || {
+            member.send_to(&message, "10.99.0.2:9094").unwrap();
+            let mut received = [9];
+            gossip.recv(&mut received).ok().filter(|_| received == message)
+        });
+    }
+    assert!(!setup.manager.log().contains("ERROR"), "{}", setup.manager.log());
+}
+
 #[test]
 fn service_manager_gets_peers_and_reloads() {
     let lab = Lab::new(2);

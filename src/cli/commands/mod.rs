@@ -19,6 +19,7 @@ mod keys;
 mod package;
 mod reload;
 mod resolve;
+mod service_hooks;
 mod status;
 mod unit;
 mod up;
@@ -27,10 +28,10 @@ mod wait;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use crate::cli::additions::{AddedCommand, InitOptions, UpOptions, WaitOptions};
+use crate::cli::additions::{AddedCommand, InitOptions, ResolveOptions, UpOptions, WaitOptions};
 use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
-use crate::control::uapi::{ClientError, SOCKET_DIRECTORY, fetch_status};
+use crate::control::uapi::{self, ClientError, fetch_status};
 use crate::doctor::Pod;
 use crate::health::status::Status;
 use crate::process::{self, Kept, ServiceEnvironment};
@@ -234,9 +235,7 @@ fn read_or_kept<T>(
 
 /// Returns the status of the hushwire that runs with a configuration file.
 fn running_with(path: &Path) -> Option<Status> {
-    let sockets = std::fs::read_dir(SOCKET_DIRECTORY).into_iter().flatten().flatten();
-    let names = sockets.filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned()));
-    let mut all = names.filter_map(|name| fetch_status(&name).ok());
+    let mut all = uapi::interfaces().filter_map(|name| fetch_status(&name).ok());
     all.find(|status| {
         status.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, path))
     })

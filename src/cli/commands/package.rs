@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::{Environment, Failure, alertmanager_flags, read_or_kept, remark};
+use super::{Environment, Failure, alertmanager_flags, read_or_kept, remark, service_hooks};
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, systemctl};
 use crate::alertmanager::uninstall::{self, Plan};
@@ -22,7 +22,13 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     match script {
-        Script::PostInstall => record::update_scripts(),
+        Script::PostInstall => {
+            service_hooks::leave_private_directories().unwrap_or_else(warn);
+            record::update_scripts()
+        }
+        Script::PreStart { unit } => service_hooks::pre_start(unit, environment),
+        Script::LinkSockets => service_hooks::link_sockets(),
+        Script::PostStop { unit } => service_hooks::post_stop(unit),
         Script::PreRemove => pre_remove(),
         Script::PreDowngrade => pre_downgrade(out),
         Script::StartContainers => start_containers(),

@@ -12,7 +12,7 @@ use super::unit::Unit;
 use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
 use crate::cli::Running;
 use crate::config;
-use crate::control::uapi::{ClientError, ReloadOutcome, fetch_status, request_reload};
+use crate::control::uapi::{self, ClientError, ReloadOutcome, fetch_status, request_reload};
 use crate::health::status::Status;
 
 pub(super) fn run(
@@ -55,6 +55,10 @@ pub(super) fn run(
         ReloadOutcome::Done => &config.interface.name,
         ReloadOutcome::Refused(_) => &before,
     };
+    if *name != before {
+        // `wg` needs a link to the new socket. Inside the unit this fails, and its next command creates the link.
+        let _ = uapi::link_service_sockets(Path::new("/"));
+    }
     let key = keys.private.public_key().to_string();
     if let Ok(status) = fetch_status(name) {
         if status.interface.public_key != key {

@@ -8,6 +8,14 @@ use std::process::Command;
 use crate::config::ServiceUser;
 use crate::sys::file;
 
+/// Holds a directory of key files for each unit, if systemd has no `LoadCredential=`.
+pub(super) const KEY_COPIES: &str = "/run/hushwire-keys";
+
+/// Returns the directory into which a unit copies its keys.
+pub(super) fn key_copies(unit: &str) -> PathBuf {
+    Path::new(KEY_COPIES).join(unit)
+}
+
 /// A unit file and its drop-ins.
 pub(super) struct Unit {
     /// Its name, without `.service`.
@@ -23,14 +31,20 @@ impl Unit {
             "hushwire" => "hushwire".to_owned(),
             instance => format!("hushwire@{instance}"),
         };
-        let text = Command::new("systemctl").args(["cat", &name]).output().ok()?.stdout;
-        let instance = name.split('@').next_back()?;
-        let text = String::from_utf8_lossy(&text).replace("%i", instance);
-        let unit = Self { name, text };
+        let unit = Self::load(&name)?;
         let is_started_with =
             |command: &str| command.split(' ').any(|word| Path::new(word) == path);
         let is_for_this_file = unit.values("ExecStart").any(is_started_with);
         is_for_this_file.then_some(unit)
+    }
+
+    /// Returns the unit with a name, which may end in `.service`.
+    pub(super) fn load(name: &str) -> Option<Self> {
+        let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
+        let text = Command::new("systemctl").args(["cat", &name]).output().ok()?.stdout;
+        let instance = name.split('@').next_back()?;
+        let text = String::from_utf8_lossy(&text).replace("%i", instance);
+        Some(Self { name, text })
     }
 
     /// Returns the user who must be able to read the files.
@@ -46,14 +60,16 @@ impl Unit {
     /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.
     pub(super) fn has_new_key(&self, pid: u32) -> bool {
         // systemd makes new copies for `systemctl reload`, which only that command sees.
-        let copies = format!("/proc/{pid}/root/run/credentials/{}.service", self.name);
-        let copies = Path::new(&copies);
+        let unit = format!("{}.service", self.name);
+        let of_systemd = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
+        let mut all = [key_copies(&unit), of_systemd].into_iter();
+        let Some(copies) = all.find(|copies| copies.exists()) else { return false };
         let is_new = |(name, source): &(PathBuf, PathBuf)| {
             // A file that was deleted changes nothing until the next start.
             let key = file::read(source, file::MOST);
             key.is_ok_and(|key| file::read(&copies.join(name), file::MOST).ok() != Some(key))
         };
-        copies.exists() && self.credentials().iter().any(is_new)
+        self.credentials().iter().any(is_new)
     }
 
     /// Ends this program by the command that restarts the service. Returns only if that cannot be started.
@@ -66,7 +82,7 @@ impl Unit {
     }
 
     /// Returns the names and the paths of the key files that systemd copies for the service.
-    fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
+    pub(super) fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
         let pair = |value: &str| {
             let (name, source) = value.split_once(':').unwrap_or((value, value));
             (name.into(), source.into())

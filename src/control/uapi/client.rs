@@ -11,8 +11,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
+use super::directory::connect_path;
 use super::reply::LABEL;
-use super::{ReloadOutcome, SOCKET_DIRECTORY, socket_path};
+use super::{ReloadOutcome, SOCKET_DIRECTORY};
 use crate::health::cluster::Cluster;
 use crate::health::history::outages::MachineRecord;
 use crate::health::status::Status;
@@ -21,8 +22,6 @@ use crate::tunnel::{PresharedKey, PublicKey};
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 /// A reload starts a process, which can take long on a busy machine. systemd waits for 90 s.
 const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
-/// Where the service of version 0.3 has its directory. `wg` finds it by a link, which can be removed.
-const SERVICE_DIRECTORY: &str = "/run/private/wireguard";
 /// The largest reply, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;
 
@@ -133,7 +132,7 @@ pub fn fetch_outages(
 /// Returns the cluster label that the hushwire of this interface has seen in the gossip of its Alertmanager.
 pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     let mut stream =
-        UnixStream::connect(socket_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
+        UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
     stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
     stream.write_all(b"get=1\n\n").ok()?;
     // Read no further than necessary: the private key follows.
@@ -147,7 +146,7 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
 /// Returns the preshared key that the hushwire of this interface uses for each peer.
 pub(crate) fn fetch_preshared_keys(interface: &str) -> Option<BTreeMap<PublicKey, PresharedKey>> {
     let mut stream =
-        UnixStream::connect(socket_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
+        UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
     stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
     stream.write_all(b"get=1\n\n").ok()?;
     // Unbuffered, so that only `line` holds keys, and is wiped.
@@ -191,11 +190,7 @@ fn call_with<T: DeserializeOwned>(
     value: &str,
     deadline: Duration,
 ) -> Result<T, ClientError> {
-    let mut path = socket_path(directory, interface);
-    let of_service = socket_path(Path::new(SERVICE_DIRECTORY), interface);
-    if !path.exists() && of_service.exists() {
-        path = of_service;
-    }
+    let path = connect_path(directory, interface);
     let request = format!("{operation}={value}\n\n");
     let mut reply = exchange(&path, &request, deadline);
     if reply.as_ref().map_or_else(is_closed, |lines| !is_complete(lines)) {

@@ -7,14 +7,13 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, Mode, fchmod, flock};
-use rustix::io::Errno;
 use rustix::net::{
-    AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, connect, listen as listen_on,
-    socket_with,
+    AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, listen as listen_on, socket_with,
 };
 use rustix::process::geteuid;
 
-use super::{SOCKET_DIRECTORY, socket_path};
+use super::SOCKET_DIRECTORY;
+use super::directory::{connect_path, is_served, listen_path};
 
 /// The reason why a socket cannot be made.
 #[derive(Debug)]
@@ -71,12 +70,12 @@ fn cure_of_denial(path: &Path) -> String {
 
 impl std::error::Error for BindError {}
 
-/// Listens on the control socket of an interface, in the directory of `wg`.
+/// Listens on the control socket of an interface.
 ///
 /// # Errors
 /// The socket cannot be made, or another process listens on it.
 pub fn listen_for(interface: &str) -> Result<(SocketFile, UnixListener), BindError> {
-    listen(&socket_path(Path::new(SOCKET_DIRECTORY), interface), 0o700)
+    listen(&listen_path(interface), 0o700)
 }
 
 /// Listens on a socket to which only its owner can connect.
@@ -110,15 +109,7 @@ pub fn listen(path: &Path, directory_mode: u32) -> Result<(SocketFile, UnixListe
 
 /// Returns true if a process listens on the control socket of an interface. Does not wait for that process.
 pub fn is_served_for(interface: &str) -> bool {
-    is_served(&socket_path(Path::new(SOCKET_DIRECTORY), interface))
-}
-
-fn is_served(path: &Path) -> bool {
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None);
-    let connected = socket.and_then(|socket| connect(&socket, &SocketAddrUnix::new(path)?));
-    // A process that hangs has a full queue of clients.
-    matches!(connected, Ok(()) | Err(Errno::AGAIN))
+    is_served(&connect_path(Path::new(SOCKET_DIRECTORY), interface))
 }
 
 /// Makes a listening socket whose file has mode 0600 from its first moment. Replaces a stale file.

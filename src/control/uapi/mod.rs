@@ -22,6 +22,7 @@
 
 mod change;
 mod client;
+mod directory;
 mod file;
 mod reply;
 mod request;
@@ -34,6 +35,7 @@ pub use client::{
     ClientError, fetch_cluster, fetch_outages, fetch_status, fetch_status_within, request_reload,
 };
 pub(crate) use client::{fetch_label, fetch_preshared_keys};
+pub(crate) use directory::{SERVICE_DIRECTORY, interfaces, link_service_sockets};
 pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
 pub(crate) use reply::with_label;
 pub use reply::{ReloadOutcome, Reply, render_get};

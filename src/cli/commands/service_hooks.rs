@@ -1,0 +1,73 @@
+//! What root does for the unprivileged systemd service, around its start and stop.
+//!
+//! It never writes into a directory of the service's user, who could have put a symbolic link there.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown};
+use std::path::Path;
+
+use super::Environment;
+use super::unit::{Unit, key_copies};
+use crate::control::uapi::{self, SERVICE_DIRECTORY};
+use crate::sys::file;
+
+/// Copies the files of `LoadCredential=` for the service, unless systemd has: it ignores that setting before version 247.
+pub(super) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()> {
+    let copies = key_copies(unit);
+    remove_key_copies(unit)?;
+    if environment.config.credentials_directory.as_ref().is_some_and(|it| *it != copies) {
+        return Ok(());
+    }
+    let user = fs::metadata(SERVICE_DIRECTORY)?.uid();
+    for (name, source) in Unit::load(unit).iter().flat_map(Unit::credentials) {
+        // The service reports a missing key, with the fix.
+        let Ok(key) = file::read(&source, file::MOST) else { continue };
+        file::create_readable_directory(&copies)?;
+        let path = copies.join(name.file_name().unwrap_or_default());
+        let mut copy = File::options().write(true).create_new(true).mode(0o400).open(path)?;
+        fchown(&copy, Some(user), None)?;
+        copy.write_all(&key)?;
+    }
+    Ok(())
+}
+
+/// Makes the control sockets of the service visible to `wg`.
+pub(super) fn link_sockets() -> io::Result<()> {
+    // The unit's commands see its runtime directory as a mount of its own, and a hard link cannot cross mounts.
+    uapi::link_service_sockets(Path::new("/proc/1/root"))
+}
+
+/// Deletes what [`pre_start`] and [`link_sockets`] have created.
+pub(super) fn post_stop(unit: &str) -> io::Result<()> {
+    remove_key_copies(unit).and(link_sockets())
+}
+
+fn remove_key_copies(unit: &str) -> io::Result<()> {
+    match fs::remove_dir_all(key_copies(unit)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Moves the directories that systemd kept private for the dynamic user of versions before 0.4 back into place.
+///
+/// systemd does not return /run/wireguard, which the unit no longer names, and old versions return nothing. After a
+/// rollback, it makes them private again by itself.
+pub(super) fn leave_private_directories() -> io::Result<()> {
+    for (parent, name) in [("/var/lib", "hushwire"), ("/run", "hushwire"), ("/run", "wireguard")] {
+        let public = Path::new(parent).join(name);
+        let private = Path::new(parent).join("private").join(name);
+        if public.is_symlink() && public.canonicalize().is_ok_and(|target| target == private) {
+            let target = fs::read_link(&public)?;
+            fs::remove_file(&public)?;
+            if let Err(error) = fs::rename(&private, &public) {
+                std::os::unix::fs::symlink(target, &public)?;
+                return Err(error);
+            }
+            // systemd gives the service's own directories to its user at the next start.
+            chown(&public, Some(0), Some(0))?;
+        }
+    }
+    Ok(())
+}
