@@ -9,9 +9,11 @@
 #[path = "support/mod.rs"]
 mod support;
 
+use std::collections::BTreeSet;
 use std::env;
 use std::io::{self, Write};
-use std::os::fd::RawFd;
+use std::net::UdpSocket;
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::{Command, id};
 use std::thread::sleep;
@@ -121,14 +123,18 @@ fn compromised_worker_gets_only_its_own_address() {
 }
 
 /// Makes a system call, and returns its error.
+fn call(number: libc::c_long, arguments: [i64; 4]) -> Option<i32> {
+    call_with(number, arguments, 0)
+}
+
+/// Does the same with a last argument.
 #[expect(
     unsafe_code,
     reason = "no crate has all of these calls, with arguments that the kernel refuses"
 )]
-fn call(number: libc::c_long, arguments: [i64; 4]) -> Option<i32> {
-    let [a, b, c, d] = arguments;
-    // SAFETY: all pointers are null, which the kernel refuses or takes as none.
-    let result = unsafe { libc::syscall(number, a, b, c, d, 0, 0) };
+fn call_with(number: libc::c_long, [a, b, c, d]: [i64; 4], last: i64) -> Option<i32> {
+    // SAFETY: each pointer is invalid, which the kernel refuses, or points to a buffer that lives through the call.
+    let result = unsafe { libc::syscall(number, a, b, c, d, 0, last) };
     (result == -1)
         .then(|| io::Error::last_os_error().raw_os_error().expect("an error of the kernel"))
 }
@@ -154,7 +160,12 @@ fn compromised_worker_of_root_reaches_no_other_process_and_no_socket_of_root() {
         ("tgkill", libc::SYS_tgkill, [pid, pid, 0, 0]),
         ("rt_sigqueueinfo", libc::SYS_rt_sigqueueinfo, [pid, 0, 0, 0]),
         ("pidfd_send_signal", libc::SYS_pidfd_send_signal, [-1, 0, 0, 0]),
-        ("prlimit64", libc::SYS_prlimit64, [pid, libc::RLIMIT_NOFILE.into(), 0, 0]),
+        ("prlimit64", libc::SYS_prlimit64, [pid, libc::RLIMIT_NOFILE.into(), 1, 0]),
+        (
+            "prlimit64, high address",
+            libc::SYS_prlimit64,
+            [pid, libc::RLIMIT_NOFILE.into(), 1 << 62, 0],
+        ),
         ("setpriority", libc::SYS_setpriority, [libc::PRIO_PROCESS.into(), pid, 0, 0]),
         ("sched_setattr", libc::SYS_sched_setattr, [pid, 0, 0, 0]),
         ("shmget", libc::SYS_shmget, [1, 0, 0, 0]),
@@ -185,4 +196,117 @@ fn compromised_worker_of_root_reaches_no_other_process_and_no_socket_of_root() {
     let _ = other.kill();
     let _ = other.wait();
     result.expect("all is refused");
+}
+
+/// Runs a function in a thread with the worker's system call filter.
+fn as_worker<T: Send>(before: impl FnOnce() + Send, function: impl FnOnce() -> T + Send) -> T {
+    let confined = || {
+        sandbox::drop_rights(rustix::thread::CapabilitySet::empty()).expect("it may");
+        before();
+        assert!(sandbox::refuse_calls().expect("it may"), "this kernel has no filter");
+        function()
+    };
+    std::thread::scope(|scope| scope.spawn(confined).join()).expect("no panic")
+}
+
+/// The kernel sends SIGIO to the owner of a socket, which kills most processes. This tries every command, not a list.
+#[test]
+fn compromised_worker_cannot_make_another_process_the_owner_of_a_socket() {
+    const F_GETOWN_EX: i64 = 16;
+    let other = std::os::unix::process::parent_id() as i32;
+    let commands = (0..64).chain(1024..1040).map(|command| (libc::SYS_fcntl, command));
+    let requests = (0x8900..0x8910).map(|request| (libc::SYS_ioctl, request));
+    let gives_away = |&(number, command): &(libc::c_long, i64)| {
+        let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
+        let fd = socket.as_raw_fd().into();
+        // The process id as a value, behind a pointer, and in a `struct f_owner_ex`.
+        let (mut plain, mut extended, mut owner) = ([other; 16], [other; 16], [0_i32; 2]);
+        extended[0] = 1;
+        for argument in [other.into(), plain.as_mut_ptr() as i64, extended.as_mut_ptr() as i64] {
+            call(number, [fd, command, argument, 0]);
+        }
+        assert_eq!(call(libc::SYS_fcntl, [fd, F_GETOWN_EX, owner.as_mut_ptr() as i64, 0]), None);
+        owner[1] != 0
+    };
+    let all = || commands.clone().chain(requests.clone()).filter(gives_away).collect::<Vec<_>>();
+    assert_eq!(all().len(), 4, "without the filter");
+    assert_eq!(as_worker(|| (), all), []);
+}
+
+/// systemd's groups of calls that act on the caller alone, need a capability, or no longer exist.
+const HARMLESS_GROUPS: &str = "@default @basic-io @io-event @network-io @signal @timer @sync @memlock @pkey \
+    @privileged @clock @module @mount @raw-io @reboot @setuid @swap @obsolete @cpu-emulation";
+/// The other calls that the worker may make, by reason. Add one only after reading its manual page.
+const REVIEWED: [&str; 5] = [
+    // Landlock restricts them.
+    "open openat openat2 creat link linkat symlink symlinkat mkdir mkdirat mknod mknodat rename renameat renameat2 \
+     rmdir unlink unlinkat",
+    // They read metadata, or change only timestamps.
+    "access faccessat faccessat2 stat lstat fstat newfstatat statx statfs fstatfs readlink readlinkat getcwd getxattr \
+     lgetxattr fgetxattr listxattr llistxattr flistxattr inotify_init inotify_init1 inotify_add_watch inotify_rm_watch \
+     name_to_handle_at utime utimes utimensat futimesat uname sysinfo getcpu getrusage capget getpriority ioprio_get \
+     sched_getattr sched_getparam sched_getscheduler sched_get_priority_max sched_get_priority_min \
+     sched_rr_get_interval pidfd_open syslog",
+    // They need an open descriptor. Other tests cover the commands of `fcntl` and `ioctl`.
+    "fcntl ioctl flock fallocate ftruncate fchdir getdents getdents64 fadvise64 readahead sendfile splice tee vmsplice \
+     copy_file_range io_setup io_destroy io_submit io_cancel io_getevents io_pgetevents mq_timedsend mq_timedreceive \
+     mq_notify mq_getsetattr cachestat",
+    // They act on the caller and its children.
+    "clone clone3 fork vfork wait4 waitid setpgid setsid unshare prctl seccomp personality chdir umask pipe pipe2 \
+     memfd_create memfd_secret madvise mincore mremap remap_file_pages mbind get_mempolicy set_mempolicy \
+     set_mempolicy_home_node setrlimit shmdt userfaultfd landlock_create_ruleset landlock_add_rule landlock_restrict_self",
+    // They need a capability.
+    "setfsgid setns fanotify_mark lookup_dcookie",
+];
+
+/// Makes each call fail with `EDOM` that has this last argument. A later filter takes precedence with its own error.
+fn intercept_calls(mark: u32) {
+    let instruction = |code: u32, k, jf| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+    let mut program = [
+        instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 16 + 8 * 5, 0),
+        instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, mark, 1),
+        instruction(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ERRNO | libc::EDOM as u32, 0),
+        instruction(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ALLOW, 0),
+    ];
+    let filter = libc::sock_fprog { len: 4, filter: program.as_mut_ptr() };
+    let mode = libc::SECCOMP_SET_MODE_FILTER.into();
+    assert_eq!(call(libc::SYS_seccomp, [mode, 0, &raw const filter as i64, 0]), None);
+}
+
+/// Finds omissions in the deny list: the names come from the kernel's headers. None of the calls is executed.
+#[test]
+fn every_system_call_is_denied_to_the_worker_or_reviewed() {
+    const MARK: u32 = 0x7fff_fff0;
+    let output = |script: &str| {
+        let output = Command::new("sh").args(["-ec", script]).output().expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let definitions = output("echo '#include <sys/syscall.h>' | cc -E -dM -");
+    let calls = definitions.lines().filter_map(|line| {
+        let (name, number) = line.strip_prefix("#define __NR_")?.split_once(' ')?;
+        // No filter sees the first two, and the last is the number of calls.
+        let is_call = !["uprobe", "uretprobe", "syscalls"].contains(&name);
+        Some((name, number.parse().ok().filter(|_| is_call)?))
+    });
+    let mut calls: Vec<(&str, libc::c_long)> = calls.collect();
+    assert!(calls.len() > 250, "{calls:?}");
+    let newest = calls.iter().map(|(_, number)| *number).max().expect("a call").max(451);
+    calls.extend((newest + 1..newest + 100).map(|number| ("newer than the headers", number)));
+
+    let groups = output(&format!("systemd-analyze syscall-filter {HARMLESS_GROUPS}"));
+    let lines = groups.lines().filter(|line| !line.contains('#')).chain(REVIEWED);
+    let allowed: BTreeSet<_> = lines.flat_map(str::split_whitespace).collect();
+    let passes = |number| call_with(number, [MARK.into(); 4], MARK.into()) == Some(libc::EDOM);
+    let omitted = as_worker(
+        || intercept_calls(MARK),
+        || {
+            assert!(passes(libc::SYS_getpid), "the calls are not intercepted");
+            calls
+                .iter()
+                .filter(|(name, number)| !allowed.contains(name) && passes(*number))
+                .collect::<Vec<_>>()
+        },
+    );
+    assert!(omitted.is_empty(), "neither denied nor reviewed: {omitted:?}");
 }

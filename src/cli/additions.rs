@@ -275,6 +275,13 @@ pub(crate) enum Script {
 }
 
 #[derive(Debug, Default, Args)]
+pub(crate) struct ResolveOptions {
+    /// A file that the resolver must not be able to read
+    #[arg(long)]
+    pub(crate) key_file: Vec<PathBuf>,
+}
+
+#[derive(Debug, Default, Args)]
 pub(crate) struct UpOptions {
     /// Reload when the configuration file or a key file changes
     #[arg(long)]

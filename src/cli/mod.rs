@@ -156,6 +156,7 @@ Exit codes:
 
     /// Print the addresses of a name, which `up` and `doctor` start for each name
     #[command(hide = true, name = "resolve-endpoint")]
+    #[command(args = additions::options::<additions::ResolveOptions>())]
     Resolve(Resolve),
 
     /// Follow a container, which `up` starts for `netns`

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use rustix::thread::{self, CapabilitiesSecureBits, CapabilitySet, CapabilitySets};
@@ -13,9 +14,36 @@ use serde::{Deserialize, Serialize};
 use super::{MORE_FILES, is_out_of_files};
 
 mod files;
+#[cfg(all(
+    target_endian = "little",
+    any(
+        all(target_arch = "x86_64", target_pointer_width = "64"),
+        target_arch = "aarch64",
+        target_arch = "arm",
+        target_arch = "riscv64"
+    )
+))]
 mod seccomp;
+mod untrusted;
 
 pub use files::Files;
+pub(crate) use untrusted::is_untrusted;
+
+/// Other architectures have no filter: `libc` lacks some of its system calls there.
+#[cfg(not(all(
+    target_endian = "little",
+    any(
+        all(target_arch = "x86_64", target_pointer_width = "64"),
+        target_arch = "aarch64",
+        target_arch = "arm",
+        target_arch = "riscv64"
+    )
+)))]
+mod seccomp {
+    pub(super) fn restrict(_is_isolated: bool) -> std::io::Result<bool> {
+        Ok(false)
+    }
+}
 
 /// The remaining rights of a process, read back from the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +188,16 @@ pub fn refuse_calls() -> Result<bool, SandboxError> {
 pub fn only_read() -> Result<(), SandboxError> {
     step("files", files::restrict_writing())?;
     step("system calls", seccomp::restrict(false)).map(|_| ())
+}
+
+/// Keeps this process, and programs that it starts, from reading these files and directories, and from using a control
+/// socket.
+///
+/// # Errors
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is no error, and hides no file.
+pub(crate) fn hide_keys(paths: &[PathBuf]) -> Result<(), SandboxError> {
+    step("the control socket", untrusted::mark())?;
+    step("key files", files::hide(paths))
 }
 
 /// Returns the names of the capabilities that the calling thread can use.

@@ -3,10 +3,13 @@
 use std::fs;
 
 use hushwire::sys::sandbox::{self, Files, Landlock};
+use nix::sys::signal::Signal;
 
 use crate::bare::Device;
+use crate::names::{self, fake_program};
 use crate::support::lab::{Family, Lab};
-use crate::support::tunnel::{Identity, Tunnel, shared_file};
+use crate::support::machine::Machine;
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
 // Capabilities of linux/capability.h.
@@ -112,4 +115,71 @@ fn bare_device_keeps_capabilities_for_wg() {
     let lab = Lab::new(1);
     let device = Device::start(lab.machine(1));
     assert_rights("bare device", device.id(), NET_ADMIN | NET_BIND_SERVICE | SYS_ADMIN);
+}
+
+/// The resolver runs `getent`, whose input comes from the network. This one reports what it can read.
+#[test]
+fn resolver_reads_no_key_from_a_file_or_the_control_socket() {
+    let machine = Machine::new("machine1");
+    let (_directory, path) = fake_program(
+        "getent",
+        "for file in /etc/passwd \"$KEYS/private.key\" \"$KEYS/cluster.psk\" /run/elsewhere/copy.key; do
+           if [ \"$(cat \"$file\")\" ]; then read=\"$read ${file##*/}\"; fi
+         done
+         if wg show hush0 private-key | grep -q =; then read=\"$read socket\"; fi
+         echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/report",
+    );
+    let identities = names::identities();
+    let file = shared_file("[interface]\npreshared_key_file = \"cluster.psk\"", &identities);
+    let keys = Tunnel::write_files(&identities[0], &file);
+    let directory = keys.path().display().to_string();
+    let copy = "cd $0; cp -p private.key cluster.psk; mkdir /run/elsewhere; cp private.key /run/elsewhere/copy.key";
+    machine.run("sh", &["-ec", copy, &directory]);
+    let _report = machine
+        .start("socat", &["-u", "UNIX-LISTEN:/run/report,fork", "OPEN:/run/read,creat,append"]);
+    let (keys, config) = (format!("KEYS={directory}"), format!("{directory}/hushwire.toml"));
+    let environment = [&path, &keys, "CREDENTIALS_DIRECTORY=/run/elsewhere"];
+    let _hushwire =
+        machine.start("env", &[&environment[..], &[HUSHWIRE, "up", "--config", &config]].concat());
+    let (report, _) = wait_for("a lookup", seconds(20), || {
+        let report = String::from_utf8(machine.attempt("cat", &["/run/read"]).stdout).ok()?;
+        Some(report.split_once('.').map(|_| report.lines().next())??.to_owned())
+    });
+    let has_landlock = std::thread::spawn(|| sandbox::confine(&Files::default()).expect("it may"));
+    let expected = match has_landlock.join().expect("no panic") {
+        Landlock::NotInForce => "read passwd private.key cluster.psk copy.key.",
+        _ => "read passwd.",
+    };
+    assert_eq!(report, expected);
+    assert!(machine.run("wg", &["show", "hush0", "private-key"]).contains('='), "root is refused");
+}
+
+/// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.
+pub(crate) fn start_traced<'lab>(
+    machine: &'lab Machine,
+    head: &str,
+    calls: &str,
+) -> (Tunnel<'lab>, impl Fn() -> String) {
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let strace = ["strace", "-D", "-o", "/run/trace", "-e", calls];
+    let file = shared_file(head, &identities);
+    let mut tunnel = Tunnel::start_through(machine, &identities[0], &file, &strace);
+    tunnel.wait_until_attached();
+    (tunnel, || machine.run("cat", &["/run/trace"]))
+}
+
+#[test]
+fn parent_opens_no_key_file_at_a_start_or_a_reload() {
+    let machine = Machine::new("machine1");
+    let (mut tunnel, trace) = start_traced(&machine, "", "trace=/^open");
+    let first = tunnel.worker();
+    tunnel.process().signal(Signal::SIGHUP);
+    wait_for("the reload", seconds(20), || {
+        (tunnel.try_status()?.worker_pid != first).then_some(())
+    });
+    let trace = trace();
+    assert!(
+        trace.matches("/hushwire.toml").count() >= 2 && !trace.contains("private.key"),
+        "{trace}"
+    );
 }

@@ -123,6 +123,9 @@ pub fn run_line(
         (Some(Command::Init(init)), _) => init::run(&init, &line.added_options(), out),
         (Some(Command::Wait(wait)), _) => wait::run(&wait, &line.added_options(), environment, out),
         (Some(Command::Doctor(doctor)), _) => doctor::run(&doctor, environment, pod, out),
+        (Some(Command::Resolve(it)), _) => {
+            resolve::run(&it.name, line.added_options(), environment, out)
+        }
         (Some(command), _) => run(command, environment, out),
         (None, Some(name)) => run_device(name, line.arguments.foreground, environment),
         // Without arguments, the parser has returned the help.
@@ -145,7 +148,9 @@ pub fn run(
             up::run(&arguments, &UpOptions::default(), environment, true)
         }
         Command::Worker(_) => up::run_worker(environment),
-        Command::Resolve(arguments) => resolve::run(&arguments.name, out),
+        Command::Resolve(arguments) => {
+            resolve::run(&arguments.name, ResolveOptions::default(), environment, out)
+        }
         Command::Container(arguments) => container::run(&arguments),
         Command::Firewall(arguments) => firewall::run(&arguments, environment, out),
         Command::Check(arguments) => check::run(&arguments, environment, out),

@@ -1,16 +1,32 @@
-//! `hushwire resolve-endpoint`: prints the addresses of a name. It gives up all rights first: its answers come from the
-//! network.
+//! `hushwire resolve-endpoint`: prints the addresses of a name. It first gives up all privileges and its access to keys,
+//! because its input comes from the network.
 
 use std::io::Write;
+use std::path::PathBuf;
 
 use rustix::thread::CapabilitySet;
 
-use super::Failure;
+use super::unit::KEY_COPIES;
+use super::{Environment, Failure};
+use crate::cli::additions::ResolveOptions;
 use crate::process::resolver;
 use crate::sys::sandbox;
 
-pub(super) fn run(name: &str, out: &mut dyn Write) -> Result<(), Failure> {
+/// Directories that hold keys, also those of other instances.
+const KEY_DIRECTORIES: [&str; 4] =
+    ["/etc/hushwire", "/run/credentials", "/run/secrets", KEY_COPIES];
+
+pub(super) fn run(
+    name: &str,
+    options: ResolveOptions,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let mut hidden = options.key_file;
+    hidden.extend(KEY_DIRECTORIES.map(PathBuf::from));
+    hidden.extend(environment.config.credentials_directory.clone());
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
+    sandbox::hide_keys(&hidden).map_err(Failure::failed)?;
     sandbox::only_read().map_err(Failure::failed)?;
     if resolver::print(name, out)? {
         return Ok(());

@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{Errno, Parser, Reply, Request};
 use crate::control::listener;
+use crate::sys::sandbox;
 
 /// Time for a client to send a complete request, from its connection or its last reply on.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
@@ -62,6 +63,9 @@ impl Listener {
 
 /// Replies to the requests of one client, in sequence.
 async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<Call>) {
+    if stream.peer_cred().ok().and_then(|peer| peer.pid()).is_some_and(sandbox::is_untrusted) {
+        return tracing::debug!("control socket: the resolver is refused");
+    }
     let mut incoming = Incoming::new();
     loop {
         let request = match timeout(REQUEST_DEADLINE, incoming.request(&mut stream)).await {

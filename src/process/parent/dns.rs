@@ -8,8 +8,9 @@ use std::os::fd::AsFd;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::active::Active;
 use super::child::Child;
-use crate::config::{Config, Host, PeerEndpoint};
+use crate::config::{Host, PeerEndpoint};
 use crate::process::channel::{NameOf, ToWorker};
 use crate::process::resolver::{self, Question};
 
@@ -27,23 +28,23 @@ pub(super) struct Resolvers {
 
 impl Resolvers {
     /// Starts a process for the name of a peer, and gives its output to the worker.
-    pub(super) fn resolve(&mut self, config: &Config, worker: &Child, name: NameOf) {
+    pub(super) fn resolve(&mut self, active: &Active, worker: &Child, name: NameOf) {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
             // Nobody reads the answers to the last worker any more.
             let now = Instant::now();
             self.running.iter_mut().for_each(|(_, end)| *end = now);
         }
-        let output = self.start(config, name);
+        let output = self.start(active, name);
         let output = output.inspect_err(|error| warn!(%error, "cannot resolve the name of a peer"));
         let output = output.ok();
         let fds: Vec<_> = output.iter().map(AsFd::as_fd).collect();
         worker.send(&ToWorker::Resolving(name), &fds);
     }
 
-    fn start(&mut self, config: &Config, name: NameOf) -> io::Result<io::PipeReader> {
+    fn start(&mut self, active: &Active, name: NameOf) -> io::Result<io::PipeReader> {
         self.reap();
         let endpoint =
-            config.peers.get(name.peer).and_then(|peer| peer.endpoints.get(name.endpoint));
+            active.config().peers.get(name.peer).and_then(|peer| peer.endpoints.get(name.endpoint));
         let Some(PeerEndpoint { host: Host::Name(name), .. }) = endpoint else {
             return Err(io::Error::other("it has none"));
         };
@@ -53,7 +54,8 @@ impl Resolvers {
             return Err(io::Error::other("too many name servers do not answer"));
         }
         let (answer, output) = io::pipe()?;
-        self.running.push((Question::start(name, output)?, now + resolver::LIMIT));
+        let lookup = Question::start_hiding(active.loaded().key_files(), name, output)?;
+        self.running.push((lookup, now + resolver::LIMIT));
         Ok(answer)
     }
 

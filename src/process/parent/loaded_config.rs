@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
@@ -16,6 +16,7 @@ pub(super) struct LoadedConfig {
     text: String,
     config: Config,
     strict: Strict,
+    key_files: Vec<PathBuf>,
     /// Why the file is not in use, if this is the last known good configuration.
     problem: Option<String>,
     /// Public keys that the file no longer has. No peer may use them.
@@ -33,10 +34,22 @@ impl LoadedConfig {
     /// # Errors
     /// All errors, except those of keys.
     pub(super) fn parse(text: String, path: &Path) -> Result<Self, Errors> {
-        let (config, config::Additions { strict, .. }) = config::parse_with_additions(&text, path)?;
+        let (config, config::Additions { strict, key_files, .. }) =
+            config::parse_with_additions(&text, path)?;
+        let key_files = key_files.iter().map(|file| path.with_file_name(file)).collect();
         let (revoked, settings, loaded_at) = (Revoked::new(), OnceCell::new(), clock::unix_time());
         let hash = config::hash(&text);
-        Ok(Self { text, config, strict, problem: None, revoked, settings, hash, loaded_at })
+        Ok(Self {
+            text,
+            config,
+            strict,
+            key_files,
+            problem: None,
+            revoked,
+            settings,
+            hash,
+            loaded_at,
+        })
     }
 
     /// Marks this as the stand-in for an unusable file.
@@ -50,6 +63,11 @@ impl LoadedConfig {
 
     pub(super) fn strict(&self) -> &Strict {
         &self.strict
+    }
+
+    /// Returns the paths of the key files, unless they are credentials.
+    pub(super) fn key_files(&self) -> &[PathBuf] {
+        &self.key_files
     }
 
     /// Returns why the file is not in use, if this stands in for it.

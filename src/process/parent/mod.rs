@@ -591,7 +591,7 @@ impl Parent {
             }
             FromWorker::ChangePort => sockets::send_other_port(worker, fwmark),
             FromWorker::TunFailed => drop(self.reconcile()),
-            FromWorker::Resolve(name) => self.resolvers.resolve(active.config(), worker, name),
+            FromWorker::Resolve(name) => self.resolvers.resolve(active, worker, name),
             FromWorker::OpenTcp { number, is_ipv4 } => {
                 sockets::send_tcp(worker, number, is_ipv4, fwmark);
             }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -36,8 +37,21 @@ impl Question {
     /// # Errors
     /// Fails if the process cannot be started.
     pub fn start(name: &str, output: impl Into<Stdio>) -> io::Result<Self> {
+        Self::start_hiding(&[], name, output)
+    }
+
+    /// Does the same as [`Question::start`], and hides key files from the process even outside of the usual directories.
+    pub(crate) fn start_hiding(
+        key_files: &[PathBuf],
+        name: &str,
+        output: impl Into<Stdio>,
+    ) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("hushwire").args(["resolve-endpoint", "--", name]);
+        command.arg0("hushwire").arg("resolve-endpoint");
+        for file in key_files {
+            command.arg("--key-file").arg(file);
+        }
+        command.args(["--", name]);
         command.stdin(Stdio::null()).stdout(output).stderr(Stdio::null());
         end_with_starter(&mut command).spawn().map(Self)
     }

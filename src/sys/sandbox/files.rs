@@ -2,7 +2,9 @@
 //!
 //! A rule applies to a file, not to its name: a file that replaces it is not covered.
 
+use std::collections::BTreeSet;
 use std::error::Error;
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -65,6 +67,39 @@ pub(super) fn restrict_writing() -> io::Result<()> {
         let rules = ruleset.handle_access(AccessFs::from_write(ABI::V5))?.create()?;
         let null = Path::new("/dev/null");
         allow(rules, null, AccessFs::WriteFile.into())?.restrict_self()?;
+        Ok::<_, Refusal>(())
+    };
+    restrict().map_err(io::Error::other)
+}
+
+/// Keeps the calling thread, and what it starts later, from reading the files at or below some paths.
+///
+/// Landlock can only allow, and name services read files anywhere. So this allows every other entry of each directory
+/// that leads to a hidden path.
+///
+/// # Errors
+///
+/// Fails if the kernel has Landlock and refuses the ruleset.
+pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
+    let hidden: Vec<_> = paths.iter().filter_map(|path| path.canonicalize().ok()).collect();
+    if hidden.is_empty() {
+        return Ok(());
+    }
+    let is_hidden = |path: &Path| hidden.iter().any(|it| path.starts_with(it));
+    let ancestors: BTreeSet<_> = hidden.iter().flat_map(|path| path.ancestors()).collect();
+    let directories = ancestors.iter().filter(|directory| !is_hidden(directory));
+    let entries = directories.filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
+    // The rule for a symbolic link would apply to its target.
+    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| !it.is_symlink()));
+    let others = entries.map(|entry| entry.path()).filter(|it| !ancestors.contains(it.as_path()));
+    let restrict = || {
+        let ruleset = Ruleset::default().set_compatibility(CompatLevel::BestEffort);
+        let mut rules = ruleset.handle_access(AccessFs::ReadFile)?.create()?;
+        for opened in others.filter_map(|path| PathFd::new(path).ok()) {
+            // Some files take no rule, such as a mounted namespace.
+            let _ = (&mut rules).add_rule(PathBeneath::new(opened, AccessFs::ReadFile));
+        }
+        rules.restrict_self()?;
         Ok::<_, Refusal>(())
     };
     restrict().map_err(io::Error::other)

@@ -1,8 +1,10 @@
-//! Refuses system calls by which user 0 reaches other processes and root's files, although it has no capability (seccomp(2)).
+//! Denies the system calls by which root reaches other processes and root's files without a capability (seccomp(2)).
 //!
-//! This is a list of refused calls, not of allowed ones. Which calls a program makes depends on the C library, its version and
-//! the kernel. A list of allowed calls that misses one would end gossip, perhaps months later in a rare case. A refused
-//! call fails as on a kernel that does not have it, and the C libraries go on without it.
+//! This is a deny list. Which calls a process makes depends on the C library and the kernel, and an allow list that
+//! missed one would stop gossip, perhaps months later. A denied call fails with `ENOSYS`, for which C libraries have
+//! fallbacks. Calls newer than the list are denied too.
+//!
+//! This file is compiled only for the architectures of [`ARCHITECTURE`]; others have no filter.
 
 use std::io;
 
@@ -10,59 +12,72 @@ use libc::{c_long, sock_filter};
 
 use crate::sys::checked;
 
-/// When a call is refused.
-enum When {
-    Always,
-    /// Unless the argument with this number, counted from 0, has one of these values.
-    Unless(u32, Vec<u32>),
-    /// If the argument with this number has this value.
-    If(u32, u32),
+/// The `AUDIT_ARCH_…` of linux/audit.h. The same kernel numbers the calls of another architecture differently.
+const ARCHITECTURE: u32 = {
+    const LITTLE_ENDIAN: u32 = 0x4000_0000;
+    const BITS_64: u32 = 0x8000_0000;
+    let machine = if cfg!(target_arch = "x86_64") {
+        BITS_64 | 62
+    } else if cfg!(target_arch = "aarch64") {
+        BITS_64 | 183
+    } else if cfg!(target_arch = "riscv64") {
+        BITS_64 | 243
+    } else {
+        40 // ARM
+    };
+    LITTLE_ENDIAN | machine
+};
+/// `fchmodat2`, the first call that the list has not reviewed. The calls of x32 have higher numbers too.
+const FIRST_UNKNOWN: u32 = 452;
+/// 32-bit ARM has private calls from here on, such as `set_tls`.
+const ARM_PRIVATE: u32 = 0x000f_0000;
+
+// Missing in the `libc` crate for some architectures. The values are the same on all of these.
+const F_SETSIG: u32 = 10;
+const F_SETOWN_EX: u32 = 15;
+const FIOSETOWN: u32 = 0x8901;
+const SIOCSPGRP: u32 = 0x8902;
+const TIOCSIG: u32 = 0x4004_5436;
+const SYS_PROCESS_MRELEASE: c_long = 448;
+
+/// A call is denied if all of its conditions hold.
+type Rule = (c_long, Vec<Condition>);
+
+/// A condition on 32 bits of an argument.
+enum Condition {
+    Is(Word, u32),
+    IsNot(Word, u32),
+    HasBit(Word, u32),
 }
 
-/// The architecture of this program's calls (`AUDIT_ARCH_…` in linux/audit.h): another one numbers them in another way.
-const ARCHITECTURE: Option<u32> = {
-    /// 64 bits, least significant byte first.
-    const WIDE: u32 = 0xC000_0000;
-    const NARROW: u32 = 0x4000_0000;
-    if cfg!(target_endian = "big") {
-        None
-    } else if cfg!(all(target_arch = "x86_64", target_pointer_width = "64")) {
-        Some(WIDE | 62)
-    } else if cfg!(target_arch = "aarch64") {
-        Some(WIDE | 183)
-    } else if cfg!(target_arch = "arm") {
-        Some(NARROW | 40)
-    } else if cfg!(target_arch = "riscv64") {
-        Some(WIDE | 243)
-    } else {
-        None
-    }
-};
-/// On x86_64, the calls of the x32 architecture have numbers from here on.
-const X32: u32 = 0x4000_0000;
-/// Numbers that the `libc` crate does not have for each architecture.
-const SYS_FCHMODAT2: c_long = 452;
-const SYS_SETXATTRAT: c_long = 463;
+/// An offset in `struct seccomp_data`.
+#[derive(Clone, Copy)]
+struct Word(u32);
 
-/// Restricts the calling thread, and threads and programs that it starts later. Returns false if the kernel or the
-/// architecture has no such filters.
+const NUMBER: Word = Word(0);
+const ARCH: Word = Word(4);
+
+/// Returns the lower half of an argument, counted from 0. For an `int`, the kernel ignores the upper half.
+const fn argument(index: u32) -> Word {
+    Word(16 + 8 * index)
+}
+
+/// Restricts the calling thread, and the threads and programs that it starts. Returns false if the kernel has no filters.
 ///
-/// A process that `is_alone` can start no program and reach no Unix socket either.
+/// An isolated process can neither run a program nor reach a Unix socket.
 ///
 /// # Errors
 /// The error of prctl(2).
-pub(super) fn restrict(is_alone: bool) -> io::Result<bool> {
-    let Some(architecture) = ARCHITECTURE else { return Ok(false) };
-    let mut refused = refused_to_all(std::process::id());
-    if is_alone {
-        refused.extend(refused_to_one_alone());
+pub(super) fn restrict(is_isolated: bool) -> io::Result<bool> {
+    let mut rules = common_rules(std::process::id());
+    if is_isolated {
+        rules.extend(isolation_rules());
     }
-    let mut program = program(architecture, &refused);
+    let mut program = compile(&rules);
     let length = program.len().try_into().map_err(io::Error::other)?;
     let filter = libc::sock_fprog { len: length, filter: program.as_mut_ptr() };
     let (mode, address) = (libc::SECCOMP_MODE_FILTER as libc::c_ulong, &raw const filter);
-    // Until version 5.16, the kernel slows a process with a filter down, unless this flag says that it runs no code of
-    // others. systemd's own filter may refuse this call.
+    // Without this flag, Linux before 5.16 enables slow Spectre mitigations. systemd's own filter may deny the call.
     let (set, fast) = (libc::SECCOMP_SET_MODE_FILTER, libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW);
     // SAFETY: the kernel copies `len` instructions, which live through the call.
     let result = unsafe { libc::syscall(libc::SYS_seccomp, set, fast, address) };
@@ -77,123 +92,149 @@ pub(super) fn restrict(is_alone: bool) -> io::Result<bool> {
     }
 }
 
-/// Returns the calls that start a program or reach a Unix socket, such as that of Docker.
-fn refused_to_one_alone() -> [(c_long, When); 4] {
-    let families = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK].map(|it| it as u32);
+/// Returns the rules against running a program or reaching a Unix socket, such as Docker's.
+fn isolation_rules() -> [Rule; 4] {
+    let families = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK];
     [
-        (libc::SYS_socket, When::Unless(0, families.into())),
-        // A pair can send to other sockets as well.
-        (libc::SYS_socketpair, When::Always),
-        (libc::SYS_execve, When::Always),
-        (libc::SYS_execveat, When::Always),
+        (libc::SYS_socket, families.map(|it| Condition::IsNot(argument(0), it as u32)).into()),
+        // A socket of a pair can send to other sockets as well.
+        (libc::SYS_socketpair, Vec::new()),
+        (libc::SYS_execve, Vec::new()),
+        (libc::SYS_execveat, Vec::new()),
     ]
 }
 
-/// Returns the calls that reach other processes and files of root. `own` is the number of this process.
-fn refused_to_all(own: u32) -> Vec<(c_long, When)> {
-    let always = [
-        // It makes calls that no filter sees.
-        libc::SYS_io_uring_setup,
-        libc::SYS_io_uring_enter,
-        libc::SYS_io_uring_register,
-        // Memory, descriptors, signals and priorities of other processes.
-        libc::SYS_ptrace,
-        libc::SYS_process_vm_readv,
-        libc::SYS_process_vm_writev,
-        libc::SYS_process_madvise,
-        libc::SYS_pidfd_getfd,
-        libc::SYS_pidfd_send_signal,
-        libc::SYS_rt_sigqueueinfo,
-        libc::SYS_rt_tgsigqueueinfo,
-        libc::SYS_perf_event_open,
-        libc::SYS_setpriority,
-        libc::SYS_ioprio_set,
-        libc::SYS_sched_setaffinity,
-        libc::SYS_sched_setparam,
-        libc::SYS_sched_setscheduler,
-        // Memory, queues and keys that belong to a user.
-        libc::SYS_shmget,
-        libc::SYS_shmat,
-        libc::SYS_shmctl,
-        libc::SYS_semget,
-        libc::SYS_semop,
-        libc::SYS_semtimedop,
-        libc::SYS_semctl,
-        libc::SYS_msgget,
-        libc::SYS_msgsnd,
-        libc::SYS_msgrcv,
-        libc::SYS_msgctl,
-        libc::SYS_mq_open,
-        libc::SYS_mq_unlink,
-        libc::SYS_add_key,
-        libc::SYS_request_key,
-        libc::SYS_keyctl,
-        // The owner of a file may open it to everybody, and Landlock does not know these calls.
-        #[cfg(any(target_arch = "x86_64", target_arch = "arm"))]
-        libc::SYS_chmod,
-        libc::SYS_fchmod,
-        libc::SYS_fchmodat,
-        SYS_FCHMODAT2,
-        libc::SYS_setxattr,
-        libc::SYS_lsetxattr,
-        libc::SYS_fsetxattr,
-        SYS_SETXATTRAT,
-    ];
-    let mut refused = vec![
-        // The C libraries end a process by a signal to itself. 0 would be its process group.
-        (libc::SYS_kill, When::Unless(0, vec![own])),
-        (libc::SYS_tkill, When::Unless(0, vec![own])),
-        (libc::SYS_tgkill, When::Unless(0, vec![own])),
-        // Here, 0 is the calling process.
-        (libc::SYS_prlimit64, When::Unless(0, vec![0, own])),
-        // Here, 0 is the calling thread.
-        (libc::SYS_sched_setattr, When::Unless(0, vec![0])),
-        // Keys typed into the terminal from which root has started hushwire.
-        (libc::SYS_ioctl, When::If(1, libc::TIOCSTI as u32)),
-        (libc::SYS_ioctl, When::If(1, libc::TIOCLINUX as u32)),
-    ];
-    refused.extend(always.map(|call| (call, When::Always)));
-    refused
+/// Returns the rules against reaching other processes and root's files. `own` is the process id.
+fn common_rules(own: u32) -> Vec<Rule> {
+    use Condition::{HasBit, Is, IsNot};
+    let [first, second, third] = [0, 1, 2].map(argument);
+    let mut rules: Vec<Rule> = ALWAYS.iter().map(|&call| (call, Vec::new())).collect();
+    // C libraries abort by a signal to their own process. 0 would be its process group.
+    for call in [libc::SYS_kill, libc::SYS_tkill, libc::SYS_tgkill] {
+        rules.push((call, vec![IsNot(first, own)]));
+    }
+    // The limits of another process may be read: the pointer to the new ones is null. 0 is the caller.
+    for half in [third, Word(third.0 + 4)] {
+        rules.push((libc::SYS_prlimit64, vec![IsNot(first, 0), IsNot(first, own), IsNot(half, 0)]));
+    }
+    rules.push((libc::SYS_sched_setattr, vec![IsNot(first, 0)]));
+    // The kernel signals the owner of an asynchronous descriptor. That of a terminal is its foreground process group.
+    for &call in FCNTL {
+        for command in [libc::F_SETOWN as u32, F_SETOWN_EX, F_SETSIG] {
+            rules.push((call, vec![Is(second, command)]));
+        }
+        let is_async = HasBit(third, libc::O_ASYNC as u32);
+        rules.push((call, vec![Is(second, libc::F_SETFL as u32), is_async]));
+    }
+    let for_owner = [FIOSETOWN, SIOCSPGRP, libc::FIOASYNC as u32];
+    // Input and signals for the terminal from which root has started hushwire.
+    let for_terminal = [libc::TIOCSTI, libc::TIOCLINUX, libc::TIOCSPGRP, libc::TIOCSWINSZ];
+    for request in for_owner.into_iter().chain(for_terminal.map(|it| it as u32)).chain([TIOCSIG]) {
+        rules.push((libc::SYS_ioctl, vec![Is(second, request)]));
+    }
+    rules
 }
 
-/// Returns the filter: a program for the kernel's packet filter that sees the number and the arguments of a call.
-fn program(architecture: u32, refused: &[(c_long, When)]) -> Vec<sock_filter> {
-    let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
-    // Offsets in `struct seccomp_data`.
-    let load = |offset| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
-    // The kernel ignores the upper half of all arguments that are compared here, so the filter does as well.
-    let load_argument = |number: u32| load(16 + 8 * number);
-    // `yes` and `no` are the numbers of instructions to skip.
-    let if_equal =
-        |value, yes, no| instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, value, yes, no);
-    let end = |action| instruction(libc::BPF_RET | libc::BPF_K, action, 0, 0);
-    let refuse = end(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32);
-    let allow = end(libc::SECCOMP_RET_ALLOW);
+const FCNTL: &[c_long] = &[
+    libc::SYS_fcntl,
+    #[cfg(target_arch = "arm")]
+    libc::SYS_fcntl64,
+];
 
-    let mut program = vec![load(4), if_equal(architecture, 1, 0), refuse, load(0)];
-    if cfg!(target_arch = "x86_64") {
-        program.push(instruction(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, X32, 0, 1));
-        program.push(refuse);
+const ALWAYS: &[c_long] = &[
+    // No filter sees the calls that io_uring makes.
+    libc::SYS_io_uring_setup,
+    libc::SYS_io_uring_enter,
+    libc::SYS_io_uring_register,
+    // Memory, descriptors, signals and priorities of other processes.
+    libc::SYS_ptrace,
+    libc::SYS_process_vm_readv,
+    libc::SYS_process_vm_writev,
+    libc::SYS_process_madvise,
+    SYS_PROCESS_MRELEASE,
+    #[cfg(not(target_arch = "arm"))]
+    libc::SYS_migrate_pages,
+    libc::SYS_move_pages,
+    libc::SYS_kcmp,
+    libc::SYS_pidfd_getfd,
+    libc::SYS_pidfd_send_signal,
+    libc::SYS_rt_sigqueueinfo,
+    libc::SYS_rt_tgsigqueueinfo,
+    libc::SYS_perf_event_open,
+    libc::SYS_setpriority,
+    libc::SYS_ioprio_set,
+    libc::SYS_sched_setaffinity,
+    libc::SYS_sched_setparam,
+    libc::SYS_sched_setscheduler,
+    // Shared memory, queues and keys that belong to a user.
+    libc::SYS_shmget,
+    libc::SYS_shmat,
+    libc::SYS_shmctl,
+    libc::SYS_semget,
+    libc::SYS_semop,
+    libc::SYS_semtimedop,
+    libc::SYS_semctl,
+    libc::SYS_msgget,
+    libc::SYS_msgsnd,
+    libc::SYS_msgrcv,
+    libc::SYS_msgctl,
+    libc::SYS_mq_open,
+    libc::SYS_mq_unlink,
+    libc::SYS_add_key,
+    libc::SYS_request_key,
+    libc::SYS_keyctl,
+    // The owner of a file may change its metadata, which Landlock does not restrict.
+    #[cfg(any(target_arch = "x86_64", target_arch = "arm"))]
+    libc::SYS_chmod,
+    libc::SYS_fchmod,
+    libc::SYS_fchmodat,
+    #[cfg(any(target_arch = "x86_64", target_arch = "arm"))]
+    libc::SYS_chown,
+    #[cfg(any(target_arch = "x86_64", target_arch = "arm"))]
+    libc::SYS_lchown,
+    libc::SYS_fchown,
+    libc::SYS_fchownat,
+    libc::SYS_setxattr,
+    libc::SYS_lsetxattr,
+    libc::SYS_fsetxattr,
+    libc::SYS_removexattr,
+    libc::SYS_lremovexattr,
+    libc::SYS_fremovexattr,
+    // Landlock restricts this only since Linux 6.2.
+    libc::SYS_truncate,
+];
+
+/// Returns the rules as a classic BPF program.
+fn compile(rules: &[Rule]) -> Vec<sock_filter> {
+    let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
+    let load = |Word(offset)| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
+    // `yes` and `no` are the numbers of instructions to skip.
+    let jump =
+        |test, value, yes, no| instruction(libc::BPF_JMP | test | libc::BPF_K, value, yes, no);
+    let end = |action| instruction(libc::BPF_RET | libc::BPF_K, action, 0, 0);
+    let deny = end(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32);
+
+    let mut program = vec![load(ARCH), jump(libc::BPF_JEQ, ARCHITECTURE, 1, 0), deny, load(NUMBER)];
+    if cfg!(target_arch = "arm") {
+        program.push(jump(libc::BPF_JGE, ARM_PRIVATE, 2, 0));
     }
-    for (call, when) in refused {
-        let block = match when {
-            When::Always => vec![refuse],
-            When::Unless(argument, values) => {
-                let mut block = vec![load_argument(*argument)];
-                let left = (1..=values.len() as u8).rev();
-                block
-                    .extend(values.iter().zip(left).map(|(value, left)| if_equal(*value, left, 0)));
-                block.extend([refuse, allow]);
-                block
-            }
-            When::If(argument, value) => {
-                // The number of the call is needed again.
-                vec![load_argument(*argument), if_equal(*value, 0, 1), refuse, load(0)]
-            }
-        };
-        program.push(if_equal(*call as u32, 0, block.len() as u8));
+    program.extend([jump(libc::BPF_JGE, FIRST_UNKNOWN, 0, 1), deny]);
+    for (call, conditions) in rules {
+        let mut block = Vec::new();
+        for (done, condition) in conditions.iter().enumerate() {
+            // A condition that does not hold skips the others and `deny`.
+            let skip = 2 * (conditions.len() - done) as u8 - 1;
+            block.extend(match *condition {
+                Condition::Is(word, value) => [load(word), jump(libc::BPF_JEQ, value, 0, skip)],
+                Condition::IsNot(word, value) => [load(word), jump(libc::BPF_JEQ, value, skip, 0)],
+                Condition::HasBit(word, bit) => [load(word), jump(libc::BPF_JSET, bit, 0, skip)],
+            });
+        }
+        block.push(deny);
+        block.extend((!conditions.is_empty()).then(|| load(NUMBER)));
+        program.push(jump(libc::BPF_JEQ, *call as u32, 0, block.len() as u8));
         program.extend(block);
     }
-    program.push(allow);
+    program.push(end(libc::SECCOMP_RET_ALLOW));
     program
 }
