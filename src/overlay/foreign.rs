@@ -31,6 +31,19 @@ pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, S
         .collect()
 }
 
+/// Returns those of [`addresses_of_others`] that are in some networks. This stays cheap beside many interfaces.
+pub(crate) fn addresses_of_others_in(
+    networks: &[IpNet],
+    is_own: impl Fn(&str, u32) -> bool,
+) -> Vec<(IpAddr, String)> {
+    let Ok(kernel) = Netlink::route() else { return Vec::new() };
+    let is_wanted = |address: &IpNet| networks.iter().any(|it| it.contains(&address.addr()));
+    interface::with_address(&kernel, libc::IFF_UP, is_wanted)
+        .filter(|(name, group, _)| !is_own(name, *group))
+        .map(|(name, _, address)| (address.addr(), name))
+        .collect()
+}
+
 /// Returns true if hushwire made the interface and its name has not changed.
 pub fn is_hushwires(interface: &str, its_group: u32) -> bool {
     group(interface) == its_group
@@ -45,10 +58,8 @@ pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
         let around = address.trunc();
         network.contains(&address.addr()) || is_specific(&around) && around.contains(network)
     };
-    let others = interface::all(&kernel).into_iter().filter(|(_, its, _)| !is_in(*its, overlay));
-    others
-        .flat_map(|(name, _, addresses)| addresses.into_iter().map(move |it| (it, name.clone())))
-        .find(|(address, _)| overlaps(address))
+    let mut owners = interface::with_address(&kernel, libc::IFF_UP, overlaps);
+    owners.find(|(_, its, _)| !is_in(*its, overlay)).map(|(name, _, address)| (address, name))
 }
 
 /// Returns true if the machine has a network beside the overlay: an interface with a carrier, and an address that a router
@@ -59,9 +70,8 @@ pub fn have_network(overlay: &[String]) -> bool {
         IpAddr::V4(ip) => !ip.is_link_local(),
         IpAddr::V6(ip) => !ip.is_unicast_link_local(),
     };
-    let running = interface::with_flags(&kernel, libc::IFF_UP | libc::IFF_RUNNING);
-    let mut others = running.iter().filter(|(_, its, _)| !is_in(*its, overlay));
-    others.any(|(_, _, addresses)| addresses.iter().any(is_given))
+    let mut running = interface::with_address(&kernel, libc::IFF_UP | libc::IFF_RUNNING, is_given);
+    running.any(|(_, its, _)| !is_in(its, overlay))
 }
 
 /// Returns true if packets to an address have a route of their own, other than the overlay or a default route.

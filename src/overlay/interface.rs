@@ -433,31 +433,52 @@ fn is_without_ipv6(error: &io::Error) -> bool {
 
 /// Returns name, group and addresses of all interfaces that are up, except loopback and dummy interfaces.
 pub fn all(kernel: &Netlink) -> Vec<(String, u32, Vec<IpNet>)> {
-    with_flags(kernel, libc::IFF_UP)
-}
-
-/// Returns the same for interfaces that have all of these flags.
-pub fn with_flags(kernel: &Netlink, wanted: i32) -> Vec<(String, u32, Vec<IpNet>)> {
-    // A machine with containers has hundreds of interfaces: request no statistics, and one list of addresses.
-    let mask = attribute(libc::IFLA_EXT_MASK, &libc::RTEXT_FILTER_SKIP_STATS.to_ne_bytes());
-    let list = message(libc::RTM_GETLINK, libc::NLM_F_DUMP, &[&[0; 16], &mask]);
     let mut by_interface = HashMap::<_, Vec<_>>::new();
     for (index, address) in addresses(kernel, [0; 4]).unwrap_or_default() {
         by_interface.entry(index).or_default().push(address.net);
     }
     let read = |link: Vec<u8>| {
-        let attributes = link.get(16..)?;
-        let flags = i32::from_ne_bytes(bytes_at(&link, 8).ok()?);
-        let kind = value(attributes, libc::IFLA_LINKINFO)
-            .and_then(|info| value(info, libc::IFLA_INFO_KIND));
-        let is_reachable = flags & wanted == wanted && flags & libc::IFF_LOOPBACK == 0;
-        if !is_reachable || kind == Some(b"dummy\0") {
-            return None;
-        }
-        let name = String::from_utf8_lossy(value(attributes, libc::IFLA_IFNAME)?).into_owned();
-        let group = number(attributes, libc::IFLA_GROUP).unwrap_or_default();
+        let (name, group) = describe(&link, libc::IFF_UP)?;
         let addresses = by_interface.remove(&bytes_at(&link, 4).ok()?).unwrap_or_default();
-        Some((name.trim_end_matches('\0').to_owned(), group, addresses))
+        Some((name, group, addresses))
     };
-    kernel.request(&list).unwrap_or_default().into_iter().filter_map(read).collect()
+    let links = kernel.request(&link_request(libc::NLM_F_DUMP, [0; 4]));
+    links.unwrap_or_default().into_iter().filter_map(read).collect()
+}
+
+/// Returns the wanted addresses of interfaces that have all `flags`, each with the interface's name and group.
+///
+/// Unlike [`all`], this requests only the interfaces that it returns: a container host has hundreds, at 1.5 KB each.
+pub(super) fn with_address(
+    kernel: &Netlink,
+    flags: i32,
+    is_wanted: impl Fn(&IpNet) -> bool,
+) -> impl Iterator<Item = (String, u32, IpNet)> {
+    let addresses = addresses(kernel, [0; 4]).unwrap_or_default().into_iter();
+    addresses.filter(move |(_, address)| is_wanted(&address.net)).filter_map(
+        move |(index, address)| {
+            let link = kernel.request(&link_request(0, index)).ok()?.concat();
+            let (name, group) = describe(&link, flags)?;
+            Some((name, group, address.net))
+        },
+    )
+}
+
+fn link_request(flags: i32, index: [u8; 4]) -> Vec<u8> {
+    let mask = attribute(libc::IFLA_EXT_MASK, &libc::RTEXT_FILTER_SKIP_STATS.to_ne_bytes());
+    message(libc::RTM_GETLINK, flags, &[&[0; 4], &index, &[0; 8], &mask])
+}
+
+/// Returns name and group of an interface that has all `wanted` flags, and is neither loopback nor a dummy.
+fn describe(link: &[u8], wanted: i32) -> Option<(String, u32)> {
+    let attributes = link.get(16..)?;
+    let flags = i32::from_ne_bytes(bytes_at(link, 8).ok()?);
+    let kind =
+        value(attributes, libc::IFLA_LINKINFO).and_then(|info| value(info, libc::IFLA_INFO_KIND));
+    if flags & wanted != wanted || flags & libc::IFF_LOOPBACK != 0 || kind == Some(b"dummy\0") {
+        return None;
+    }
+    let name = String::from_utf8_lossy(value(attributes, libc::IFLA_IFNAME)?);
+    let group = number(attributes, libc::IFLA_GROUP).unwrap_or_default();
+    Some((name.trim_end_matches('\0').to_owned(), group))
 }

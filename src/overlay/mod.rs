@@ -34,6 +34,7 @@ pub use firewall::tables::{
     remove_legacy,
 };
 pub use firewall::{ALL_TABLES, table_name};
+pub(crate) use foreign::addresses_of_others_in;
 pub use foreign::{addresses_of_others, is_hushwires};
 pub use reconciler::Reconciler;
 

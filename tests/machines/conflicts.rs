@@ -176,3 +176,22 @@ fn status_has_no_ipv6_address_where_ipv6_is_disabled() {
     assert!(doctor.contains("10.99.0.1, without fd99::1: IPv6 is disabled"), "{doctor}");
     lab.machine(1).wait_for_echo(&overlay(2, Family::V4));
 }
+
+/// A container host has hundreds of interfaces, and changes several times a second. A list of them has 500 KB.
+#[test]
+fn changes_of_other_interfaces_do_not_make_the_parent_list_them_all() {
+    let machine = crate::support::machine::Machine::new("machine1");
+    let head = "[filter]\nallow = [\"icmp\"]\nnetwork = \"10.99.0.0/24\"";
+    let (tunnel, trace) = crate::rights::start_traced(&machine, head, "trace=sendto");
+    let before = trace().len();
+    machine.ip("link add near up type veth peer name far");
+    machine.ip("address add 10.99.0.200/24 dev near");
+    wait_for("the conflict", seconds(20), || {
+        let conflicts = tunnel.try_status()?.configuration?.conflicts;
+        conflicts.iter().any(|conflict| conflict.contains("near has 10.99.0.200")).then_some(())
+    });
+    let trace = trace().split_off(before);
+    let requests: Vec<_> = trace.lines().filter(|line| line.contains("RTM_GETLINK")).collect();
+    assert!(!requests.is_empty(), "{trace}");
+    assert_eq!(requests.iter().find(|request| request.contains("NLM_F_DUMP")), None);
+}

@@ -259,7 +259,7 @@ impl Active {
         let (Generation { config, sockets, .. }, reconciler) =
             (&self.current, self.overlay.reconciler());
         let name = &config.interface.name;
-        let foreign = foreign_addresses(name, reconciler.tun(), |_, _| true);
+        let foreign = foreign_addresses(self.config(), reconciler.tun(), |_, _| true);
         let overlaps =
             foreign.iter().filter_map(|(address, other)| config.overlap(*address, other));
         let mut found: Vec<_> = overlaps.chain(unblocked.iter().cloned()).collect();

@@ -37,7 +37,7 @@ pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay
 ///
 /// Such a route would cut the host off from that network. A host route cuts off nothing else, and always stays.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
-    let foreign = foreign_addresses(&config.interface.name, tun, |_, _| true);
+    let foreign = foreign_addresses(config, tun, |_, _| true);
     let is_usable = |route: &IpNet| {
         route.prefix_len() == route.max_prefix_len()
             || !foreign.iter().any(|(address, _)| route.contains(address))
@@ -45,16 +45,19 @@ pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNe
     routes(config).filter(is_usable).collect()
 }
 
-/// Returns the addresses of the interfaces that `include` selects by name and group, except our own.
+/// Returns the addresses that overlap with a configuration, of other interfaces that `include` selects by name and group.
 pub(super) fn foreign_addresses(
-    interface: &str,
+    config: &Config,
     tun: Option<&Tun>,
     include: impl Fn(&str, u32) -> bool,
 ) -> Vec<UsedAddress> {
     // Another program may have renamed our interface.
     let current = tun.and_then(|tun| Tun::present_name(tun).ok());
-    overlay::addresses_of_others(|other, group| {
-        other == interface || Some(other) == current.as_deref() || !include(other, group)
+    let networks: Vec<_> = routes(config).chain(config.interface.address.iter().copied()).collect();
+    overlay::addresses_of_others_in(&networks, |other, group| {
+        other == config.interface.name
+            || Some(other) == current.as_deref()
+            || !include(other, group)
     })
 }
 

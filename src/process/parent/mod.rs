@@ -273,7 +273,7 @@ impl Parent {
     fn spawn(&mut self, loaded: LoadedConfig, is_speculative: bool) -> Result<(), Error> {
         // The firewalls of two overlays with the same addresses would block the gossip of both.
         let config = loaded.for_all();
-        let others = foreign_addresses(&config.interface.name, self.tun(), overlay::is_hushwires);
+        let others = foreign_addresses(config, self.tun(), overlay::is_hushwires);
         match others.iter().find_map(|(address, name)| config.overlap(*address, name)) {
             Some(overlap) => Err(Error::Taken(overlap)),
             None => self.startup.spawn(Attempt { loaded: Rc::new(loaded), is_speculative }),
