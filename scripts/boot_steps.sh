@@ -132,7 +132,7 @@ upgrade() {
   tail -n 1 "$BOOT/upgrade"
   rules >"$BOOT/rules"
   if grep -E 'unreachable|proto 107|hushwire$' "$BOOT/rules"; then fail 'rules of version 0.1 are left'; fi
-  on hushwire status | grep -E 'rights +parent CAP_NET_ADMIN, worker no capability' || fail "$(on hushwire status)"
+  on hushwire status | grep -E 'rights +parent CAP_NET_BIND_SERVICE CAP_NET_ADMIN, worker no capability' || fail "$(on hushwire status)"
   [[ $(on systemctl is-active hushwire-firewall) == active ]] || fail 'the boot unit does not run'
 }
 
