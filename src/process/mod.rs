@@ -8,6 +8,7 @@ mod bare;
 mod channel;
 mod clock;
 mod error;
+mod orphaned_netns;
 mod parent;
 pub mod resolver;
 mod worker;

@@ -56,6 +56,7 @@ use crate::health::status::ParentStatus;
 use crate::overlay::{self, NetnsTarget, Overlay};
 use crate::process::channel::{FromWorker, ToWorker};
 use crate::process::error::Error;
+use crate::process::orphaned_netns::NetnsWatcher;
 use crate::process::{Signals, block_on};
 use crate::sys::tun::Tun;
 use crate::sys::{inherit, sandbox};
@@ -208,6 +209,8 @@ impl Parent {
     async fn run(&mut self) -> Result<(), Error> {
         let mut signals = Signals::listen()?;
         let mut tables = Tables::watch();
+        // The worker watches too, but a sidecar that waits for a fix has none.
+        let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
         self.start()?;
         loop {
             // Publish before the next event, so that a status request sees all earlier ones.
@@ -229,6 +232,9 @@ impl Parent {
                     None => self.on_startup_exit().await?,
                 },
                 target = self.container_watcher.next() => self.on_container_change(target),
+                Some(name) = async { Some(netns.as_mut()?.orphaned().await) } => {
+                    return Err(Error::Stranded(name));
+                }
                 () = tables.change() => self.check().await?,
                 () = sleep_until(self.next_check) => self.check().await?,
             }

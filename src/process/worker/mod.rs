@@ -4,7 +4,6 @@
 //! [`Worker`] only routes events: to the [`Underlay`], the [`Monitor`] and the [`Servers`], which own the state.
 
 mod monitor;
-mod orphaned_netns;
 mod query;
 mod recorder;
 pub(super) mod report;
@@ -35,6 +34,7 @@ use crate::packets::{self, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::clock::Clock;
 use crate::process::error::Error;
+use crate::process::orphaned_netns::NetnsWatcher;
 use crate::process::{Signals, block_on, new_device};
 use crate::sys::locked;
 use crate::sys::sandbox::{self, Files, Rights};
@@ -42,7 +42,6 @@ use crate::sys::tun::Tun;
 use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Candidate, Device, Event, Origin, PublicKey};
 use monitor::Monitor;
-use orphaned_netns::NetnsWatcher;
 use recorder::Recorder;
 use servers::{Incoming, Servers};
 use settings::Settings;
