@@ -105,9 +105,13 @@ debian_unit() {
   refuses "$DEBIAN.service" hushwire attach alertmanagr
   refuses 'dbus.service runs no Alertmanager' hushwire attach dbus
   [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'another service has a record'
+  succeeds hushwire attach "$DEBIAN" --no-timers
+  is_member
+  if on grep --quiet reconnect-interval "/proc/$(main_pid "$DEBIAN")/cmdline"; then fail '--no-timers has no effect'; fi
   succeeds hushwire attach "$DEBIAN"
   is_member
   has_argument "$DEBIAN" 1s
+  has_argument "$DEBIAN" --cluster.reconnect-interval=1s
   [[ $(<"$tree$DEFAULTS") == "$line" ]] || fail "$DEFAULTS was edited"
   succeeds hushwire attach "$DEBIAN"
   said already

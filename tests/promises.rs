@@ -143,7 +143,8 @@ fn state_of_version_0_3_is_read() {
     let _hushwire = machine.start(HUSHWIRE, &["up", "--config", "/run/hushwire.toml"]);
     machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
 
-    let flags = machine.run(HUSHWIRE, &["exec", "--config", "/run/hushwire.toml", "--", "echo"]);
+    let exec = ["exec", "--no-timers", "--config", "/run/hushwire.toml", "--", "echo"];
+    let flags = machine.run(HUSHWIRE, &exec);
     assert_eq!(flags, "--cluster.listen-address=10.99.0.1:9094 --cluster.peer=10.99.0.2:9094\n");
     assert!(machine.run("nft", &["list chain inet hushwire_hush0 beside"]).contains("10.99.0.3"));
     let history =

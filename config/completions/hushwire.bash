@@ -173,7 +173,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__attach)
-            opts="-h --no-restart --migrate --force --config --help"
+            opts="-h --no-restart --migrate --no-timers --force --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -275,7 +275,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__exec)
-            opts="-h --dry-run --name --replace-peer-name --state-directory --wait --migrate --config --help"
+            opts="-h --dry-run --name --replace-peer-name --no-timers --state-directory --wait --migrate --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

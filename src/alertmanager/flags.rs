@@ -7,6 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::Duration;
 
 use clap::ValueEnum;
 
@@ -105,6 +106,11 @@ impl Flags {
         }
     }
 
+    /// Returns the value of a flag such as `--cluster.probe-timeout`, if it is a duration.
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        parse_duration(&self.value(name)?)
+    }
+
     /// Returns the address flags, each as `--flag=value`.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.addresses.iter().map(|(name, value)| format!("{name}={value}")).collect()
@@ -174,6 +180,26 @@ fn is_specific(address: &impl AsRef<str>) -> bool {
     host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
 }
 
+/// Parses a duration as Go does, such as `500ms` or `1m30s`.
+fn parse_duration(mut text: &str) -> Option<Duration> {
+    let mut seconds = 0.0;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
+        let end = rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len());
+        let (unit, rest) = rest.split_at(end);
+        let unit = match unit {
+            "ms" => 0.001,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            _ => return None,
+        };
+        seconds += number.parse::<f64>().ok()? * unit;
+        text = rest;
+    }
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
 /// Returns the path of an `@file` argument.
 fn included(argument: &OsStr) -> Option<&Path> {
     argument.as_bytes().strip_prefix(b"@").map(|path| Path::new(OsStr::from_bytes(path)))
@@ -213,6 +239,17 @@ mod tests {
         assert_eq!(flags.value("--cluster.label").as_deref(), Some("a=b"));
         assert_eq!(flags.value("--cluster.labels").as_deref(), Some("c"));
         assert_eq!((flags.value("--cluster"), flags.value("--last")), (None, None));
+    }
+
+    #[test]
+    fn duration_has_the_units_of_go() {
+        let cases = [("500ms", 500), ("1.5s", 1_500), ("1m30s", 90_000), ("1h0m1s", 3_601_000)];
+        for (text, expected) in cases {
+            assert_eq!(parse_duration(text), Some(Duration::from_millis(expected)), "{text}");
+        }
+        for text in ["500", "1 s", "-1s", "ms", "1d"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::flags::{self, Flags, Migration};
 use super::membership::{Membership, Sources};
+use super::timers;
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
 
@@ -39,6 +40,8 @@ pub(crate) struct Launcher {
     pub(crate) migration: Option<Migration>,
     /// True if a given `--cluster.peer-name` gets the name of the `[[peer]]` block.
     pub(crate) replaces_peer_name: bool,
+    /// True if it adds the cluster timers that the operator has not set.
+    pub(crate) adds_timers: bool,
     /// True if systemd has passed sockets, as for `--web.systemd-socket`.
     pub(crate) is_socket_activated: bool,
 }
@@ -85,12 +88,15 @@ impl Launcher {
     fn arguments(&self, membership: Option<&Membership>) -> Vec<OsString> {
         let name = membership.and_then(|it| it.name.as_ref()).filter(|_| self.replaces_peer_name);
         let renamed = name.map(|name| self.flags.renamed(name));
-        renamed.as_ref().unwrap_or(&self.flags).with_addresses(&self.addresses(membership))
+        renamed.as_ref().unwrap_or(&self.flags).with_addresses(&self.cluster_flags(membership))
     }
 
-    fn addresses(&self, membership: Option<&Membership>) -> Vec<String> {
+    /// Returns the flags that the launcher sets: timers, then addresses.
+    fn cluster_flags(&self, membership: Option<&Membership>) -> Vec<String> {
         let Some(membership) = membership else { return flags::alone() };
-        self.migration.map_or(membership.flags(), |step| self.flags.migrating(step, membership))
+        let timers = if self.adds_timers { timers::missing(&self.flags) } else { Vec::new() };
+        let migrating = self.migration.map(|step| self.flags.migrating(step, membership));
+        [timers, migrating.unwrap_or_else(|| membership.flags())].concat()
     }
 
     /// Returns the membership if Alertmanager can safely start with it, else the reason.
@@ -171,10 +177,10 @@ impl Launcher {
         news: &str,
     ) {
         command.args(self.arguments(membership)).env(MODE_VARIABLE, mode);
-        let addresses = self.addresses(membership);
+        let set = self.cluster_flags(membership);
         let mut removed = self.flags.addresses();
-        removed.retain(|flag| !addresses.contains(flag));
-        let mut line = format!("{news}: set {}", shell_line(&addresses));
+        removed.retain(|flag| !set.contains(flag));
+        let mut line = format!("{news}: set {}", shell_line(&set));
         if !removed.is_empty() {
             line += &format!("; removed {}", shell_line(&removed));
         }

@@ -31,7 +31,7 @@ impl Program {
 
     /// Returns the value of a flag that is a duration, such as `--cluster.probe-timeout`.
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
-        parse_duration(&self.flag(name)?)
+        Process { pid: self.pid.parse().ok()? }.flags().duration(name)
     }
 
     /// Returns the time since its process started.
@@ -103,40 +103,9 @@ fn programs() -> HashMap<String, Program> {
     all
 }
 
-/// Parses a duration as Go does, such as `500ms` or `1m30s`.
-pub(crate) fn parse_duration(mut text: &str) -> Option<Duration> {
-    let mut seconds = 0.0;
-    while !text.is_empty() {
-        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
-        let end = rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len());
-        let (unit, rest) = rest.split_at(end);
-        let unit = match unit {
-            "ms" => 0.001,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * unit;
-        text = rest;
-    }
-    Duration::try_from_secs_f64(seconds).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn duration_has_the_units_of_go() {
-        let cases = [("500ms", 500), ("1.5s", 1_500), ("1m30s", 90_000), ("1h0m1s", 3_601_000)];
-        for (text, expected) in cases {
-            assert_eq!(parse_duration(text), Some(Duration::from_millis(expected)), "{text}");
-        }
-        for text in ["500", "1 s", "-1s", "ms", "1d"] {
-            assert_eq!(parse_duration(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn own_listeners_are_found_with_their_program() {

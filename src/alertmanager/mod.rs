@@ -4,7 +4,7 @@
 //! end in one argument list, which the launcher rewrites. Nothing here may keep an Alertmanager from starting.
 //!
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
-//! - [`flags`]: parses and rewrites an argument list
+//! - [`flags`]: parses and rewrites an argument list; [`timers`]: the cluster timers added to it
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is there
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
@@ -27,5 +27,6 @@ pub mod memberlist;
 pub(crate) mod membership;
 pub(crate) mod strict;
 pub(crate) mod systemd;
+pub(crate) mod timers;
 pub(crate) mod uninstall;
 mod words;

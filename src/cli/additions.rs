@@ -61,8 +61,9 @@ pub(super) fn options<T: Args>() -> Vec<clap::Arg> {
 pub(crate) enum AddedCommand {
     /// Run an Alertmanager on the overlay
     ///
-    /// Replaces the listen, advertise and peer flags with the overlay's, keeps all
-    /// other arguments, and execs. Needs no privilege and no key.
+    /// Replaces the listen, advertise and peer flags with the overlay's, adds the
+    /// cluster timers for a WAN that you have not set, keeps all other arguments, and
+    /// execs. Needs no privilege and no key.
     ///
     /// Alertmanager always starts. If its overlay address is unknown or cannot be
     /// bound, it runs alone with the gossip port closed, and is restarted once when
@@ -174,6 +175,9 @@ pub(crate) struct Exec {
     /// For pods that have the same name in two Kubernetes clusters. The flag is never added.
     #[arg(long)]
     pub(crate) replace_peer_name: bool,
+    /// Do not add cluster timers: keep Alertmanager's defaults
+    #[arg(long)]
+    pub(crate) no_timers: bool,
     /// hushwire's state directory [default: /var/lib/hushwire]
     #[arg(long, value_name = "DIR")]
     pub(crate) state_directory: Option<PathBuf>,
@@ -207,6 +211,9 @@ pub(crate) struct Attach {
     /// Temporarily keep plaintext gossip, while a live cluster migrates
     #[arg(long, value_name = "STEP")]
     pub(crate) migrate: Option<Migration>,
+    /// Do not add cluster timers: keep Alertmanager's defaults
+    #[arg(long)]
+    pub(crate) no_timers: bool,
     /// Attach it even if that splits a live cluster
     #[arg(long)]
     pub(crate) force: bool,

@@ -8,7 +8,7 @@ use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::ping;
 use crate::alertmanager::discover::Process;
-use crate::alertmanager::listeners::parse_duration;
+use crate::alertmanager::timers;
 use crate::health::cause::{Cause, Context};
 
 /// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
@@ -23,7 +23,7 @@ pub(super) fn check(
     alertmanager: Option<Process>,
 ) -> Option<Check> {
     let flags = alertmanager.map(|it| it.flags());
-    let flag = |name| parse_duration(&flags.as_ref()?.value(name)?);
+    let flag = |name| flags.as_ref()?.duration(name);
     let interval = flag("--cluster.probe-interval").unwrap_or(PROBE_INTERVAL);
     let timeout = flag("--cluster.probe-timeout").unwrap_or(PROBE_TIMEOUT).min(interval);
     let farthest = members.iter().max_by_key(|it| it.round_trip)?;
@@ -35,8 +35,10 @@ pub(super) fn check(
     let (round_trip, timeout) = (round_trip.as_millis(), timeout.as_millis());
     if flags.is_none() {
         // Another container hides the process, which may have these flags.
+        let is_covered = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
+        let or = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
         return Some(Check::skipped(format!(
-            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}"
+            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}{or}"
         )));
     }
     let detail = &format!("{round_trip} ms, and its probes wait {timeout} ms");

@@ -17,6 +17,12 @@ use crate::support::{Scratch, seconds, wait_for};
 
 const OVERLAY: [&str; 2] =
     ["--cluster.listen-address=10.99.0.1:9094", "--cluster.peer=10.99.0.2:9094"];
+const TIMERS: [&str; 4] = [
+    "--cluster.probe-interval=6s",
+    "--cluster.probe-timeout=2s",
+    "--cluster.pushpull-interval=5s",
+    "--cluster.reconnect-interval=1s",
+];
 const ALONE: &str = "--cluster.listen-address=";
 
 fn pair(lab: &Lab) -> Vec<Tunnel<'_>> {
@@ -63,6 +69,11 @@ impl Case {
             ("--cluster.peer-timeout", "20s", true),
             ("--cluster.tls-config", "", true),
             ("--web.external-url", "http://example.org?--cluster.peer=a 'b' \"$c\" \\ é", true),
+            ("--cluster.probe-interval", "10s", true),
+            ("--cluster.probe-timeout", "1s", true),
+            ("--cluster.pushpull-interval", "1m", true),
+            ("--cluster.reconnect-interval", "10s", true),
+            ("--cluster.reconnect-timeout", "5m", true),
             ("--data.retention", "1h", true),
         ];
         random.shuffle(&mut flags);
@@ -93,7 +104,7 @@ impl Case {
 }
 
 #[test]
-fn rewriting_replaces_the_address_flags_and_keeps_all_others() {
+fn rewriting_replaces_the_address_flags_adds_unset_timers_and_keeps_all_others() {
     let (lab, scratch) = (Lab::new(2), Scratch::new("flags"));
     let tunnels = pair(&lab);
     let print = |options: &[&str], given: &[String]| {
@@ -105,20 +116,31 @@ fn rewriting_replaces_the_address_flags_and_keeps_all_others() {
     };
     for seed in 0..300 {
         let case = Case::generate(seed, &scratch);
-        let expected = [&case.kept[..], &OVERLAY.map(String::from)].concat();
+        let is_given = |timer: &str| {
+            case.kept.iter().any(|word| word.split('=').next() == timer.split('=').next())
+        };
+        let added = TIMERS.into_iter().filter(|timer| !is_given(timer)).chain(OVERLAY);
+        let expected: Vec<_> = case.kept.iter().cloned().chain(added.map(String::from)).collect();
         let text = expected.join("\n") + "\n";
         assert_eq!(print(&[], &case.given), text, "seed {seed}: {case:?}");
         if seed < 30 {
             assert_eq!(print(&[], &expected), text, "seed {seed}: not idempotent");
+            let without = [&case.kept[..], &OVERLAY.map(String::from)].concat().join("\n") + "\n";
+            assert_eq!(print(&["--no-timers"], &case.given), without, "seed {seed}");
             let line = print(&["--dry-run"], &case.given);
             assert_eq!(lab.machine(1).run("sh", &["-c", &line]), text, "seed {seed}: {line}");
         }
     }
     let unusual = ["--cluster.peer-name", "pod-0", "--"].map(String::from);
-    let flags = OVERLAY.join("\n");
+    let flags = [&TIMERS[..], &OVERLAY].concat().join("\n");
     assert_eq!(print(&[], &unusual), format!("--cluster.peer-name\npod-0\n{flags}\n--\n"));
     let renamed = print(&["--replace-peer-name"], &unusual);
     assert_eq!(renamed, format!("--cluster.peer-name=machine1\n{flags}\n--\n"));
+    let file = scratch.path().join("timers");
+    fs::write(&file, TIMERS.join("\n")).expect("cannot write a file");
+    let file = format!("@{}", file.display());
+    let only_addresses = format!("{file}\n{}\n", OVERLAY.join("\n"));
+    assert_eq!(print(&[], &[file]), only_addresses);
 
     let mut command = lab.machine(1).command(HUSHWIRE);
     command
@@ -218,8 +240,9 @@ fn member_is_found_in_the_file_by_name_host_name_or_address() {
     let files = Tunnel::write_files(&identities[0], &shared_file(GOSSIP_ONLY, &identities));
     let config = files.path().join("hushwire.toml").display().to_string();
     let flags = |host: &str, options: &str| {
-        let script =
-            format!("hostname {host}; \"$0\" exec --config \"$1\" --wait 0 {options} -- echo");
+        let script = format!(
+            "hostname {host}; \"$0\" exec --config \"$1\" --wait 0 --no-timers {options} -- echo"
+        );
         let printed = machine.run("unshare", &["--uts", "sh", "-c", &script, HUSHWIRE, &config]);
         printed.trim().trim_start_matches("echo ").to_owned()
     };

@@ -7,6 +7,7 @@
 
 load() {
   record=/etc/systemd/hushwire/$1 saved=/run/hushwire-flags.$1 mode=unchanged hushwire='' config='' migrate=''
+  no_timers=''
   # shellcheck source=/dev/null
   [ ! -r "$record" ] || . "$record"
 }
@@ -78,13 +79,19 @@ shift
 [ "$mode" != unchanged ] || exec "$@"
 # A unit that calls `hushwire exec` itself must not depend on the binary either.
 case "${1##*/} $2 $*" in
-  'hushwire exec '*' -- '*) while [ "$1" != -- ]; do shift; done && shift ;;
+  'hushwire exec '*' -- '*)
+    while [ "$1" != -- ]; do
+      [ "$1" != --no-timers ] || no_timers=yes
+      shift
+    done
+    shift
+    ;;
 esac
 # A wrapper calls this script again for Alertmanager itself. Flags added here could end up repeated.
 is_alertmanager "$1" || exec "$@"
 
 if [ "$mode" = overlay ] && has_exec; then
-  exec "$hushwire" exec --config "$config" ${migrate:+--migrate "$migrate"} -- "$@"
+  exec "$hushwire" exec --config "$config" ${migrate:+--migrate "$migrate"} ${no_timers:+--no-timers} -- "$@"
 elif [ "$mode" = overlay ] && [ -s "$saved" ]; then
   started=overlay message="Alertmanager joins the overlay, with the flags of an older hushwire"
   start "$(cat "$saved")" "$@"

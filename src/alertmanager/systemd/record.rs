@@ -19,7 +19,7 @@ const LAUNCH_SCRIPT: &str = include_str!("launch.sh");
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode<'a> {
     /// Those of the overlay.
-    Overlay { config: &'a Path, migration: Option<Migration> },
+    Overlay { config: &'a Path, migration: Option<Migration>, adds_timers: bool },
     /// None: the gossip port is closed.
     Alone,
     /// Its own, or those of Debian's drop-in. Without any, the gossip port is closed.
@@ -32,12 +32,13 @@ impl Mode<'_> {
     /// Returns the text of a record. `names` are the unit's aliases and its template.
     pub(super) fn render(self, names: &[String]) -> io::Result<String> {
         let mode = match self {
-            Self::Overlay { config, migration } => {
+            Self::Overlay { config, migration, adds_timers } => {
                 format!(
-                    "overlay\nhushwire={}\nconfig={}\nmigrate={}",
+                    "overlay\nhushwire={}\nconfig={}\nmigrate={}\nno_timers={}",
                     shell_line(&[std::env::current_exe()?]),
                     shell_line(&[std::path::absolute(config)?]),
                     migration.map_or("", Migration::name),
+                    if adds_timers { "" } else { "yes" },
                 )
             }
             Self::Alone => "alone".to_owned(),

@@ -63,7 +63,11 @@ pub(super) fn attach(
     let restart = if must_join { Restart::OnOverlay } else { Restart::Yes };
     change(
         &service,
-        Some(Mode::Overlay { config: path, migration: arguments.migrate }),
+        Some(Mode::Overlay {
+            config: path,
+            migration: arguments.migrate,
+            adds_timers: !arguments.no_timers,
+        }),
         &arguments.unit,
         restart,
         state,

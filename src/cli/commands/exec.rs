@@ -34,6 +34,7 @@ pub(super) fn run(
         },
         migration: arguments.migrate,
         replaces_peer_name: arguments.replace_peer_name,
+        adds_timers: !arguments.no_timers,
         is_socket_activated: environment.service.listen_pid == Some(std::process::id().to_string()),
     };
     if arguments.dry_run {

@@ -105,7 +105,11 @@ fn docker_networks(obstacles: &mut Vec<String>) -> io::Result<Vec<String>> {
 /// Attaches Debian's Alertmanager, since versions before 0.3 have no drop-in for it, and prints the overlay addresses.
 fn pre_downgrade(out: &mut dyn Write) -> io::Result<()> {
     if Path::new(debian::GENERATED).exists() {
-        let mode = Mode::Overlay { config: Path::new(DEFAULT_CONFIG), migration: None };
+        let mode = Mode::Overlay {
+            config: Path::new(DEFAULT_CONFIG),
+            migration: None,
+            adds_timers: false,
+        };
         Service::load(debian::UNIT)
             .and_then(|service| service.set_mode(Some(mode)))
             .unwrap_or_else(warn);

@@ -1,0 +1,59 @@
+//! The cluster timers that the launcher gives Alertmanager, whose defaults suit a LAN.
+//!
+//! A timer that the operator has set is never added: Alertmanager refuses a repeated flag. The values come from the
+//! benchmark in tests/notifications.
+
+use std::time::Duration;
+
+use super::flags::Flags;
+
+/// A silent member is declared dead after five to six intervals. From then on, the others no longer wait for it.
+const PROBE_INTERVAL: Duration = Duration::from_secs(6);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A full exchange must repair lost gossip within the peer timeout of 15 s.
+const PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the timer flags that the given ones lack.
+pub(super) fn missing(given: &Flags) -> Vec<String> {
+    // A probe ends with its interval, and needs the second half for indirect probes and TCP.
+    let interval = given.duration("--cluster.probe-interval");
+    let timeout = given.duration("--cluster.probe-timeout");
+    let timeout_within = interval.map_or(PROBE_TIMEOUT, |it| PROBE_TIMEOUT.min(it / 2));
+    let interval_around = PROBE_INTERVAL.max(timeout.unwrap_or_default().saturating_mul(2));
+    [
+        ("--cluster.probe-interval", interval_around),
+        ("--cluster.probe-timeout", timeout_within),
+        ("--cluster.pushpull-interval", PUSH_PULL_INTERVAL),
+        ("--cluster.reconnect-interval", RECONNECT_INTERVAL),
+    ]
+    .into_iter()
+    .filter(|(name, _)| given.value(name).is_none())
+    .map(|(name, value)| match value.subsec_millis() {
+        0 => format!("{name}={}s", value.as_secs()),
+        _ => format!("{name}={}ms", value.as_millis()),
+    })
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsString;
+
+    use super::*;
+
+    #[test]
+    fn probe_timer_fits_the_one_that_the_operator_has_set() {
+        for (given, added) in [
+            ("--cluster.probe-interval=1s", "--cluster.probe-timeout=500ms"),
+            ("--cluster.probe-interval 1m", "--cluster.probe-timeout=2s"),
+            ("--cluster.probe-timeout=100ms", "--cluster.probe-interval=6s"),
+            ("--cluster.probe-timeout 8s", "--cluster.probe-interval=16s"),
+        ] {
+            let flags = Flags::parse(&given.split(' ').map(OsString::from).collect::<Vec<_>>());
+            let mut probes = missing(&flags);
+            probes.retain(|flag| flag.contains("probe"));
+            assert_eq!(probes, [added], "{given}");
+        }
+    }
+}
