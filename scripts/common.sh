@@ -4,6 +4,8 @@
 # Programs from crates.io; Debian has no packages of them. boringtun-cli and gotatun-cli are other implementations of
 # WireGuard, for tests and benchmark.
 readonly BORINGTUN=0.7.1 GOTATUN=0.10.2 DENY=0.20.2 AUDITABLE=0.7.7
+# Linter and type checker for tests/notifications, from PyPI.
+readonly RUFF=0.17.8 MYPY=2.5.0
 
 PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin:$PWD/target/tools/bin
 
@@ -45,6 +47,15 @@ crate() {
   [[ ! -x target/tools/bin/$1 ]] || return 0
   echo "installing $1 $2 from crates.io, once; this takes a minute or two" >&2
   cargo install "$1" --version "$2" --locked --quiet --root target/tools "${@:3}"
+}
+
+# python_tools REQUIREMENT... installs programs from PyPI to target/tools/python.
+python_tools() {
+  if [[ ! -x target/tools/python/bin/pip ]]; then
+    python3 -c 'import ensurepip' 2>/dev/null || scripts/packages.sh python3-venv || return 1
+    python3 -m venv target/tools/python || return 1
+  fi
+  target/tools/python/bin/pip install --quiet --disable-pip-version-check "$@"
 }
 
 # in_namespaces COMMAND... runs a command in a new network and mount namespace, and without root also in a new user

@@ -16,7 +16,7 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
   ethtool:ethtool tcpdump:tcpdump systemd-analyze:systemd man:man-db mandoc:mandoc iptables:iptables
   node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl
-  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace'
+  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace python3:python3'
 # For --all.
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
@@ -33,6 +33,7 @@ main() {
   part 'programs' everything_there
   part 'format' format
   part 'lints' lints
+  part 'Python' python_checks
   part 'documentation' documentation
   part 'manifests' manifests
   part 'build of the tests' build
@@ -50,6 +51,7 @@ main() {
     part 'Kubernetes' kubernetes
     part 'fuzz' fuzz
     part 'bench, shortly' env HUSHWIRE=target/image/hushwire scripts/bench.sh --quick start
+    part 'notifications, shortly' as_root notifications
   fi
   echo
   printf '%s\n' "${took[@]}"
@@ -102,10 +104,30 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,unpack-unstable}.sh \
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,notifications,unpack-unstable}.sh \
     tests/kubernetes/*.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings &&
     cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings
+}
+
+# Checks and tests the benchmark of notifications.
+python_checks() {
+  python_tools "ruff==$RUFF" "mypy==$MYPY" || return 1
+  local tools=$PWD/target/tools/python/bin
+  (
+    cd tests/notifications &&
+      "$tools/ruff" format --check && "$tools/ruff" check && "$tools/mypy" . && python3 -B -m unittest --quiet
+  )
+}
+
+# One short outage for each transport, and a small state. A missing notification fails it.
+notifications() {
+  local folder
+  folder=$(mktemp -d)
+  local -x HUSHWIRE=target/image/hushwire
+  scripts/notifications.sh run "$folder/run" plain tls,timers wireguard-go hushwire --sizes 2 --only 'down 2 s' --no-death &&
+    scripts/notifications.sh state "$folder/state" hushwire --sizes 2 --silences 100 --seconds 1 &&
+    rm -r "$folder"
 }
 
 # Builds everything before the tests, which run without a network.

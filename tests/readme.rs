@@ -17,7 +17,7 @@ use tempfile::TempDir;
 const README: &str = include_str!("../README.md");
 
 /// All README files with their folders.
-const PAGES: [(&str, &str); 10] = [
+const PAGES: [(&str, &str); 11] = [
     ("", README),
     ("config/ansible", include_str!("../config/ansible/README.md")),
     ("config/docker", include_str!("../config/docker/README.md")),
@@ -28,6 +28,7 @@ const PAGES: [(&str, &str); 10] = [
     ("config/systemd", include_str!("../config/systemd/README.md")),
     ("tests", include_str!("README.md")),
     ("tests/bench", include_str!("bench/README.md")),
+    ("tests/notifications", include_str!("notifications/README.md")),
 ];
 
 #[test]

@@ -1,0 +1,133 @@
+"""Counts duplicate, missing and silenced notifications of real Alertmanager clusters under network faults."""
+
+import argparse
+import os
+import random
+import re
+import sys
+import time
+from pathlib import Path
+
+import play
+import report
+import state
+from clusters import Cluster, Contestant
+from machines import TRANSPORTS, launcher_timers
+from record import Run
+from schedule import FAULTS, draw_alerts, draw_faults
+
+# When the benchmark exits, the kernel stops all its processes and removes its networks.
+UNSHARE = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+CONTESTANTS = ["plain", "plain,timers", "tls,timers", "hushwire"]
+STATE_CONTESTANTS = ["hushwire,pushpull-interval=60s", "hushwire"]
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/notifications.sh", description=__doc__)
+    commands = parser.add_subparsers(required=True)
+    run = commands.add_parser("run", help="play the faults of one seed, in 16 minutes")
+    cost = commands.add_parser("state", help="measure the cost of full exchanges with many silences")
+    for command, contestants in ((run, CONTESTANTS), (cost, STATE_CONTESTANTS)):
+        command.add_argument("folder", type=Path, help="a new folder for logs and results")
+        command.add_argument(
+            "contestants",
+            nargs="*",
+            type=parse_contestant,
+            default=[Contestant(name) for name in contestants],
+            help=f"TRANSPORT[,timers][,FLAG=VALUE]...; transports: {' '.join(TRANSPORTS)}; `timers` adds those of "
+            f"`hushwire exec`, FLAG is one of --cluster.*; default: {' '.join(contestants)}",
+        )
+        command.add_argument("--prefix", default="10.99.0.", help="an overlay address without the member's number")
+    run.add_argument("--seed", type=int, default=1, help="decides the order and times of faults and alerts")
+    run.add_argument("--rate", type=float, default=2, help="alerts per second")
+    run.add_argument("--only", default="", metavar="REGEX", help="play only the faults with a matching name")
+    run.add_argument("--rounds", type=int, default=1, help="how often each fault occurs")
+    run.add_argument("--no-death", action="store_true", help="do not kill the first member at the end")
+    cost.add_argument("--silences", type=int, default=30_000)
+    cost.add_argument("--seconds", type=float, default=120, help="how long to measure")
+    show = commands.add_parser("report", help="add up earlier runs")
+    show.add_argument("folders", type=Path, nargs="+")
+    show.add_argument("--why", metavar="CONTESTANT", help="list the causes of its duplicates")
+    for command, function in ((run, run_faults), (cost, run_state), (show, run_report)):
+        command.add_argument("--sizes", type=int, nargs="+", default=[2, 3], choices=(2, 3), help="cluster sizes")
+        command.set_defaults(function=function)
+    return parser.parse_args()
+
+
+def parse_contestant(name: str) -> Contestant:
+    try:
+        return Contestant(name)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(error) from error
+
+
+def create_clusters(options: argparse.Namespace) -> list[Cluster]:
+    """Restarts the benchmark in its own namespaces, and creates the machines there."""
+    if options.folder.exists():
+        raise RuntimeError(f"{options.folder} exists; name a new folder")
+    if not os.environ.get("NOTIFICATIONS_INSIDE"):
+        os.execvpe("unshare", [*UNSHARE, sys.executable, *sys.argv], {**os.environ, "NOTIFICATIONS_INSIDE": "1"})
+    print("timers:", *launcher_timers(), flush=True)
+    return [
+        Cluster.create(options.folder, contestant, size, index, options.prefix)
+        for index, contestant in enumerate(dict.fromkeys(options.contestants))
+        for size in dict.fromkeys(options.sizes)
+    ]
+
+
+def start(clusters: list[Cluster]) -> None:
+    for cluster in clusters:
+        cluster.start()
+    for cluster in clusters:
+        cluster.wait_until_ready()
+
+
+def run_faults(options: argparse.Namespace) -> None:
+    rng = random.Random(options.seed)
+    faults = draw_faults(rng, options.only, options.rounds, death=not options.no_death)
+    if not faults:
+        raise RuntimeError(f"no fault matches; there are: {'; '.join(fault.name for fault in FAULTS)}")
+    clusters = create_clusters(options)
+    start(clusters)
+    play.record(clusters, faults, draw_alerts(rng, options.rate, faults[-1].end)).save(options.folder)
+    print_report([options.folder], options.sizes, why=None)
+    for cluster in clusters:
+        cluster.check_running()
+
+
+def run_state(options: argparse.Namespace) -> None:
+    clusters = create_clusters(options)
+    file = options.folder / "silences"
+    file.write_bytes(state.snapshot(options.silences, int(time.time())))
+    for cluster in clusters:
+        state.preload(cluster, file)
+    start(clusters)
+    print(f"state: {file.stat().st_size / 1e6:.1f} MB\n")
+    print(state.measure(clusters, options.silences, options.seconds))
+
+
+def run_report(options: argparse.Namespace) -> None:
+    print_report(options.folders, options.sizes, options.why)
+
+
+def print_report(folders: list[Path], sizes: list[int], why: str | None) -> None:
+    """Prints all tables. A missing notification is an error."""
+    runs = [Run.load(folder) for folder in folders]
+    tally = report.Tally(runs, sizes)
+    if why and why not in tally.names:
+        raise RuntimeError(f"{why} is not in all runs; these are: {' '.join(tally.names)}")
+    for folder, run in zip(folders, runs, strict=True):
+        print(f"{folder}: {report.lateness(run)}")
+    print("", *map(tally.by_fault, report.Measure), tally.summary(), sep="\n")
+    for cause, count in sorted(tally.causes[why].items() if why else ()):
+        print(f"{count:5}  {cause}")
+    if missing := [name for name in tally.names if tally.total(report.Measure.MISSING, name)]:
+        raise RuntimeError(f"notifications are missing: {' '.join(missing)}")
+
+
+if __name__ == "__main__":
+    arguments = parse_arguments()
+    try:
+        arguments.function(arguments)
+    except (RuntimeError, OSError, re.error) as failure:
+        sys.exit(f"notifications: {failure}")

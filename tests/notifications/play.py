@@ -1,0 +1,76 @@
+"""Plays one schedule of faults and alerts on all clusters at once, and records every notification."""
+
+import asyncio
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from clusters import Cluster
+from machines import Machine, shell
+from record import Outcome, Page, Run
+from schedule import REST, SILENCE_LEAD, Alert, Fault
+
+
+def record(clusters: list[Cluster], faults: list[Fault], alerts: list[Alert]) -> Run:
+    """Plays the schedule on clusters that are ready."""
+    zero = time.time()
+    lags = asyncio.run(play(zero, [machine for cluster in clusters for machine in cluster.machines], faults, alerts))
+    outcomes = [
+        Outcome(
+            cluster.contestant.name,
+            size=len(cluster.machines),
+            pages=[Page(alert, at - zero, each.number) for each in cluster.machines for alert, at in each.pages],
+            lost=[at - zero for each in cluster.machines for at in each.members_lost() if at > zero],
+        )
+        for cluster in clusters
+    ]
+    return Run(zero, lags, faults, alerts, outcomes)
+
+
+async def play(zero: float, machines: list[Machine], faults: list[Fault], alerts: list[Alert]) -> list[float]:
+    """Injects all faults, silences and alerts. Returns the seconds by which each of them missed its time."""
+    lags = []
+
+    async def step(at: float, job: Callable[[], Awaitable[None] | None]) -> None:
+        await asyncio.sleep(zero + at - time.time())
+        if work := job():
+            await work
+        lags.append(round(time.time() - zero - at, 3))
+
+    def fire(alert: Alert) -> None:
+        for machine in machines:
+            machine.fire(alert)
+
+    def silence(alert: Alert) -> None:
+        for machine in machines:
+            if machine.number == alert.silenced_on:
+                machine.silence(alert)
+
+    shell("nft 'table bridge faults { chain forward { type filter hook forward priority 0; }; }'")
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(len(machines)))
+    async with asyncio.TaskGroup() as tasks:
+        servers = [tasks.create_task(machine.serve()) for machine in machines]
+        for fault in faults:
+            print(f"{fault.begin:7.1f} s  {fault.name}", file=sys.stderr)
+            tasks.create_task(step(fault.begin, partial(drop, fault.drops)))
+            tasks.create_task(step(fault.end, partial(drop, ())))
+            for machine in machines:
+                if fault.action and machine.number == 1:
+                    action = partial(asyncio.to_thread, getattr(machine, fault.action))
+                    tasks.create_task(step(fault.begin + fault.action_after, action))
+        for alert in alerts:
+            tasks.create_task(step(alert.fires, partial(fire, alert)))
+            if alert.silenced_on:
+                tasks.create_task(step(alert.fires - SILENCE_LEAD, partial(silence, alert)))
+        await asyncio.sleep(faults[-1].end + REST)
+        for server in servers:
+            server.cancel()
+    return lags
+
+
+def drop(matches: tuple[str, ...]) -> None:
+    """Replaces what the bridges drop. ARP passes, as if the fault were behind a router."""
+    rules = "".join(f"; add rule bridge faults forward ether type ip {match} drop" for match in matches)
+    shell(f"nft 'flush chain bridge faults forward{rules}'")
