@@ -109,14 +109,14 @@ make_configuration() {
   for number in 1 2 3; do
     mkdir "$work/machine$number"
     "$hushwire" init --config "$work/machine$number/hushwire.toml" --name "machine$number" \
-      --address "10.99.0.$number" --endpoint "192.0.2.$number:51820" \
+      --address "10.99.0.$number" --endpoint "192.0.2.$number:51820" --endpoint "tcp:192.0.2.$number:51820" \
       $block_only >>"$work/hushwire.toml" 2>"$work/init.log"
     # The file has only one [filter] section.
     block_only=--block-only
   done
   for number in 1 2 3; do cp "$work/hushwire.toml" "$work/machine$number/"; done
   command_line 'hushwire init --name machine1 --address 10.99.0.1 \'
-  say "${bold}    --endpoint 192.0.2.1:51820$plain"
+  say "${bold}    --endpoint 192.0.2.1:51820 --endpoint tcp:192.0.2.1:51820$plain"
   awk '/^\[\[peer\]\]/ { blocks++ } blocks < 2' "$work/hushwire.toml" | quote
   say 'the file has three such blocks; private keys stay on their machines'
 }
@@ -215,7 +215,7 @@ watch_for() {
 
 capture() {
   start "$1" nsenter --target "${holder[1]}" --net --mount -- \
-    tcpdump -i "$2" -w "$work/$1.pcap" -U --immediate-mode -Z root udp
+    tcpdump -i "$2" -w "$work/$1.pcap" -U --immediate-mode -Z root ip
   capturer[$2]=$!
   wait_for 30 "tcpdump does not listen on $2" grep --quiet 'listening on' "$work/$1.log"
 }
@@ -234,7 +234,7 @@ compare_captures() {
   say "hush0 on machine1, gossip for a peer:"
   packets overlay -X | block "$seen" | around_the_text | quote
   say "eth0 on machine1, the same packet on the wire:"
-  seen=$(packets underlay | awk -v at="$at" '$1 >= at && $3 ~ /^192\.0\.2\.1\./ { print NR; exit }')
+  seen=$(packets underlay | awk -v at="$at" '$1 >= at && $3 ~ /^192\.0\.2\.1\./ && /UDP/ { print NR; exit }')
   packets underlay -X | block "${seen:-1}" | sed -n '3,10p' | quote
   local inside outside sent
   inside=$(grep --only-matching --text --fixed-strings "$GOSSIP" "$work/overlay.pcap" | wc -l)

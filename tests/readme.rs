@@ -80,6 +80,9 @@ fn quick_start_works_and_prints_the_shown_text() {
     }
     let flags = hushwire("machine1", &["alertmanager-flags".to_owned()]);
     assert!(README.contains(flags.trim()), "{flags}");
+    for peer in parse_for_all(&file, Path::new("the quick start")).unwrap().peers {
+        assert_eq!((peer.udp_endpoints().count(), peer.tcp_endpoints().count()), (1, 1));
+    }
 }
 
 #[test]

@@ -85,7 +85,8 @@ impl Arguments {
 const OVERVIEW: &str = "\
 Start here, on each machine:
   hushwire init --name machine1 --address 10.99.0.1 \\
-    --endpoint machine1.example.org:51820
+    --endpoint machine1.example.org:51820 \\
+    --endpoint tcp:machine1.example.org:51820
   # put the printed blocks of all machines into one file, and copy it to
   # /etc/hushwire/hushwire.toml on each machine; then
   hushwire check
@@ -290,9 +291,11 @@ Exit codes:
         after_long_help = "\
 Examples, for the first machine and for all others:
   hushwire init --name machine1 --address 10.99.0.1 \\
-    --endpoint machine1.example.org:51820 > machines.toml
+    --endpoint machine1.example.org:51820 \\
+    --endpoint tcp:machine1.example.org:51820 > machines.toml
   hushwire init --name machine2 --address 10.99.0.2 \\
-    --endpoint machine2.example.org:51820 --block-only >> machines.toml
+    --endpoint machine2.example.org:51820 \\
+    --endpoint tcp:machine2.example.org:51820 --block-only >> machines.toml
 
 Exit codes:
   0  the key is written and the block is printed

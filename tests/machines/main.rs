@@ -35,7 +35,7 @@
 //! - [`closed`]: no gossip leaves in clear while hushwire does not run
 //! - [`unlisted`]: nor for members that the file here does not have
 //! - [`rights`]: capabilities and file access of each process; [`older`]: older kernels
-//! - [`tcp`]: UDP is dropped, and TCP connections carry the gossip
+//! - [`tcp`]: UDP is dropped, and TCP connections carry the gossip; [`proxy`]: through an HTTP proxy
 //! - [`vpn`]: another VPN has routes and policies for overlay addresses
 //! - [`uplinks`]: the default route moves to another uplink
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
@@ -78,6 +78,7 @@ mod older;
 mod outage;
 mod pair;
 mod past;
+mod proxy;
 mod questions;
 mod recovery;
 mod reload;

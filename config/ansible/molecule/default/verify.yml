@@ -20,3 +20,11 @@
       retries: 30
       delay: 1
       changed_when: false
+
+    - name: Wait for the connection of the TCP fallback
+      ansible.builtin.command: ss -Htn state established 'sport = 51820 or dport = 51820'
+      register: connections
+      until: connections.stdout != ''
+      retries: 30
+      delay: 1
+      changed_when: false

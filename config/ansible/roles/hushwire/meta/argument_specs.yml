@@ -21,6 +21,12 @@ argument_specs:
           - The default is C(ansible_host) with port 51820. An empty string is for a machine behind NAT.
           - A list has several of them. Version 0.2 refuses it, so install the new version on all machines first.
         type: raw
+      hushwire_tcp_fallback:
+        description:
+          - Whether the default endpoint also has TCP port 51820, which carries the gossip while UDP is blocked.
+          - Set it in the inventory. With C(hushwire_endpoint), add a C(tcp:HOST:PORT) entry to that list instead.
+        type: bool
+        default: false
       hushwire_alertmanager:
         description:
           - Whether this machine has an Alertmanager. Set it to false for a machine with Prometheus alone.
