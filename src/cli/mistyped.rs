@@ -1,6 +1,6 @@
 //! Recognizes a mistyped command, or one of another program, in the place of an interface name.
 //!
-//! Nearly any word can be the name of an interface. Without this check, `hushwire stauts` would make one.
+//! Nearly any word can be the name of an interface. Without this check, `hushwire stauts` would create one.
 
 use clap::CommandFactory;
 

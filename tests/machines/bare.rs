@@ -407,6 +407,21 @@ fn wg_sets_and_shows_130560_allowed_ips_within_seconds() {
 }
 
 #[test]
+fn word_that_is_no_command_creates_a_device_and_says_so() {
+    let machine = Machine::new("machine");
+    let output = machine.attempt(HUSHWIRE, &["peers"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+    assert!(said.contains("created the WireGuard interface peers"), "{said}");
+    let removal = said.split('`').find_map(|it| it.strip_prefix("ip ")).expect("it has a command");
+    machine.ip(removal);
+    wait_for("the device to exit", seconds(10), || {
+        let socket = machine.attempt("test", &["-e", "/run/wireguard/peers.sock"]);
+        (!socket.status.success()).then_some(())
+    });
+}
+
+#[test]
 fn device_in_background_logs_if_log_level_is_set() {
     let machine = Machine::new("machine");
     let mut command = machine.command(HUSHWIRE);

@@ -1,10 +1,10 @@
-//! `hushwire NAME`: makes a bare device and serves it in the background.
+//! `hushwire NAME`: creates a bare device and serves it in the background.
 //!
 //! It has the environment variables of wireguard-go, so that a script can start either of them.
 
 use std::os::fd::RawFd;
 
-use super::{Environment, Failure};
+use super::{Environment, Failure, remark};
 use crate::process::{self, BareOptions};
 use crate::sys::background::{self, Fork};
 
@@ -33,7 +33,7 @@ impl DeviceEnvironment {
 /// Runs a bare device. In the background, returns when `wg` can configure it.
 ///
 /// # Errors
-/// The device cannot be made, here or by the process in the background.
+/// The device cannot be created, here or by the process in the background.
 pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<(), Failure> {
     let environment = &environment.device;
     let options = BareOptions {
@@ -45,7 +45,18 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
         return process::run_bare(&options, || {}).map_err(Failure::failed);
     }
     match background::fork() {
-        Ok(Fork::Starter(starter)) => starter.wait().map_err(Failure::failed),
+        Ok(Fork::Starter(starter)) => {
+            starter.wait().map_err(Failure::failed)?;
+            if !environment.is_given() {
+                // The name may have been meant as a command.
+                remark(format_args!(
+                    "hushwire: created the WireGuard interface {name}, served in the background\n\
+                     `wg` configures it, and `ip link delete {name}` removes it.\n\
+                     For the commands of hushwire, see `hushwire --help`."
+                ));
+            }
+            Ok(())
+        }
         Ok(Fork::Background(mut process)) => {
             let ended = process::run_bare(&options, || process.ready(environment.keep_output));
             match ended {
