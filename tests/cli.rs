@@ -581,6 +581,52 @@ fn check_reports_files_that_the_service_cannot_read() {
     assert!(text(&output.stderr).contains(advice), "{}", text(&output.stderr));
 }
 
+#[test]
+fn check_reports_files_that_the_sandbox_of_the_service_hides() {
+    let scratch = Scratch::new();
+    let config = write_cluster(&scratch, "");
+    let directory = scratch.0.path().to_str().unwrap();
+    let unit =
+        include_str!("../config/systemd/hushwire.service").replace("/etc/hushwire", directory);
+    let script = format!("#!/bin/sh\ncat {}\n", scratch.path("unit"));
+    run("install", &["/dev/stdin", &scratch.path("systemctl")], script.as_bytes());
+    // The file is a link into a directory that only this check sees, with a copy of it.
+    std::fs::rename(&config, scratch.path("original")).unwrap();
+    let check = |place: &str, setup: &str, drop_in: &str| {
+        std::fs::write(scratch.path("unit"), format!("{unit}[Service]\nPrivateTmp=no\n{drop_in}"))
+            .unwrap();
+        let script = format!(
+            "mount -t tmpfs -o mode=755 files {place}; cp original {place}/f; ln -sf {place}/f {config}; {setup}
+             PATH={directory}:$PATH exec \"$0\" check --config {config}"
+        );
+        // The binary may be in that directory.
+        let script = format!(
+            "cd {directory}; exec 3<\"$0\"; {}",
+            script.replace("\"$0\"", "/proc/self/fd/3")
+        );
+        let arguments =
+            ["--map-root-user", "--mount", "sh", "-ec", &script, env!("CARGO_BIN_EXE_hushwire")];
+        let output = run("unshare", &arguments, b"");
+        (output.status.code(), format!("{}{}", text(&output.stdout), text(&output.stderr)))
+    };
+    let (good, closed) = ("hushwire.toml: good", "chmod 700 /mnt");
+    for (place, setup, drop_in, code, expected) in [
+        ("/mnt", "", "", 0, good),
+        ("/home", "", "", 2, "a link to /home/f: ProtectHome= hides /home"),
+        ("/home", "", "ProtectHome=read-only", 0, good),
+        ("/home", "", "ProtectHome=tmpfs\nBindReadOnlyPaths=/home/f", 0, good),
+        ("/mnt", "", "InaccessiblePaths=-/mnt", 2, "InaccessiblePaths= hides /mnt"),
+        ("/var/tmp", "", "PrivateTmp=yes", 0, "valid, but gossip may fail"),
+        ("/mnt", closed, "", 2, "the mode of /mnt denies that user"),
+        ("/mnt", closed, "User=root", 0, good),
+        ("/mnt", "chmod 0 /mnt/f", "User=root", 2, "the mode of"),
+        ("/mnt", "", "LoadCredential=a.psk:/mnt/a.psk", 0, "does not start without"),
+    ] {
+        let (status, said) = check(place, setup, drop_in);
+        assert!(status == Some(code) && said.contains(expected), "{setup} {drop_in}: {said}");
+    }
+}
+
 /// A wrong path can lead to a file of any size and kind.
 #[test]
 fn files_beyond_the_limit_are_refused() {

@@ -194,9 +194,11 @@ fn read_document(
         warnings,
     };
     let config = if environment.is_some() { config.for_block(own) } else { config };
+    let common_key_file = files.preshared.clone();
+    let block_key_files = blocks.iter().map(|it| it.preshared_key_file.clone()).collect();
     let of_peers = blocks.iter().filter_map(|block| block.preshared_key_file.clone());
     let key_files = of_peers.chain(files.preshared).chain([files.private]).collect();
-    Some((config, Additions { strict, key_files }, keys))
+    Some((config, Additions { strict, key_files, common_key_file, block_key_files }, keys))
 }
 
 /// Reports an overlay address that is not in our own `[[peer]]` block, so that peers would refuse its packets.

@@ -186,6 +186,9 @@ pub(crate) struct Additions {
     pub(crate) strict: strict::Strict,
     /// All key files, as the configuration names them.
     pub(crate) key_files: Vec<PathBuf>,
+    /// The preshared key file of `[interface]`, and that of each `[[peer]]` block.
+    pub(crate) common_key_file: Option<PathBuf>,
+    pub(crate) block_key_files: Vec<Option<PathBuf>>,
 }
 
 /// The secrets of this machine.

@@ -4,22 +4,29 @@
 
 use std::fmt::Display;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::unit::Unit;
+use super::unit_sandbox;
 use super::{Environment, Failure, remark, running_with};
 use crate::alertmanager::strict;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::strict::Strict;
-use crate::config::{self, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Rule};
+use crate::config::{
+    self, Additions, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Peer, Rule,
+};
+use crate::doctor::drift::Drift;
 use crate::doctor::{conflicts, missing_forwarding};
 use crate::health::status::Status;
 use crate::overlay;
 use crate::process::{Kept, Removed, rights_elsewhere};
+use crate::sys::file;
 use crate::text::wrap;
 
 /// The column at which the values begin.
 const INDENT: usize = 12;
+/// The most bytes that are read of a key file.
+const MAX_KEY_FILE: usize = 4096;
 
 pub(super) fn run(
     arguments: &ConfigFile,
@@ -29,7 +36,7 @@ pub(super) fn run(
     // The file may be a pipe, which can be read only once.
     let loaded = config::read(arguments.path()).and_then(|text| {
         let loaded = parse(&text, arguments.path(), environment)?;
-        Ok((loaded, config::parse_with_additions(&text, arguments.path())?.1.strict))
+        Ok((loaded, config::parse_with_additions(&text, arguments.path())?))
     });
     let kept = Kept::of(arguments.path(), environment.state_directory.as_deref());
     if loaded.is_err() && kept.read().is_some() {
@@ -38,16 +45,31 @@ pub(super) fn run(
             kept.path().display()
         ));
     }
-    let ((config, keys), strict) = loaded?;
+    let ((config, keys), (for_all, additions)) = loaded?;
     config.warnings.iter().for_each(remark);
     let place = place_of(arguments.path(), &config);
-    let running = running_with(place);
-    let without_right = without_right(&config, place, running.as_ref());
-    let conflicts = conflicts(&config, running.as_ref()).into_iter().chain(without_right);
-    for conflict in conflicts.chain(strict::warnings(&strict, &config)) {
-        remark(wrap::words("warning: ".to_owned(), 2, &conflict).trim_end());
+    let mut obstacles = unit_sandbox::obstacles(place, &additions.key_files);
+    let errors: Vec<_> = obstacles.extract_if(.., |it| it.is_certain).map(|it| it.text).collect();
+    if !errors.is_empty() {
+        return Err(Failure::Configuration(errors.join("\n")));
     }
-    let mut text = summary(&config, &keys, &strict);
+    let mut risks = Vec::from_iter(one_sided_key(&config, &for_all, &additions, environment));
+    risks.extend(one_sided_filter(&config, &for_all));
+    risks.extend(obstacles.into_iter().map(|it| it.text));
+    let verdict = match risks.is_empty() && config.allows_gossip() {
+        true => "good",
+        false => "valid, but gossip may fail with it",
+    };
+    let (strict, running) = (additions.strict, running_with(place));
+    let missing_privilege = missing_privilege(&config, place, running.as_ref());
+    let conflicts = conflicts(&config, running.as_ref()).into_iter().chain(missing_privilege);
+    for warning in conflicts.chain(strict::warnings(&strict, &config)).chain(risks) {
+        remark(wrap::words("warning: ".to_owned(), 2, &warning).trim_end());
+    }
+    let mut text = format!("{}: {verdict}\n", config.path.display());
+    text += &summary(&config, &keys, &strict);
+    let drift = running.and_then(|it| Drift::detect(&it, environment.state_directory.as_deref()));
+    text.extend(drift.map(|it| row("not loaded", it.warning())));
     let removed = Removed::listed(&kept);
     if !removed.is_empty() {
         let path = Removed::path_beside(&kept);
@@ -74,8 +96,54 @@ fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, 
     parse(Some(place_of(path, &config)))
 }
 
+/// Returns a warning if only one end of a tunnel has a preshared key in its block, from which the other end reads it.
+///
+/// It is no error, because the other end may have a file of its own.
+fn one_sided_key(
+    config: &Config,
+    for_all: &Config,
+    additions: &Additions,
+    environment: &Environment,
+) -> Option<String> {
+    let read = |name: &Path| {
+        let paths = config::key_paths(name, &config.path, &environment.config);
+        paths.iter().find_map(|path| file::read(path, MAX_KEY_FILE).ok())
+    };
+    let common = additions.common_key_file.as_deref().and_then(read);
+    let has_own_key = |name: &Option<PathBuf>| {
+        name.as_deref().is_some_and(|name| common.is_none() || read(name) != common)
+    };
+    let blocks = for_all.peers.iter().zip(additions.block_key_files.iter().map(has_own_key));
+    let (own, own_has_key) = blocks.clone().nth(config.interface.block?)?;
+    let others = blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(it, _)| name_of(it));
+    let others = others.reduce(|all, name| format!("{all} and {name}"))?;
+    let (with, without) = if own_has_key { (name_of(own), others) } else { (others, name_of(own)) };
+    Some(format!(
+        "preshared_key_file is in the [[peer]] block of {with}, but not in that of {without}: with this file on both \
+         ends, their tunnel stays down; add it to both blocks, or move it to [interface]"
+    ))
+}
+
+/// Returns a warning if this machine allows gossip, but the rules that the others apply to it do not.
+fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
+    let own = for_all.peers.get(config.interface.block?)?;
+    let refused = config.gossip_refused_by(for_all.rules_for(own)?);
+    let gossips = config.allows_gossip() && config.peers.iter().any(|it| config.gossips_with(it));
+    (gossips && !refused.is_empty()).then(|| {
+        format!(
+            "with this file, the other machines refuse gossip from {}; add {} to allow in its [[peer]] block",
+            name_of(own),
+            list(&refused)
+        )
+    })
+}
+
+fn name_of(peer: &Peer) -> String {
+    peer.name.clone().unwrap_or_else(|| peer.public_key.to_string())
+}
+
 /// Returns the error with which hushwire would refuse a network namespace, because it may not enter another one.
-fn without_right(config: &Config, place: &Path, running: Option<&Status>) -> Option<String> {
+fn missing_privilege(config: &Config, place: &Path, running: Option<&Status>) -> Option<String> {
     let given = match running {
         Some(status) => status.parent.as_ref().map(|parent| parent.capabilities.clone()),
         None => Unit::find(place).and_then(|unit| unit.capabilities()),
@@ -103,8 +171,7 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
         None if interface.block.is_some() => "(no name)",
         None => "(not in the list of peers)",
     };
-    let mut text = format!("{}: good\n", config.path.display());
-    text += &row("machine", machine);
+    let mut text = row("machine", machine);
     text += &row("public key", keys.private.public_key());
     text += &row("interface", format_args!("{}, mtu {mtu}", interface.name));
     text += &row("address", list(&interface.address));
@@ -124,8 +191,7 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
         text += &row("namespace", netns);
     }
     for peer in &config.peers {
-        let key = peer.public_key.to_string();
-        let name = peer.name.as_deref().unwrap_or(&key);
+        let name = name_of(peer);
         let endpoint = match &peer.endpoints[..] {
             [] if interface.is_unreachable() => "no endpoint".to_owned(),
             [] => "no endpoint: the peer must connect first".to_owned(),

@@ -1,8 +1,9 @@
 //! `hushwire doctor`: prints each check with its result, and the fix for each failure.
 
 use std::io::Write;
+use std::path::Path;
 
-use super::{Environment, Failure, check, history, interface_name, start_command};
+use super::{Environment, Failure, check, history, interface_name, start_command, unit_sandbox};
 use crate::cli;
 use crate::config::{self, Keys};
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
@@ -67,6 +68,10 @@ fn collect(
     let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
     let next = file.or_else(|| last_good.read().and_then(parse));
     let conflicts = next.as_ref().map(|(config, _)| conflicts(config, status.as_ref().ok()));
+    let mut conflicts = conflicts.unwrap_or_default();
+    if running.is_none_or(|it| !it.reload_successful) {
+        conflicts.extend(unreadable_for_service(path));
+    }
     // Until a reload, the machine must be judged by the configuration in use.
     let in_use = status.as_ref().ok().and_then(|it| drift::loaded_text(it, state_directory));
     let (config, keys) = in_use.and_then(parse).or(next).unzip();
@@ -76,12 +81,19 @@ fn collect(
         errors,
         config,
         public_key,
-        conflicts: conflicts.unwrap_or_default(),
+        conflicts,
         flags: String::new(),
         status,
         cluster,
     };
     Ok((facts, keys))
+}
+
+/// Returns why the systemd service cannot read a configuration or its keys.
+fn unreadable_for_service(path: &Path) -> Vec<String> {
+    let parsed = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
+    let key_files = parsed.map(|(_, additions)| additions.key_files).unwrap_or_default();
+    unit_sandbox::obstacles(path, &key_files).into_iter().map(|it| it.text).collect()
 }
 
 /// Returns the findings as text, with a heading for each subject.

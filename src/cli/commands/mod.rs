@@ -22,6 +22,7 @@ mod resolve;
 mod service_hooks;
 mod status;
 mod unit;
+mod unit_sandbox;
 mod up;
 mod wait;
 

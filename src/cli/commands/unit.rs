@@ -100,7 +100,7 @@ impl Unit {
     }
 
     /// Returns the values of a setting. An empty one removes all before it.
-    fn values(&self, setting: &str) -> impl Iterator<Item = &str> {
+    pub(super) fn values(&self, setting: &str) -> impl Iterator<Item = &str> {
         let lines = self.text.lines();
         let values = lines.filter_map(|line| line.strip_prefix(setting)?.strip_prefix('='));
         let values: Vec<_> = values.collect();

@@ -1,0 +1,115 @@
+//! Finds the files that the sandbox or the user of the systemd service keeps it from reading.
+//!
+//! `check` runs as root outside the sandbox, so that a file which it can read proves nothing.
+
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::unit::Unit;
+use crate::alertmanager::strict;
+
+const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
+const TEMPORARY_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
+
+/// A reason why the service cannot read a file.
+pub(super) struct Obstacle {
+    /// The problem and its fix.
+    pub(super) text: String,
+    /// False if a command of the unit may still create the file before the start.
+    pub(super) is_certain: bool,
+}
+
+/// Returns the obstacles for the service that runs with a configuration file. `key_files` are named as in that file.
+pub(super) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obstacle> {
+    let Some(unit) = Unit::find(configuration) else { return Vec::new() };
+    // systemd reads the credentials itself, outside the sandbox.
+    let credentials = unit.user().credentials;
+    let keys = key_files.iter().filter(|file| credentials.iter().all(|(name, _)| name != *file));
+    let files = keys.map(|file| configuration.with_file_name(file));
+    let files = [configuration.to_owned()].into_iter().chain(files);
+    let missing = credentials.iter().map(|(_, source)| source);
+    let missing = missing.filter(|it| it.is_absolute() && matches!(it.try_exists(), Ok(false)));
+    let missing = missing.map(|source| Obstacle {
+        text: format!(
+            "{}.service does not start without {}, which LoadCredential= names; create it, or change the unit",
+            unit.name,
+            source.display()
+        ),
+        is_certain: false,
+    });
+    files.filter_map(|file| obstacle(&unit, &file)).chain(missing).collect()
+}
+
+fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
+    let paths = [std::path::absolute(file).ok()?, file.canonicalize().ok()?];
+    let [named, real] = &paths;
+    let link =
+        if named == real { String::new() } else { format!(", a link to {}", real.display()) };
+    let obstacle = |reason: String, is_certain| Obstacle {
+        text: format!("{}.service cannot read {}{link}: {reason}", unit.name, named.display()),
+        is_certain,
+    };
+    let hiding = |setting: &str, directories: &[&str]| {
+        let is_hidden =
+            |it: &&&str| paths.iter().any(|path| path.starts_with(it) && !is_bound(unit, path));
+        let directory = directories.iter().find(is_hidden)?;
+        Some(format!("{setting}= hides {directory}; move the file to /etc/hushwire"))
+    };
+    let is_on = |setting| {
+        let value = unit.values(setting).last();
+        matches!(value, Some("yes" | "true" | "on" | "1" | "tmpfs" | "disconnected"))
+    };
+    let hiding_if_on =
+        |setting, directories| hiding(setting, directories).filter(|_| is_on(setting));
+    let inaccessible: Vec<_> = listed_paths(unit, "InaccessiblePaths").collect();
+    let certain = hiding_if_on("ProtectHome", &HOME_DIRECTORIES)
+        .or_else(|| hiding("InaccessiblePaths", &inaccessible))
+        .or_else(|| denied_by_mode(unit, &paths));
+    match certain {
+        Some(reason) => Some(obstacle(reason, true)),
+        None => hiding_if_on("PrivateTmp", &TEMPORARY_DIRECTORIES).map(|it| obstacle(it, false)),
+    }
+}
+
+/// Returns true if the unit mounts a path into its sandbox.
+fn is_bound(unit: &Unit, path: &Path) -> bool {
+    let mut mounts =
+        ["BindPaths", "BindReadOnlyPaths"].into_iter().flat_map(|it| listed_paths(unit, it));
+    mounts.any(|mount| path.starts_with(mount.split(':').nth(1).unwrap_or(mount)))
+}
+
+fn listed_paths<'a>(unit: &'a Unit, setting: &'a str) -> impl Iterator<Item = &'a str> {
+    let paths = unit.values(setting).flat_map(str::split_whitespace);
+    paths.map(|path| path.trim_start_matches(['-', '+']))
+}
+
+/// Returns the reason if the mode of a file, or of a directory above it, shuts the user of the service out.
+fn denied_by_mode(unit: &Unit, paths: &[PathBuf]) -> Option<String> {
+    let default = if unit.user().is_dynamic { &unit.name } else { "root" };
+    let user = unit.values("User").last().unwrap_or(default);
+    let uid = strict::uids(&[user.to_owned()]).pop_first();
+    let overrides_modes = |all: Vec<String>| all.iter().any(|it| it.starts_with("CAP_DAC_"));
+    if unit.capabilities().map_or(uid == Some(0), overrides_modes) {
+        return None;
+    }
+    let is_denied = |part: &&Path| fs::metadata(part).is_ok_and(|it| !may_read(uid, &it));
+    let part = paths.iter().flat_map(|path| path.ancestors()).find(is_denied)?;
+    Some(format!(
+        "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
+        part.display()
+    ))
+}
+
+/// Returns true unless a user surely cannot read a file or search a directory. `None` is a dynamic user.
+fn may_read(uid: Option<u32>, metadata: &Metadata) -> bool {
+    let needed = if metadata.is_dir() { 0o1 } else { 0o4 };
+    // Root is only in its own group. Another user may be in any other.
+    let may_be_in_group = (uid == Some(0)) == (metadata.gid() == 0);
+    let allowed = match uid == Some(metadata.uid()) {
+        true => needed << 6,
+        false if may_be_in_group => needed << 3 | needed,
+        false => needed,
+    };
+    metadata.mode() & allowed != 0
+}
