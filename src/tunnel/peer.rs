@@ -702,7 +702,9 @@ impl Peer {
         let health = self.evidence.health(now, heard, unanswered, self.has_session(now));
         let is_isolated = health.down_since.is_some() && self.path.has_no_endpoint();
         let trouble = match health.trouble {
-            Some(Trouble::Silent) if !self.path.has_route() => Some(Trouble::NoRoute),
+            Some(Trouble::Silent | Trouble::Deaf) if !self.path.has_route() => {
+                Some(Trouble::NoRoute)
+            }
             None | Some(Trouble::Silent) if is_isolated => Some(Trouble::NoEndpoint),
             trouble => trouble,
         };
