@@ -1,6 +1,6 @@
 //! What the machines of a cluster know of each other, for `hushwire status` and `hushwire doctor`.
 //!
-//! A running hushwire asks its peers through the tunnel, and passes their answers on by the control socket. An answer is
+//! A running hushwire queries its peers through the tunnel, and passes their reports on by the control socket. A report is
 //! shown, and changes nothing else.
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::tunnel::GossipPort;
 use crate::tunnel::Trouble;
 
-/// All machines of the configuration in its order, also the one that asks.
+/// All machines of the configuration in its order, including the querying one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub machines: Vec<Machine>,
@@ -17,13 +17,13 @@ pub struct Cluster {
 /// One machine, and its own view.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
-    /// The name in the configuration of the machine that asks.
+    /// The name in the configuration of the querying machine.
     pub name: Option<String>,
     /// The public key, in base64.
     pub public_key: String,
-    /// The public key of the machine that has passed the answer on. None if it came directly.
+    /// The public key of the machine that relayed the report. None if it came directly.
     pub through: Option<String>,
-    /// None if the machine has not answered in time, or cannot: then its state is unknown.
+    /// None if the machine has not responded in time, or cannot: then its state is unknown.
     pub report: Option<Report>,
 }
 
@@ -50,20 +50,20 @@ pub struct PeerReport {
 }
 
 impl Machine {
-    /// Returns whether datagrams of another machine reach this one. None if neither has answered whether they do.
-    pub fn hears(&self, speaker: &Machine) -> Option<bool> {
-        // Its own word counts, so that no other machine can change it by a false report.
-        if let Some(view) = self.view_of(speaker) {
-            // It hears a machine that is deaf to it.
+    /// Returns whether datagrams of another machine reach this one. None if neither has reported it.
+    pub fn hears(&self, sender: &Machine) -> Option<bool> {
+        // Its own report counts, so that no other machine can falsify it.
+        if let Some(view) = self.view_of(sender) {
+            // The datagrams of a deaf peer do arrive.
             return Some(view.down_for.is_none() || view.trouble == Some(Trouble::Deaf));
         }
-        if self.lacks(speaker) {
+        if self.lacks(sender) {
             return Some(false);
         }
-        let view = speaker.view_of(self)?;
+        let view = sender.view_of(self)?;
         match view.trouble {
             _ if view.down_for.is_none() => Some(true),
-            // Only the way back may be closed.
+            // Only the return path may fail.
             None | Some(Trouble::Silent) => None,
             Some(_) => Some(false),
         }
@@ -74,7 +74,7 @@ impl Machine {
         self.name.as_deref().unwrap_or(&self.public_key)
     }
 
-    /// Returns what this machine says of another one. None if it has not answered, or does not know that machine.
+    /// Returns what this machine reports about another one. None if it has no report, or does not know that machine.
     pub fn view_of(&self, other: &Machine) -> Option<&PeerReport> {
         self.report.as_ref()?.peers.iter().find(|peer| peer.public_key == other.public_key)
     }
@@ -91,7 +91,7 @@ impl Machine {
 pub(crate) mod tests {
     use super::*;
 
-    /// Returns a cluster in which all machines hear each other. The name of each is its key as well.
+    /// Returns a cluster in which all machines reach each other. The name of each is its key as well.
     pub(crate) fn healthy(names: &[String]) -> Cluster {
         let peer =
             |key: &String| PeerReport { public_key: key.clone(), down_for: None, trouble: None };

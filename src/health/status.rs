@@ -39,7 +39,7 @@ pub struct Status {
     pub interface: InterfaceStatus,
     /// None for a bare device.
     pub configuration: Option<ConfigurationStatus>,
-    /// The rights of the process that reads keys and packets.
+    /// The privileges of the process that reads keys and packets.
     pub rights: Rights,
     /// None for a bare device.
     pub parent: Option<ParentStatus>,
@@ -49,7 +49,7 @@ pub struct Status {
     pub drops: BTreeMap<String, u64>,
 }
 
-/// How many packets were refused on their way through the interface.
+/// How many packets the firewall has refused on the interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {
     /// From peers.
@@ -107,7 +107,7 @@ pub struct ConfigurationStatus {
     pub reload_successful: bool,
     /// The reason why the last reload was refused, on one line. None if it was not.
     pub refusal: Option<String>,
-    /// The reason why a start with a faulty file would not find the configuration in use. None if it would.
+    /// The reason why a start with an invalid file would not find the configuration in use. None if it would.
     pub unsaved: Option<String>,
     /// Addresses, names and ports of the configuration that other programs on this machine use.
     #[serde(default)]
@@ -165,7 +165,7 @@ pub struct PeerStatus {
     pub round_trip_seconds: Option<f64>,
     /// The time of the last authenticated datagram of the peer.
     pub last_heard: Option<f64>,
-    /// True for each direction in which datagrams take a TCP connection, because UDP is dropped on the way.
+    /// True for each direction in which datagrams take a TCP connection, because UDP is dropped on the path.
     #[serde(flatten)]
     pub tcp: Tcp,
     #[serde(flatten)]
