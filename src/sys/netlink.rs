@@ -101,12 +101,10 @@ impl Netlink {
     }
 
     fn receive(&self) -> io::Result<Option<Vec<u8>>> {
-        let mut datagram = vec![0; DATAGRAM];
-        match rustix::net::recv(&self.0, &mut datagram[..], RecvFlags::empty()) {
-            Ok((length, _)) => {
-                datagram.truncate(length);
-                Ok(Some(datagram))
-            }
+        // On the stack: musl maps and unmaps a heap buffer of this size for each call.
+        let mut buffer = [0_u8; DATAGRAM];
+        match rustix::net::recv(&self.0, &mut buffer[..], RecvFlags::empty()) {
+            Ok((length, _)) => Ok(Some(buffer.get(..length).unwrap_or_default().to_vec())),
             Err(Errno::AGAIN) => Ok(None),
             Err(error) => Err(error.into()),
         }
