@@ -514,6 +514,32 @@ fn repeated_initiation_may_leave_from_any_address() {
 // Keys and peers.
 
 #[test]
+fn peers_connect_if_they_have_one_preshared_key_in_common() {
+    // 0 stands for no key.
+    let lists: [&[u8]; 7] = [&[0], &[1], &[2], &[0, 1], &[1, 2], &[2, 1], &[2, 0]];
+    let key = |number: u8| (number != 0).then(|| preshared(number));
+    for (of_a, of_b) in lists.into_iter().flat_map(|a| lists.map(|b| (a, b))) {
+        let mut wire = Wire::connected();
+        let (a, b) = (wire.a.public_key(), wire.b.public_key());
+        wire.now += seconds(1);
+        for (station, peer, list) in [(&mut wire.a, b, of_a), (&mut wire.b, a, of_b)] {
+            station.device.set_peer(wire.now, peer, key(list[0]));
+            if let Some(second) = list.get(1) {
+                station.device.add_preshared_key(wire.now, &peer, key(*second));
+            }
+            station.collect();
+        }
+        wire.pass(seconds(3));
+        wire.a.send(wire.now, &numbered(1));
+        wire.b.send(wire.now, &udp("10.99.0.2", "10.99.0.1", &[2]));
+        wire.settle();
+        let expected = usize::from(of_a.iter().any(|it| of_b.contains(it)));
+        let received = [wire.a.received.len(), wire.b.received.len()];
+        assert_eq!(received, [expected; 2], "{of_a:?} and {of_b:?}: {:#?}", wire.log);
+    }
+}
+
+#[test]
 fn packets_wait_while_both_ends_change_keys() {
     let mut wire = Wire::connected();
     let (a, b) = (wire.a.public_key(), wire.b.public_key());

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 
 use super::error::ValueError;
+use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
 use super::{Peer, PeerEndpoint, Protocol, Rule, endpoint, values};
 use crate::tunnel::PublicKey;
@@ -30,7 +31,7 @@ pub(super) struct Block<'a> {
     pub(super) endpoints: Vec<(usize, PeerEndpoint)>,
     /// Each with its place in the file.
     pub(super) allowed_ips: Vec<(usize, IpNet)>,
-    pub(super) preshared_key_file: Option<PathBuf>,
+    pub(super) preshared: Option<Preshared<PathBuf>>,
     pub(super) has_alertmanager: bool,
     allow: Option<Vec<Rule>>,
     /// True if the block asks for keepalives.
@@ -56,7 +57,7 @@ impl<'a> Block<'a> {
             let error = ValueError::new("this list is empty").allowed(ALLOWED_IPS);
             section.error("allowed_ips", error);
         }
-        let preshared_key_file = section.text("preshared_key_file", values::key_file);
+        let preshared = Preshared::read(&mut section);
         let keepalive = section.read_old(KEEPALIVE, |value| number(value, 0..=u16::MAX)).is_some();
         let allow = section.list("allow", values::rule);
         let has_alertmanager = section.read("alertmanager", boolean).unwrap_or(true);
@@ -67,7 +68,7 @@ impl<'a> Block<'a> {
             public_keys: public_keys.unwrap_or_default(),
             endpoints,
             allowed_ips: allowed_ips.unwrap_or_default(),
-            preshared_key_file,
+            preshared,
             has_alertmanager,
             keepalive,
             allow: allow.map(|rules| rules.into_iter().map(|(_, rule)| rule).collect()),

@@ -12,8 +12,9 @@ use zeroize::Zeroizing;
 
 use super::blocks::Block;
 use super::error::ValueError;
+use super::preshared::{self, Preshared};
 use super::section::Section;
-use super::{Environment, Keys};
+use super::{Environment, Keys, StandbyKeys};
 use crate::sys::{self, file};
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey};
 
@@ -26,7 +27,7 @@ const NEW_KEY: &str =
 pub(super) struct KeyFiles {
     pub(super) private: PathBuf,
     /// The key for every peer whose block has none.
-    pub(super) preshared: Option<PathBuf>,
+    pub(super) preshared: Option<Preshared<PathBuf>>,
 }
 
 impl KeyFiles {
@@ -39,14 +40,16 @@ impl KeyFiles {
         blocks: &[Block<'_>],
         configuration: &Path,
         environment: &Environment,
-    ) -> Option<(Option<usize>, Keys)> {
+    ) -> Option<(Option<usize>, (Keys, StandbyKeys))> {
         let private = find(&self.private, configuration, environment);
         let private = private.map_err(|error| interface.error("private_key_file", error)).ok();
-        let read = |section: &Section<'_>, file: &PathBuf| {
-            let key = find::<PresharedKey>(file, configuration, environment);
-            key.map_err(|error| section.error("preshared_key_file", error)).ok()
+        let read = |section: &Section<'_>, files: &Preshared<PathBuf>| {
+            files.load(|file| {
+                let key = find::<PresharedKey>(file, configuration, environment);
+                key.map_err(|error| section.error(preshared::KEY, error)).ok()
+            })
         };
-        let cluster = self.preshared.as_ref().and_then(|file| read(interface, file));
+        let cluster = self.preshared.as_ref().map(|files| read(interface, files));
         // Without the private key, our own block is unknown. Its preshared key is a file that only peers have.
         let private: PrivateKey = private?;
         for block in blocks {
@@ -58,13 +61,15 @@ impl KeyFiles {
         }
         let public_key = private.public_key();
         let own = blocks.iter().position(|block| block.has_key(&public_key));
-        let others = blocks.iter().filter(|block| !block.has_key(&public_key));
-        let preshared = others.map(|block| match &block.preshared_key_file {
-            Some(file) => read(&block.section, file),
-            None => cluster.clone(),
-        });
-        let preshared = preshared.collect();
-        Some((own, Keys { private, preshared }))
+        let (mut preshared, mut standby) = (Vec::with_capacity(blocks.len()), StandbyKeys::new());
+        for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
+            let of_block = block.preshared.as_ref().map(|files| read(&block.section, files));
+            let keys = of_block.as_ref().or(cluster.as_ref());
+            preshared.push(keys.and_then(|keys| keys.first.clone()));
+            let peer = block.public_keys.first().map(|(_, key)| *key);
+            standby.extend(peer.zip(keys.and_then(|keys| keys.second.clone())));
+        }
+        Some((own, (Keys { private, preshared }, standby)))
     }
 }
 

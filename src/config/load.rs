@@ -1,7 +1,7 @@
 //! Reads a configuration file: first the part for all machines, then `[interface]` for this machine.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -11,11 +11,14 @@ use super::blocks::{self, Block};
 use super::error::{Errors, Report, ValueError};
 use super::keyfile::KeyFiles;
 use super::netns::{DOCKER_SOCKET, Netns};
+use super::preshared::{self, Preshared};
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
 use super::strict::Strict;
 use super::syntax::document;
-use super::{Additions, Config, Environment, Interface, Keys, Mtu, Rule, text, values};
+use super::{
+    Additions, Config, Environment, Interface, Keys, Mtu, Rule, StandbyKeys, text, values,
+};
 use crate::sys::file;
 use crate::tunnel::{Gossip, PublicKey};
 
@@ -60,6 +63,15 @@ pub fn read(path: &Path) -> Result<String, Errors> {
 /// # Errors
 /// All errors of the text and the key files.
 pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+    parse_with_standby_keys(text, path, environment).map(|(config, (keys, _))| (config, keys))
+}
+
+/// Reads a configuration as [`parse`] does, with the second preshared keys of a rotation.
+pub(crate) fn parse_with_standby_keys(
+    text: &str,
+    path: &Path,
+    environment: &Environment,
+) -> Result<(Config, (Keys, StandbyKeys)), Errors> {
     let text = text::plain(text);
     let report = Report::new(path, &text);
     let document = document(&text, &report)?;
@@ -107,7 +119,7 @@ fn read_document(
     document: &DeTable<'_>,
     report: &Report<'_>,
     environment: Option<&Environment>,
-) -> Option<(Config, Additions, Option<Keys>)> {
+) -> Option<(Config, Additions, Option<(Keys, StandbyKeys)>)> {
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
     let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
@@ -132,8 +144,9 @@ fn read_document(
     let private = section.text("private_key_file", values::key_file);
     let files = KeyFiles {
         private: private.unwrap_or_else(|| DEFAULT_PRIVATE_KEY_FILE.into()),
-        preshared: section.text("preshared_key_file", values::key_file),
+        preshared: Preshared::read(&mut section),
     };
+    preshared::refuse_two_rotations(files.preshared.as_ref(), &blocks);
     let read =
         environment.and_then(|environment| files.read(&section, &blocks, report.path, environment));
     let (own, keys) = read.map_or((None, None), |(own, keys)| (own, Some(keys)));
@@ -156,7 +169,7 @@ fn read_document(
     };
     section.end();
     // An error in a block can be the reason for a missing or wrong address.
-    if let (Some(keys), true) = (&keys, are_blocks_valid) {
+    if let (Some((keys, _)), true) = (&keys, are_blocks_valid) {
         let block = own.and_then(|own| blocks.get(own));
         let own_addresses = || block.map(Block::single_addresses).unwrap_or_default();
         let address = if address.is_empty() { own_addresses() } else { address.clone() };
@@ -194,10 +207,12 @@ fn read_document(
         warnings,
     };
     let config = if environment.is_some() { config.for_block(own) } else { config };
-    let common_key_file = files.preshared.clone();
-    let block_key_files = blocks.iter().map(|it| it.preshared_key_file.clone()).collect();
-    let of_peers = blocks.iter().filter_map(|block| block.preshared_key_file.clone());
-    let key_files = of_peers.chain(files.preshared).chain([files.private]).collect();
+    let first = |files: &Option<Preshared<PathBuf>>| files.as_ref().and_then(|it| it.first.clone());
+    let common_key_file = first(&files.preshared);
+    let block_key_files = blocks.iter().map(|block| first(&block.preshared)).collect();
+    let preshared =
+        blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(&files.preshared);
+    let key_files = preshared.flat_map(Preshared::files).cloned().chain([files.private]).collect();
     Some((config, Additions { strict, key_files, common_key_file, block_key_files }, keys))
 }
 

@@ -24,6 +24,7 @@ mod load;
 mod members;
 pub mod netns;
 pub mod network;
+mod preshared;
 mod revoked;
 mod section;
 mod service;
@@ -45,10 +46,10 @@ pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
 pub(crate) use keyfile::{decode_key, key_paths, read_key};
 use load::DEFAULT_LISTEN_PORT;
-pub(crate) use load::parse_with_additions;
 pub use load::{
     DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, load, parse, parse_for_all, read,
 };
+pub(crate) use load::{parse_with_additions, parse_with_standby_keys};
 pub use netns::Netns;
 pub use revoked::Revoked;
 pub use service::ServiceUser;
@@ -199,6 +200,9 @@ pub struct Keys {
     /// The key shared with each peer of the configuration, in the same order.
     pub preshared: Vec<Option<PresharedKey>>,
 }
+
+/// The second preshared key of each peer that has two, by its public key. `None` stands for no preshared key.
+pub(crate) type StandbyKeys = std::collections::BTreeMap<PublicKey, Option<PresharedKey>>;
 
 /// This machine: `[interface]`, with defaults from our own `[[peer]]` block.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -185,6 +185,37 @@ fn preshared_key_of_the_cluster_is_for_peers_without_their_own() {
 }
 
 #[test]
+fn list_of_preshared_keys_has_a_standby_key() {
+    let directory = Directory::new();
+    let peer = private(2).public_key();
+    let load = |value: &str, public_key: &str| {
+        let text = format!("[interface]\npreshared_key_file = {value}\n")
+            + &block(1, "allowed_ips = [\"10.99.0.1\"]")
+            + &format!("[[peer]]\npublic_key = {public_key}\nallowed_ips = [\"10.99.0.2\"]");
+        parse_with_standby_keys(&text, &directory.path("t.toml"), &Environment::default())
+            .map(|(_, (keys, standby))| (keys.preshared[0].clone(), standby.get(&peer).cloned()))
+            .map_err(|errors| errors.to_string())
+    };
+    let one = format!("'{peer}'");
+    assert_eq!(load("['1.psk']", &one), Ok((Some(psk(1)), None)));
+    assert_eq!(load("['1.psk', '2.psk']", &one), Ok((Some(psk(1)), Some(Some(psk(2))))));
+    assert_eq!(load("['none', '2.psk']", &one), Ok((None, Some(Some(psk(2))))));
+    assert_eq!(load("['1.psk', 'none']", &one), Ok((Some(psk(1)), Some(None))));
+    let two = format!("['{peer}', '{}']", private(3).public_key());
+    for (value, public_key, error) in [
+        ("'none'", &one, "none does not exist"),
+        ("['1.psk', '3.psk']", &one, "3.psk does not exist"),
+        ("[]", &one, "two different entries"),
+        ("['1.psk', '1.psk']", &one, "two different entries"),
+        ("['1.psk', '2.psk', 'none']", &one, "two different entries"),
+        ("['1.psk', '2.psk']", &two, "finish one rotation"),
+    ] {
+        let said = load(value, public_key).unwrap_err();
+        assert!(said.split_whitespace().collect::<Vec<_>>().join(" ").contains(error), "{said}");
+    }
+}
+
+#[test]
 fn credential_comes_before_the_file_beside_the_configuration() {
     let directory = Directory::new();
     let load = |file: &str| {

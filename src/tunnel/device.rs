@@ -552,6 +552,19 @@ impl Device {
         }
     }
 
+    /// Adds a second preshared key that a peer may use during a rotation; `None` stands for no key.
+    ///
+    /// It replaces a second public key. [`Device::set_peer`] removes it.
+    pub fn add_preshared_key(&mut self, now: Instant, peer: &PublicKey, key: Option<PresharedKey>) {
+        if let Some(id) = self.peers.id_of(peer)
+            && let Some(peer) = self.peers.get_mut(id)
+        {
+            peer.set_second_preshared_key(key);
+            self.renew_sessions(now, id);
+            self.start(now, id);
+        }
+    }
+
     /// Returns true if there is a peer with this key.
     pub fn has_peer(&self, key: &PublicKey) -> bool {
         self.peers.id_of(key).is_some()

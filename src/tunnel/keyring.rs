@@ -1,6 +1,7 @@
 //! The keys of one peer, and the sessions under each.
 //!
-//! During a key rotation a peer has two public keys. The active one is that under which a session was last established.
+//! During a rotation a peer has two public keys, or two preshared keys. The active one is that under which a session was
+//! last established.
 //! Paths, buffered gossip and counters belong to the peer, and are the same for both.
 
 use std::mem;
@@ -12,6 +13,8 @@ use super::sessions::{Identity, Sessions};
 /// One public key, with its sessions.
 struct Slot {
     key: PublicKey,
+    /// True if it uses [`Keyring::second_preshared_key`].
+    is_second: bool,
     /// `None` while the device has no private key.
     sessions: Option<Sessions>,
     /// The last initiation that we responded to, and when.
@@ -20,7 +23,7 @@ struct Slot {
 
 impl Slot {
     fn new(key: PublicKey) -> Self {
-        Self { key, sessions: None, last_initiation: None }
+        Self { key, is_second: false, sessions: None, last_initiation: None }
     }
 }
 
@@ -31,18 +34,39 @@ pub(super) struct Keyring {
     /// True while the standby key is active for one message, and no session has resulted from it.
     is_provisional: bool,
     preshared_key: Option<PresharedKey>,
+    second_preshared_key: Option<PresharedKey>,
+    /// The [`Slot::is_second`] whose preshared key did not fit the last response.
+    mismatch: Option<bool>,
 }
 
 impl Keyring {
     pub(super) fn new(key: PublicKey) -> Self {
-        Self { active: Slot::new(key), standby: None, is_provisional: false, preshared_key: None }
+        Self {
+            active: Slot::new(key),
+            standby: None,
+            is_provisional: false,
+            preshared_key: None,
+            second_preshared_key: None,
+            mismatch: None,
+        }
     }
 
-    /// Sets the preshared key. Returns true if [`Self::renew`] is needed.
+    /// Sets the only preshared key. Returns true if [`Self::renew`] is needed.
     pub(super) fn set_preshared_key(&mut self, key: Option<PresharedKey>) -> bool {
         let is_stale = self.active.sessions.is_none() || self.preshared_key != key;
         self.preshared_key = key;
-        is_stale
+        if !self.has_two_preshared_keys() {
+            return is_stale;
+        }
+        (self.standby, self.second_preshared_key, self.active.is_second) = (None, None, false);
+        true
+    }
+
+    /// Sets a second preshared key that the peer may use; `None` stands for no key. Call [`Self::renew`] next.
+    pub(super) fn set_second_preshared_key(&mut self, key: Option<PresharedKey>) {
+        self.active.is_second = false;
+        self.standby = Some(Slot { is_second: true, ..Slot::new(self.active.key) });
+        self.second_preshared_key = key;
     }
 
     /// Sets the second key that the peer may use. Call [`Self::renew`] next.
@@ -60,8 +84,11 @@ impl Keyring {
         identity: Option<&Identity>,
         mut allocate: impl FnMut() -> u32,
     ) {
-        let preshared_key = self.preshared_key.as_ref();
         for slot in std::iter::once(&mut self.active).chain(&mut self.standby) {
+            let preshared_key = match slot.is_second {
+                false => self.preshared_key.as_ref(),
+                true => self.second_preshared_key.as_ref(),
+            };
             slot.sessions = identity.filter(|_| !slot.key.is_low_order()).map(|identity| {
                 let mut sessions =
                     Sessions::new(identity, &slot.key, preshared_key, allocate(), now);
@@ -91,7 +118,17 @@ impl Keyring {
     ///
     /// An initiation or a late packet is not enough: anyone can replay an old one.
     pub(super) fn confirm(&mut self) {
-        self.is_provisional = false;
+        (self.is_provisional, self.mismatch) = (false, None);
+    }
+
+    /// Records a handshake response that the active preshared key cannot open.
+    pub(super) fn note_mismatch(&mut self) {
+        self.mismatch = Some(self.active.is_second);
+    }
+
+    /// Returns true if the last response says that the peer does not have the active preshared key.
+    pub(super) fn is_mismatched(&self) -> bool {
+        self.mismatch == Some(self.active.is_second)
     }
 
     /// Undoes [`Self::try_standby`], unless the key was confirmed meanwhile.
@@ -108,8 +145,12 @@ impl Keyring {
         }
     }
 
-    pub(super) fn has_standby(&self) -> bool {
-        self.standby.is_some()
+    pub(super) fn has_two_public_keys(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| standby.key != self.active.key)
+    }
+
+    pub(super) fn has_two_preshared_keys(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| standby.is_second != self.active.is_second)
     }
 
     /// Returns true if this receiver index belongs to a session under the standby key.
@@ -123,6 +164,7 @@ impl Keyring {
         &self.active.key
     }
 
+    /// Returns the first preshared key, whichever is active.
     pub(super) fn preshared_key(&self) -> Option<&PresharedKey> {
         self.preshared_key.as_ref()
     }

@@ -348,8 +348,14 @@ impl Peer {
     }
 
     fn initiate_at(&mut self, cx: &mut Context<'_>, to: Endpoint) {
-        self.send_initiation(cx, to);
-        if self.keys.has_standby() && (self.timers.is_silent(cx.now) || !self.has_session(cx.now)) {
+        // A peer responds to only one of two initiations in a row, so preshared keys take turns.
+        match self.keys.has_two_preshared_keys() && self.keys.is_mismatched() {
+            true => self.with_standby_key(|peer| peer.send_initiation(cx, to)),
+            false => self.send_initiation(cx, to),
+        }
+        if self.keys.has_two_public_keys()
+            && (self.timers.is_silent(cx.now) || !self.has_session(cx.now))
+        {
             // The peer may have rotated its key, and responds only to the initiation for the right one.
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         }
@@ -384,6 +390,7 @@ impl Peer {
         let out = cx.datagrams.reserve(INITIATION_LEN);
         let (len, round_trip) = sessions.finish(cx.now, response, out).inspect_err(|reason| {
             if *reason == DropReason::InvalidHandshake {
+                self.keys.note_mismatch();
                 self.evidence.note(cx.now, Trouble::PresharedKey);
             }
         })?;
@@ -419,6 +426,9 @@ impl Peer {
             true => self.respond(cx, from, initiation),
             false => self.with_standby_key(|peer| peer.respond(cx, from, initiation)),
         };
+        if result.is_ok() && self.keys.has_two_preshared_keys() {
+            self.with_standby_key(|peer| peer.respond_again(cx, from, initiation));
+        }
         if result == Err(DropReason::ReplayedHandshake) && self.timers.is_silent(cx.now) {
             self.handle_old_initiation(cx, initiation);
         }
@@ -457,6 +467,16 @@ impl Peer {
             }
         }
         Ok(())
+    }
+
+    /// Sends a second response, under the other preshared key: an initiation does not show which one the peer has.
+    fn respond_again(&mut self, cx: &mut Context<'_>, from: Endpoint, initiation: &[u8]) {
+        let Some(sessions) = self.keys.sessions_mut() else { return };
+        if let Ok(len) = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))
+        {
+            self.keys.set_last_initiation(cx.now, initiation);
+            self.queue(cx, from, Ecn::NotCapable, len);
+        }
     }
 
     /// Handles an initiation of a silent peer that is older than its last one.
@@ -501,6 +521,11 @@ impl Peer {
     /// Sets the preshared key. Returns true if the sessions must be renewed.
     pub(super) fn set_preshared_key(&mut self, key: Option<PresharedKey>) -> bool {
         self.keys.set_preshared_key(key)
+    }
+
+    /// Sets a second preshared key that the peer may use. The sessions must be renewed.
+    pub(super) fn set_second_preshared_key(&mut self, key: Option<PresharedKey>) {
+        self.keys.set_second_preshared_key(key);
     }
 
     /// Sets the second key that the peer may use. The sessions must be renewed.

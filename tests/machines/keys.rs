@@ -7,6 +7,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use hushwire::tunnel::{PresharedKey, PrivateKey};
 
 use crate::bare;
+use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::pings::Pings;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
@@ -303,5 +304,50 @@ fn change_to_a_listed_key_interrupts_nobody_for_a_second() {
             let peers = tunnel.status().peers;
             assert_eq!((peers.len(), &tunnel.peer("machine1").public_key), (2, key), "{what}");
         }
+    }
+}
+
+/// Follows the page of the systemd unit. Alertmanager has its default timers, with which a member is lost soonest.
+#[test]
+fn preshared_key_is_added_rotated_and_removed_without_losing_a_member() {
+    let lab = Lab::new(3);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    for name in ["old.psk", "new.psk"] {
+        let key = PresharedKey::from_bytes(random_bytes()).to_base64();
+        tunnels.iter().for_each(|tunnel| tunnel.write_secret(name, &key));
+    }
+    let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    for alertmanager in &alertmanagers {
+        alertmanager.wait_for_members(&members(3, Family::V4), seconds(30));
+    }
+    let reload = |number: usize, value: &str| {
+        let line = if value.is_empty() { "" } else { "[interface]\npreshared_key_file = " };
+        let head = format!("{line}{value}\n{GOSSIP_ONLY}");
+        tunnels[number - 1].write_config(&shared_file(&head, &identities));
+        let output = tunnels[number - 1].hushwire("reload", &[]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        for other in (1..=3).filter(|other| *other != number) {
+            lab.machine(number).wait_for_echo(&overlay(other, Family::V4));
+        }
+    };
+    for (list, last, in_use) in [
+        (r#"["none", "old.psk"]"#, r#""old.psk""#, true),
+        (r#"["old.psk", "new.psk"]"#, r#""new.psk""#, true),
+        (r#"["new.psk", "none"]"#, "", false),
+    ] {
+        // machine3 reloads the list once more when its first entry no longer fits any peer.
+        for (number, value) in
+            [(1, list), (2, list), (3, list), (1, last), (2, last), (3, list), (3, last)]
+        {
+            reload(number, value);
+        }
+        let id = alertmanagers[0].silence(list);
+        alertmanagers[2].wait_for_silence(&id, seconds(20));
+        let keys = lab.machine(1).run("wg", &["show", "hush0", "preshared-keys"]);
+        assert_eq!(keys.matches("(none)").count(), if in_use { 0 } else { 2 }, "{list}");
+    }
+    for alertmanager in &alertmanagers {
+        assert_eq!(alertmanager.metric("alertmanager_cluster_peers_left_total"), 0.0);
     }
 }

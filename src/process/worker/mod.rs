@@ -25,10 +25,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{debug, info, warn};
 
-use crate::config::{self, Config, Environment, Keys, PeerEndpoint};
+use crate::config::{self, Config, Environment, Keys, PeerEndpoint, StandbyKeys};
 use crate::control::uapi::{
     Call, Change, Errno, PeerChange, ReloadOutcome, Reply, Request, render_get, with_label,
 };
+use crate::health::fallback;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::packets::{self, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
@@ -107,7 +108,7 @@ impl Worker {
                 return Ok(None);
             }
         };
-        config.revoke(&revoked, Some(&mut keys));
+        config.revoke(&revoked, Some(&mut keys.0));
         let clock = Clock::start();
         let landlock = sandbox::confine(&Files::default()).map_err(Error::Sandbox)?;
         let seccomp = sandbox::refuse_calls().map_err(Error::Sandbox)?;
@@ -404,16 +405,16 @@ fn load_config(
     text: OwnedFd,
     path: &Path,
     environment: &Environment,
-) -> Result<(Config, Keys), config::Errors> {
+) -> Result<(Config, (Keys, StandbyKeys)), config::Errors> {
     // An unreadable file counts as an empty configuration, which has errors.
     let text = read_memfd(&File::from(text)).unwrap_or_default();
-    config::parse(&text, path, environment)
+    config::parse_with_standby_keys(&text, path, environment)
 }
 
 /// Creates the device of a configuration. `last` are the last endpoints of the peers.
 fn configure_device(
     config: &Config,
-    keys: &Keys,
+    (keys, standby_keys): &(Keys, StandbyKeys),
     last: &[(PublicKey, SocketAddr)],
 ) -> Result<Device, Error> {
     let now = Clock::now();
@@ -427,6 +428,9 @@ fn configure_device(
     for (peer, preshared_key) in config.peers.iter().zip(&keys.preshared) {
         let key = &peer.public_key;
         device.set_peer(now, *key, preshared_key.clone());
+        if let Some(second) = standby_keys.get(key) {
+            device.add_preshared_key(now, key, second.clone());
+        }
         peer.other_key.into_iter().for_each(|other| device.add_key(now, key, other));
         peer.allowed_ips.iter().for_each(|prefix| device.add_allowed_ip(key, *prefix));
         let last = last.iter().filter(|(peer, _)| peer == key).map(|(_, at)| *at);

@@ -1,0 +1,67 @@
+//! The value of `preshared_key_file`: one file, or two alternatives while a key is added, rotated or removed.
+
+use std::path::PathBuf;
+
+use super::blocks::Block;
+use super::error::ValueError;
+use super::section::{Section, string};
+use super::values;
+
+pub(super) const KEY: &str = "preshared_key_file";
+/// The list entry that stands for no preshared key. Outside a list, it is the name of a file.
+const NONE: &str = "none";
+
+/// The preshared keys that a section allows, as files or as their contents. `None` stands for no preshared key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Preshared<T> {
+    /// The key that a handshake tries first.
+    pub(super) first: Option<T>,
+    /// The alternative during a rotation.
+    pub(super) second: Option<Option<T>>,
+}
+
+impl Preshared<PathBuf> {
+    pub(super) fn read(section: &mut Section<'_>) -> Option<Self> {
+        let files = section.read(KEY, |value| {
+            let Some(list) = value.as_array() else {
+                return Ok(Self { first: Some(string(value, values::key_file)?), second: None });
+            };
+            let entry = |text: &str| (text != NONE).then(|| values::key_file(text)).transpose();
+            let entries = list.iter().map(|it| string(it.get_ref(), entry));
+            match &entries.collect::<Result<Vec<_>, _>>()?[..] {
+                [only] => Ok(Self { first: only.clone(), second: None }),
+                [old, new] if old != new => Ok(Self { first: old.clone(), second: Some(new.clone()) }),
+                _ => Err(ValueError::new("this list does not have two different entries").allowed(
+                    format!("one file, or a list of the old and the new one, where \"{NONE}\" stands for no key"),
+                )),
+            }
+        })?;
+        if files.second.is_some() {
+            let warning = ValueError::new("both entries are accepted");
+            section
+                .warn(KEY, warning.hint("once all machines have this list, remove the old entry"));
+        }
+        Some(files)
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.first.iter().chain(self.second.iter().flatten())
+    }
+
+    /// Returns the keys in the files. `read` reports its own errors.
+    pub(super) fn load<K>(&self, read: impl Fn(&PathBuf) -> Option<K>) -> Preshared<K> {
+        let second = self.second.as_ref().map(|file| file.as_ref().and_then(&read));
+        Preshared { first: self.first.as_ref().and_then(&read), second }
+    }
+}
+
+/// Reports machines with two public keys while a preshared key has two alternatives: a peer has only one standby key.
+pub(super) fn refuse_two_rotations(cluster: Option<&Preshared<PathBuf>>, blocks: &[Block<'_>]) {
+    let mut all = blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(cluster);
+    if all.any(|files| files.second.is_some()) {
+        for block in blocks.iter().filter(|block| block.public_keys.len() > 1) {
+            let error = ValueError::new(format!("two keys, while {KEY} has two entries as well"));
+            block.section.error("public_key", error.hint("finish one rotation before the other"));
+        }
+    }
+}
