@@ -153,6 +153,23 @@ tests:
           - labels: ALERTS{alertname="HushwireFailedReload", alertstate="firing", severity="warning", instance="machine2"}
             value: 1
 
+  - name: a broken TCP fallback
+    interval: 15s
+    input_series:
+      # machine3 is down, which is another alert.
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine2"}', values: "1x100" }
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine3"}', values: "0x100" }
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine4"}', values: "1x100" }
+      - { series: 'hushwire_peer_tcp_fallback_up{instance="machine1", peer="machine2"}', values: "0x100" }
+      - { series: 'hushwire_peer_tcp_fallback_up{instance="machine1", peer="machine3"}', values: "0x100" }
+      - { series: 'hushwire_peer_tcp_fallback_up{instance="machine1", peer="machine4"}', values: "1x20 0x20 1x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertname="HushwireTcpFallbackDown", alertstate="firing"}
+        eval_time: 22m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireTcpFallbackDown", alertstate="firing", severity="warning", instance="machine1", peer="machine2"}
+            value: 1
+
   - name: a crash every minute
     interval: 15s
     input_series:

@@ -67,6 +67,20 @@ groups:
             {{ $labels.instance }} reports the trouble {{ $labels.trouble }} about {{ $labels.peer }}.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeertrouble
 
+      - alert: HushwireTcpFallbackDown
+        expr: |
+          max_over_time(hushwire_peer_tcp_fallback_up[2m]) == 0
+          and on (job, instance, peer) min_over_time(hushwire_peer_up[2m]) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The TCP fallback to a peer does not work.
+          description: >-
+            {{ $labels.instance }} has no TCP connection with {{ $labels.peer }}. If UDP is blocked, their Alertmanagers
+            send duplicate notifications.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiretcpfallbackdown
+
       - alert: HushwireDatagramsLost
         # The second condition spares large transfers, which lose some datagrams on every busy link.
         expr: |

@@ -78,6 +78,23 @@ pub(super) fn check_tcp(peer: &PeerStatus) -> Vec<Check> {
     endpoints.filter_map(check).collect()
 }
 
+/// Returns why a peer that is up has no TCP connection.
+pub(super) fn check_fallback(peer: &PeerStatus) -> Check {
+    let failures = check_tcp(peer);
+    let messages: Vec<_> = failures.iter().map(|it| it.message.as_str()).collect();
+    match failures.first().and_then(|it| it.fix.clone()) {
+        Some(fix) if failures.iter().all(|it| it.cause != Some(Cause::TcpRefused)) => {
+            failure(Cause::NoTcpFallback, peer, &messages.join("; ")).with_fix(fix)
+        }
+        Some(_) => failure(Cause::NoTcpFallback, peer, &messages.join("; ")),
+        None => failure(
+            Cause::NoTcpFallback,
+            peer,
+            "its port is open, but no handshake has succeeded there",
+        ),
+    }
+}
+
 /// Returns a failure if a firewall on this machine drops datagrams to an endpoint.
 pub(super) fn check_local_firewall(peer: &PeerStatus, endpoint: SocketAddr) -> Option<Check> {
     let error = socket_for(endpoint).ok()?.send_to(&[0], endpoint).err()?;

@@ -313,6 +313,10 @@ causes! {
         message: "TCP {detail}, which could replace UDP, does not answer",
         fix: "open this port on {machine}, and in the firewalls before it",
     }
+    NoTcpFallback = "no_tcp_fallback", Located, "TCP fallback", Services {
+        message: "the TCP fallback has no connection" + ": {detail}",
+        fix: "let this TCP port reach hushwire on {machine}; `hushwire status` there shows if another program has it",
+    }
     PacketLoss = "packet_loss", Symptom, "Packet loss", Same {
         message: "packets between {machine} and {peer} are lost: {detail}",
         fix: "find the lossy link or the overloaded machine, with mtr for example",

@@ -3,6 +3,7 @@
 pub mod cause;
 pub mod cluster;
 pub mod correlate;
+pub(crate) mod fallback;
 pub mod history;
 pub mod status;
 pub mod wire;

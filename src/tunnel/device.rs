@@ -666,6 +666,12 @@ impl Device {
         initiator.inspect_err(|reason| self.drops.count(*reason)).ok().flatten()
     }
 
+    /// Returns the keys of the peers that have had no connection for some seconds.
+    pub(crate) fn unconnected(&self, now: Instant) -> Vec<PublicKey> {
+        let lacks = |id| self.peers.get(id).is_some_and(|peer| peer.lacks_connection(now));
+        self.peers.keys().filter(|(_, id)| lacks(*id)).map(|(key, _)| *key).collect()
+    }
+
     /// Returns true if there is a connection with the peer, in use or as a standby.
     pub fn has_stream(&self, key: &PublicKey) -> bool {
         let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));

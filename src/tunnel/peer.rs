@@ -34,6 +34,8 @@ use crate::sys::locked::Locked;
 const MAX_STAGED: usize = 128;
 /// A clock that is behind by less catches up before anybody reads the warning, and a datagram may be that late.
 const CLOCK_SKEW_THRESHOLD: Duration = Duration::from_secs(10);
+/// The time without a TCP connection after which the fallback counts as broken. It covers a dial that times out.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parts of the device that a peer's methods use.
 pub(super) struct Context<'a> {
@@ -63,6 +65,8 @@ pub(super) struct Peer {
     join: Join,
     evidence: Evidence,
     added: Instant,
+    /// When there last was a TCP connection, or the tunnel came up, whichever is later.
+    unconnected_since: Instant,
     round_trip: Option<Duration>,
     /// Datagrams of the peer that have not arrived, lost or late.
     missing: i64,
@@ -82,6 +86,7 @@ impl Peer {
             join: Join::default(),
             evidence: Evidence::default(),
             added: now,
+            unconnected_since: now,
             round_trip: None,
             missing: 0,
             counters: Counters::default(),
@@ -504,6 +509,7 @@ impl Peer {
         let was_down = self.timers.established(cx.now, at, awaits_response);
         self.evidence.session_established();
         if was_down {
+            self.unconnected_since = cx.now;
             cx.probes.tunnel_interrupted(cx.id);
         }
         if let Some(endpoint) = self.path.udp_endpoint().filter(|_| was_down) {
@@ -585,6 +591,7 @@ impl Peer {
     /// Reports on the TCP connection whether the peer's UDP datagrams arrive, and probes UDP if ours do not.
     fn send_report(&mut self, cx: &mut Context<'_>) {
         let Some(connection) = self.path.connection() else { return };
+        self.unconnected_since = cx.now;
         cx.datagrams.reserve(1).fill(self.path.receives_udp(cx.now).into());
         self.queue_untimed(cx, connection, Ecn::NotCapable, 1);
         if let Some(to) = self.path.select(cx.now, Purpose::UdpProbe)
@@ -714,6 +721,11 @@ impl Peer {
     /// Returns when the peer was last heard; before that, when it was added.
     pub(super) fn last_heard(&self) -> Instant {
         self.timers.last_heard().unwrap_or(self.added)
+    }
+
+    /// Returns true if there is no TCP connection, although there was time to dial one.
+    pub(super) fn lacks_connection(&self, now: Instant) -> bool {
+        self.path.connection().is_none() && now >= self.unconnected_since + CONNECTION_TIMEOUT
     }
 
     /// Returns true if there is a session, or a handshake in progress.

@@ -97,7 +97,10 @@ impl<'lab> Prometheus<'lab> {
 #[test]
 fn alerts_fire_when_a_tunnel_is_cut_and_resolve_when_it_heals() {
     let lab = Lab::new(3);
-    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+    // Only a peer with a TCP endpoint has the metric of the fallback.
+    identities[2].endpoint = None;
+    identities[2].extra = r#"endpoint = ["192.0.2.3:51820", "tcp:192.0.2.3:51820"]"#.to_owned();
     let _tunnels = Tunnel::start_all_with(&lab, &head(":9586"), &identities);
     let prometheus = Prometheus::start(lab.machine(3));
     wait_for("Prometheus to scrape all machines", seconds(30), || {

@@ -9,7 +9,7 @@ use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab, underlay};
 use crate::support::machine::Machine;
-use crate::support::tunnel::{Identity, Tunnel};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
 use crate::support::{seconds, wait_for};
 
 /// Returns identities with an endpoint for UDP and one for TCP.
@@ -146,6 +146,46 @@ fn doctor_names_the_tcp_port_that_could_replace_udp() {
     let found =
         "nothing answers on TCP 192.0.2.2:443, which could replace UDP open this port there";
     assert!(text.contains(found), "{text}");
+}
+
+#[test]
+fn broken_fallback_is_reported_while_udp_works() {
+    let lab = Lab::new(2);
+    let mut identities = identities(2);
+    // machine2 cannot open a connection.
+    identities[0].extra = format!("endpoint = \"{}:51820\"", underlay(1, Family::V4));
+    let head = format!("[metrics]\nlisten = \"127.0.0.1:9586\"\n{GOSSIP_ONLY}");
+    let tunnels = Tunnel::start_all_with(&lab, &head, &identities);
+    let metrics = |number| lab.machine(number).run("curl", &["--silent", "127.0.0.1:9586/metrics"]);
+    let wait_for_metric = |value: u8| {
+        let line = format!("hushwire_peer_tcp_fallback_up{{peer=\"machine2\"}} {value}\n");
+        wait_for(&line, seconds(60), || {
+            (metrics(1).contains(&line) && tunnels[0].peer("machine2").up).then_some(())
+        });
+    };
+    let warning = "WARNING the TCP fallback to machine2 has no connection";
+    for (verdict, found) in
+        [("drop", "does not answer"), ("reject with tcp reset", "refuses connections")]
+    {
+        wait_for_metric(1);
+        assert!(!tunnels[0].said("status").contains(warning));
+        let rules = format!(
+            "table inet cut {{ chain in {{ type filter hook input priority 0; tcp dport 443 {verdict}; }}; }}"
+        );
+        lab.machine(2).run("nft", &[&rules]);
+        wait_for_metric(0);
+        assert!(tunnels[0].said("status").contains(warning));
+        let text = tunnels[0].said("doctor");
+        let failure =
+            format!("has no connection: TCP 192.0.2.2:443, which could replace UDP, {found}");
+        assert!(
+            text.contains(&failure) && text.matches("has no connection").count() == 1,
+            "{text}"
+        );
+        assert!(!metrics(2).contains("hushwire_peer_tcp_fallback_up{"));
+        lab.machine(2).run("nft", &["delete table inet cut"]);
+    }
+    wait_for_metric(1);
 }
 
 /// The peers keep their connection, and a new one finds room.

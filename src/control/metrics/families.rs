@@ -5,6 +5,7 @@
 
 use std::fmt::{Debug, Write};
 
+use crate::health::fallback;
 use crate::health::status::{PeerStatus, Status};
 use crate::tunnel::Trouble;
 
@@ -38,6 +39,7 @@ pub fn render(status: &Status, format: Format) -> String {
     add_machine(status, &mut out);
     add_peers(&status.peers, &mut out);
     add_pairs(status, &mut out);
+    add_fallbacks(status, &mut out);
     if format == Format::OpenMetrics {
         out.text += "# EOF\n";
     }
@@ -239,6 +241,16 @@ fn add_pairs(status: &Status, out: &mut Families) {
         "hushwire_pair_up",
         "The same as hushwire_peer_up, with a label that both machines have.",
         status.peers.iter().map(|peer| (pair(peer), peer.up.into())),
+    );
+}
+
+fn add_fallbacks(status: &Status, out: &mut Families) {
+    let is_up = |peer: &PeerStatus| peer.up && !fallback::is_broken(status, peer);
+    let peers = status.peers.iter().filter(|peer| fallback::is_configured(peer));
+    out.add(
+        "hushwire_peer_tcp_fallback_up",
+        "Whether a TCP connection with the peer is ready to replace UDP. Only for peers with a tcp: endpoint.",
+        peers.map(|peer| ([("peer", peer.label())], is_up(peer).into())),
     );
 }
 

@@ -344,6 +344,11 @@ impl Worker {
         let mut status =
             report::status(config, state, refused, underlay.port(), rights, &device, clock);
         status.drops.insert(STRAY_DROPS.to_owned(), strays);
+        let unconnected = self.packets.with(|device, now| device.unconnected(now)).await;
+        let unconnected = unconnected.unwrap_or_default();
+        fallback::mark_broken(&mut status, |peer| {
+            peer.public_key.parse().is_ok_and(|key| unconnected.contains(&key))
+        });
         Reply::Status(Box::new(status))
     }
 
