@@ -24,7 +24,7 @@ use super::peer::{Context, Peer};
 use super::peer_table::PeerTable;
 use super::probe::{GossipPort, Probes, Step};
 use super::query::{self, Outgoing, Queries};
-use super::resend::Gossip;
+use super::resend::{Gossip, PendingGossip};
 use super::session::Opened;
 use super::sessions::Identity;
 use super::snapshot::Snapshot;
@@ -535,7 +535,7 @@ impl Device {
         if self.identity.as_ref().is_some_and(|identity| identity.public_key() == key) {
             return;
         }
-        let id = self.peers.get_or_insert(key, || Peer::new(key, now, self.gossip.is_some()));
+        let id = self.peers.get_or_insert(key, || Peer::new(key, now, self.gossip.as_ref()));
         if self.peers.get_mut(id).is_some_and(|peer| peer.set_preshared_key(preshared_key)) {
             self.renew_sessions(now, id);
             self.start(now, id);
@@ -681,7 +681,7 @@ impl Device {
     /// Handles the end of a connection.
     pub fn close_stream(&mut self, stream: Stream) {
         while let Some(peer) = self.owner_of(stream).and_then(|id| self.peers.get_mut(id)) {
-            peer.path_mut().connection_closed();
+            peer.connection_closed();
         }
     }
 
@@ -760,6 +760,30 @@ impl Device {
     /// Handles the start of the local Alertmanager, which now connects to each peer.
     pub(crate) fn begin_join(&mut self, now: Instant) {
         self.with_each_peer(now, |peer, _| peer.join_mut().begin(now));
+    }
+
+    /// Returns the gossip that peers have not acknowledged, for [`Device::restore_gossip`] of a successor.
+    pub fn pending_gossip(&self, now: Instant) -> Vec<PendingGossip> {
+        let pending = self.peers.iter().flat_map(|(_, peer)| {
+            peer.resend().pending().map(move |(created, packet)| PendingGossip {
+                peer: peer.public_key(),
+                age: now.saturating_duration_since(created),
+                packet: packet.to_vec(),
+            })
+        });
+        pending.collect()
+    }
+
+    /// Takes over gossip of a previous device, unless its peer is gone or no longer has the destination address.
+    pub fn restore_gossip(&mut self, now: Instant, gossip: PendingGossip) {
+        let owner =
+            Headers::of(&gossip.packet).and_then(|it| self.allowed_ips.route(it.destination));
+        let id = self.peers.id_of(&gossip.peer).filter(|id| owner == Some(*id));
+        if let Some(peer) = id.and_then(|id| self.peers.get_mut(id))
+            && let Some(created) = now.checked_sub(gossip.age)
+        {
+            peer.restore_gossip(created, gossip.packet);
+        }
     }
 
     /// Sets the overlay addresses at which the Alertmanagers of a peer and of this host listen.
@@ -892,7 +916,7 @@ impl Device {
         let mut cx = Context {
             now,
             id,
-            resend: self.gossip.as_ref().map(|gossip| gossip.resend),
+            has_gossip: self.gossip.is_some(),
             identity: self.identity.as_ref(),
             allowed_ips: &self.allowed_ips,
             datagrams: &mut self.datagrams,

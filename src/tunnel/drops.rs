@@ -76,7 +76,10 @@ drop_reasons! {
 
 /// Dropped packets, counted by reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Drops([u64; DropReason::ALL.len()]);
+pub struct Drops {
+    counts: [u64; DropReason::ALL.len()],
+    gossip_expired: u64,
+}
 
 impl Drops {
     /// Counts one packet.
@@ -86,19 +89,30 @@ impl Drops {
 
     /// Counts several packets.
     pub fn add(&mut self, reason: DropReason, packets: usize) {
-        if let Some(counter) = self.0.get_mut(reason as usize) {
+        if let Some(counter) = self.counts.get_mut(reason as usize) {
             *counter += packets as u64;
         }
     }
 
     /// Returns the packets dropped for this reason.
     pub fn get(&self, reason: DropReason) -> u64 {
-        self.0.get(reason as usize).copied().unwrap_or(0)
+        self.counts.get(reason as usize).copied().unwrap_or(0)
     }
 
     /// Returns the packets dropped for any reason.
     pub fn total(&self) -> u64 {
-        self.0.iter().sum()
+        self.counts.iter().sum()
+    }
+
+    /// Returns the unacknowledged gossip datagrams that the resend buffer has discarded.
+    ///
+    /// They have no [`DropReason`], and are not part of [`Drops::total`]: each was sent, or may have been.
+    pub fn gossip_expired(&self) -> u64 {
+        self.gossip_expired
+    }
+
+    pub(super) fn with_gossip_expired(&self, gossip_expired: u64) -> Self {
+        Self { gossip_expired, ..*self }
     }
 
     /// Returns every reason with its count, including zeros.

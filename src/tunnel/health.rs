@@ -137,6 +137,11 @@ impl Evidence {
         note(&mut self.unconfirmed, now, ());
     }
 
+    /// Returns true if the peer has not used the session of a recent response.
+    pub(super) fn has_unconfirmed_response(&self, now: Instant) -> bool {
+        self.unconfirmed.is_some_and(|streak| streak.is_recent(now))
+    }
+
     /// Records the proof that the peer receives our datagrams.
     pub(super) fn session_established(&mut self) {
         self.unconfirmed = None;

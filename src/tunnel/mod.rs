@@ -53,7 +53,7 @@ pub use health::{Health, Trouble};
 pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, PublicKey};
 pub use path::{Candidate, Origin};
 pub use probe::GossipPort;
-pub use resend::Gossip;
+pub use resend::{Gossip, PendingGossip};
 pub use snapshot::{Counters, PeerSnapshot, SessionState, Snapshot, Tcp};
 
 pub use crate::net::datagram::{Endpoint, Source, Stream, Transmit};

@@ -81,6 +81,10 @@ struct Fallback {
     report: Option<bool>,
     /// When it last reported that it does.
     udp_confirmed: Option<Instant>,
+    /// When anything last arrived on the connection.
+    last_activity: Option<Instant>,
+    /// True if datagrams took the connection at the last poll.
+    was_in_use: bool,
 }
 
 impl PathSelector {
@@ -165,28 +169,34 @@ impl PathSelector {
             self.tcp.heard_by_udp = Some(now);
             return false;
         }
-        self.tcp.heard_by_tcp = Some(now);
+        (self.tcp.heard_by_tcp, self.tcp.last_activity) = (Some(now), Some(now));
         let before = self.tcp.connection.replace(*from);
         before.is_none_or(|before| before.stream != from.stream)
     }
 
-    /// Records the peer's report on UDP. Returns true if that starts a failover to TCP.
-    pub(super) fn report_received(&mut self, now: Instant, receives_udp: bool) -> bool {
-        let used_tcp = self.active_connection(now).is_some();
+    /// Records the peer's report on UDP.
+    pub(super) fn report_received(&mut self, now: Instant, receives_udp: bool) {
+        self.tcp.last_activity = Some(now);
         self.tcp.report = Some(receives_udp);
         if receives_udp {
             self.tcp.udp_confirmed = Some(now);
         }
-        let uses_tcp = self.active_connection(now).is_some();
-        if uses_tcp != used_tcp {
-            debug!(uses_tcp, "transport changed");
-        }
-        uses_tcp && !used_tcp
     }
 
-    /// Forgets the TCP connection.
-    pub(super) fn connection_closed(&mut self) {
+    /// Returns true if datagrams have switched between UDP and TCP since the last call.
+    pub(super) fn poll_transport_change(&mut self, now: Instant) -> bool {
+        let uses_tcp = self.active_connection(now).is_some();
+        let has_changed = std::mem::replace(&mut self.tcp.was_in_use, uses_tcp) != uses_tcp;
+        if has_changed {
+            debug!(uses_tcp, "transport changed");
+        }
+        has_changed
+    }
+
+    /// Forgets the TCP connection. Returns true if it was in use.
+    pub(super) fn connection_closed(&mut self) -> bool {
         (self.tcp.connection, self.tcp.report) = (None, None);
+        std::mem::take(&mut self.tcp.was_in_use)
     }
 
     /// Lets the kernel choose the source address again.
@@ -283,8 +293,14 @@ impl PathSelector {
     /// Returns the TCP connection if datagrams to the peer take it now.
     fn active_connection(&self, now: Instant) -> Option<Endpoint> {
         let connection = self.tcp.connection?;
-        let udp_works = self.tcp.report.unwrap_or_else(|| self.receives_udp(now));
-        (!udp_works).then_some(connection)
+        let is_stalled = self.tcp.last_activity.is_none_or(|at| now >= at + SILENT_AFTER);
+        let uses_udp = match self.tcp.report {
+            Some(true) => true,
+            Some(false) if !is_stalled => false,
+            // Without a current report, assume that UDP works in both directions or in neither.
+            _ => self.receives_udp(now),
+        };
+        (!uses_udp).then_some(connection)
     }
 
     fn candidate(&self, address: SocketAddr) -> Option<&Candidate> {

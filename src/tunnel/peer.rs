@@ -19,7 +19,7 @@ use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
 use super::path::{PathSelector, Purpose};
 use super::probe::Probes;
-use super::resend::ResendBuffer;
+use super::resend::{Gossip, ResendBuffer};
 use super::session::{Opened, Received, RoundTrip};
 use super::sessions::{Identity, Sessions};
 use super::snapshot::{Counters, PeerSnapshot, SessionState};
@@ -41,8 +41,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Context<'a> {
     pub(super) now: Instant,
     pub(super) id: PeerId,
-    /// How long gossip to a silent peer is kept; `None` in a device without gossip.
-    pub(super) resend: Option<Duration>,
+    /// False in a bare device.
+    pub(super) has_gossip: bool,
     pub(super) identity: Option<&'a Locked<Identity>>,
     pub(super) allowed_ips: &'a AllowedIps,
     pub(super) datagrams: &'a mut Outbox,
@@ -75,14 +75,14 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn new(public_key: PublicKey, now: Instant, has_gossip: bool) -> Self {
+    pub(super) fn new(public_key: PublicKey, now: Instant, gossip: Option<&Gossip>) -> Self {
         Self {
             public_key,
             keys: Keyring::new(public_key),
             path: PathSelector::default(),
-            timers: Timers::new(now, has_gossip),
+            timers: Timers::new(now, gossip.is_some()),
             staged: VecDeque::new(),
-            resend: ResendBuffer::default(),
+            resend: ResendBuffer::new(gossip.map_or(Duration::ZERO, |gossip| gossip.resend)),
             join: Join::default(),
             evidence: Evidence::default(),
             added: now,
@@ -98,12 +98,13 @@ impl Peer {
 
     /// Seals a padded packet and queues it. Without a session, the packet waits for one.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, packet: &[u8], is_gossip: bool) {
-        if !self.path.has_destination(cx.now) {
+        // Gossip waits even without an endpoint: a TCP connection may be about to be replaced.
+        if !is_gossip && !self.path.has_destination(cx.now) {
             return self.drops.count(DropReason::NoEndpoint);
         }
         let is_sent = self.send_data(cx, packet);
         if is_gossip {
-            self.resend.push(cx.now, packet);
+            self.resend.push(cx.now, packet.to_vec());
         }
         if is_sent {
             return;
@@ -133,8 +134,7 @@ impl Peer {
 
     /// Resends the gossip that the peer has missed.
     fn resend_lost(&mut self, cx: &mut Context<'_>) {
-        let Some(max_age) = cx.resend else { return };
-        let lost = self.resend.take_lost(cx.now, max_age);
+        let lost = self.resend.take_lost(cx.now);
         if !lost.is_empty() {
             debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
             self.timers.gossip_resent(cx.now);
@@ -216,11 +216,11 @@ impl Peer {
             self.established(cx);
         }
         self.resend_lost(cx);
-        if pause == Pause::Away && !is_newer && missing > 0 && cx.resend.is_some() {
+        if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
             // Datagrams of the peer were lost, while ours may have arrived. A handshake tells it so.
             self.want_handshake(cx);
         }
-        if matches!(opened, Opened::Packet(_)) || cx.resend.is_some() && pause != Pause::None {
+        if matches!(opened, Opened::Packet(_)) || cx.has_gossip && pause != Pause::None {
             self.timers.ack_wanted(cx.now);
         }
         self.keep_fresh(cx, REKEY_AFTER_TIME_RECEIVING);
@@ -453,11 +453,12 @@ impl Peer {
         }
         let len = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))?;
         self.keys.set_last_initiation(cx.now, initiation);
+        // A peer that receives our datagrams has no reason for a handshake yet, or for a second one.
+        let has_missed_us = self.timers.is_handshake_early(cx.now)
+            || self.evidence.has_unconfirmed_response(cx.now);
         self.evidence.response_sent(cx.now);
-        // A peer that receives our datagrams has no reason for a handshake yet.
-        let has_missed_us = self.timers.is_handshake_early(cx.now);
         if has_missed_us {
-            self.resend.rewind(cx.now);
+            self.resend.hold();
             cx.probes.tunnel_interrupted(cx.id);
         }
         // Do not roam until data arrives: just after our start, an attacker can replay an old initiation.
@@ -519,6 +520,7 @@ impl Peer {
         while let Some(packet) = self.staged.pop_front() {
             self.send_data(cx, &packet);
         }
+        self.resend.release();
         self.resend_lost(cx);
     }
 
@@ -600,14 +602,27 @@ impl Peer {
             self.queue_untimed(cx, to, Ecn::NotCapable, len);
         }
         self.timers.reported(cx.now);
+        self.check_transport(cx);
     }
 
     /// Handles the peer's report whether our UDP datagrams arrive.
     pub(super) fn receive_report(&mut self, cx: &mut Context<'_>, receives_udp: bool) {
-        if self.path.report_received(cx.now, receives_udp) {
-            // Everything since the last UDP datagram that the peer received is lost.
-            self.resend.rewind(cx.now);
+        self.path.report_received(cx.now, receives_udp);
+        self.check_transport(cx);
+    }
+
+    /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have lost it.
+    fn check_transport(&mut self, cx: &mut Context<'_>) {
+        if self.path.poll_transport_change(cx.now) {
+            self.resend.rewind();
             self.resend_lost(cx);
+        }
+    }
+
+    /// Handles the end of the TCP connection, and of the gossip that may have been stuck in it.
+    pub(super) fn connection_closed(&mut self) {
+        if self.path.connection_closed() {
+            self.resend.rewind();
         }
     }
 
@@ -631,6 +646,7 @@ impl Peer {
             debug!(peer = %self.public_key, "no response to Alertmanager's initial join: reset");
             cx.packets.inject(&reset);
         }
+        self.resend.expire(cx.now);
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
                 Timer::Retry => self.retry(cx),
@@ -701,6 +717,16 @@ impl Peer {
         &mut self.join
     }
 
+    pub(super) fn resend(&self) -> &ResendBuffer {
+        &self.resend
+    }
+
+    /// Takes over gossip that a previous device could not deliver.
+    pub(super) fn restore_gossip(&mut self, created: Instant, packet: Vec<u8>) {
+        self.resend.push(created, packet);
+        self.resend.mark_lost();
+    }
+
     /// Counts a dropped packet from or to the peer.
     pub(super) fn dropped(&mut self, reason: DropReason) {
         self.drops.count(reason);
@@ -764,7 +790,7 @@ impl Peer {
             round_trip: self.round_trip,
             last_heard: self.timers.last_heard(),
             counters: self.counters,
-            drops: self.drops.clone(),
+            drops: self.drops.with_gossip_expired(self.resend.expired()),
         }
     }
 

@@ -5,19 +5,22 @@
 //! On a healthy link, nothing is sent twice.
 //!
 //! A peer that receives nothing still sends, and its datagrams look like acknowledgements. It then starts a handshake, which
-//! makes the gossip of the last seconds count as lost.
+//! makes the gossip of the last seconds count as lost. That gossip is held until a handshake completes: only this proves that
+//! the peer receives us again.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use super::keys::PublicKey;
+
 /// A packet that is unacknowledged after this time was lost: the acknowledgement can be 300 ms in transit.
 const ACK_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long acknowledged gossip is kept: enough for a one-way outage that gets a member marked as failed.
+/// How long gossip is kept after its last transmission: enough for a one-way outage that gets a member marked as failed.
 const HISTORY_TTL: Duration = Duration::from_secs(10);
 /// Packets kept for one peer: more than a cluster sends in 30 s of gossip at full rate, every 200 ms.
 const MAX_PACKETS: usize = 512;
-/// How often a packet is resent. The path may fail again just after it has recovered.
-const MAX_RESENDS: u8 = 2;
+/// How often a packet is resent. The path may fail again just after it has recovered, and so may its fallback.
+const MAX_RESENDS: u8 = 3;
 
 /// Defines gossip, which is resent to a peer that has missed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,32 +31,68 @@ pub struct Gossip {
     pub resend: Duration,
 }
 
+/// An unacknowledged packet that one device hands over to its successor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingGossip {
+    pub peer: PublicKey,
+    /// The time since Alertmanager sent it.
+    pub age: Duration,
+    pub packet: Vec<u8>,
+}
+
 struct Entry {
+    created: Instant,
+    /// The time of the last transmission.
     sent: Instant,
     packet: Vec<u8>,
     resends: u8,
 }
 
+/// What is known about the pending packets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The next datagram of the peer acknowledges them.
+    InFlight,
+    /// The peer has missed them, and gets them when it is next heard.
+    Lost,
+    /// The peer receives nothing, so its datagrams mean nothing.
+    Held,
+}
+
 /// Recent gossip to one peer, the oldest first.
-#[derive(Default)]
 pub(super) struct ResendBuffer {
+    max_age: Duration,
     /// Unacknowledged packets.
     pending: VecDeque<Entry>,
+    state: State,
     /// Packets that seem to have arrived.
     history: VecDeque<Entry>,
-    /// True if the peer has missed the pending packets.
-    is_lost: bool,
     /// Packets that were resent and are due to be repeated.
     repeats: Vec<Vec<u8>>,
+    /// Unacknowledged packets that were discarded as too old or too many.
+    expired: u64,
 }
 
 impl ResendBuffer {
-    /// Keeps a packet until it is acknowledged.
-    pub(super) fn push(&mut self, now: Instant, packet: &[u8]) {
-        if self.pending.len() >= MAX_PACKETS {
-            self.pending.pop_front();
+    /// Creates a buffer that resends packets up to this age.
+    pub(super) fn new(max_age: Duration) -> Self {
+        Self {
+            max_age,
+            pending: VecDeque::new(),
+            state: State::InFlight,
+            history: VecDeque::new(),
+            repeats: Vec::new(),
+            expired: 0,
         }
-        self.pending.push_back(Entry { sent: now, packet: packet.to_vec(), resends: 0 });
+    }
+
+    /// Keeps a packet until it is acknowledged.
+    pub(super) fn push(&mut self, created: Instant, packet: Vec<u8>) {
+        while self.pending.len() >= MAX_PACKETS {
+            self.pending.pop_front();
+            self.expired += 1;
+        }
+        self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });
     }
 
     /// Handles a datagram of the peer, which has either received all pending packets or missed them.
@@ -62,8 +101,8 @@ impl ResendBuffer {
     pub(super) fn acknowledge(&mut self, now: Instant, has_gap: bool) {
         let Some(oldest) = self.pending.front() else { return };
         if now.saturating_duration_since(oldest.sent) > ACK_TIMEOUT {
-            self.is_lost = true;
-        } else if !self.is_lost && !has_gap {
+            self.mark_lost();
+        } else if self.state == State::InFlight && !has_gap {
             self.history.append(&mut self.pending);
             self.trim_history(now);
         }
@@ -71,33 +110,43 @@ impl ResendBuffer {
 
     /// Marks the pending packets as lost.
     pub(super) fn mark_lost(&mut self) {
-        self.is_lost = !self.pending.is_empty();
+        if self.state == State::InFlight && !self.pending.is_empty() {
+            self.state = State::Lost;
+        }
     }
 
-    /// Marks all recent packets as lost, because the peer kept sending while it received nothing.
-    pub(super) fn rewind(&mut self, now: Instant) {
-        self.trim_history(now);
+    /// Marks all recent packets as lost, because their acknowledgements may have been false.
+    pub(super) fn rewind(&mut self) {
         self.history.append(&mut self.pending);
         std::mem::swap(&mut self.history, &mut self.pending);
         self.mark_lost();
     }
 
-    /// Returns the lost packets that are not older than `max_age`. [`Self::take_repeats`] returns them once more.
-    pub(super) fn take_lost(&mut self, now: Instant, max_age: Duration) -> Vec<Vec<u8>> {
-        if !std::mem::take(&mut self.is_lost) {
+    /// Holds all recent and further packets until [`Self::release`], because the peer receives nothing.
+    pub(super) fn hold(&mut self) {
+        self.rewind();
+        self.state = State::Held;
+    }
+
+    /// Handles the proof that the peer receives us.
+    pub(super) fn release(&mut self) {
+        if self.state == State::Held {
+            self.state = State::Lost;
+        }
+    }
+
+    /// Returns the packets to resend now. [`Self::take_repeats`] returns them once more.
+    pub(super) fn take_lost(&mut self, now: Instant) -> Vec<Vec<u8>> {
+        if self.state != State::Lost {
             return Vec::new();
         }
-        let mut lost = Vec::new();
-        for mut entry in std::mem::take(&mut self.pending) {
-            if now.saturating_duration_since(entry.sent) <= max_age {
-                lost.push(entry.packet.clone());
-                entry.resends += 1;
-                if entry.resends < MAX_RESENDS {
-                    // The peer may still receive nothing.
-                    self.history.push_back(entry);
-                }
-            }
-        }
+        self.state = State::InFlight;
+        self.discard_older_than(now, self.max_age);
+        let lost: Vec<_> = self.pending.iter().map(|entry| entry.packet.clone()).collect();
+        // The peer may still receive nothing.
+        let resent =
+            self.pending.drain(..).map(|it| Entry { sent: now, resends: it.resends + 1, ..it });
+        self.history.extend(resent.filter(|entry| entry.resends < MAX_RESENDS));
         self.trim_history(now);
         self.repeats.extend_from_slice(&lost);
         lost
@@ -108,8 +157,34 @@ impl ResendBuffer {
         std::mem::take(&mut self.repeats)
     }
 
+    /// Discards what is too old to resend. Call this about once a second.
+    pub(super) fn expire(&mut self, now: Instant) {
+        // However short `max_age` is, a packet that still waits for its acknowledgement is not lost.
+        self.discard_older_than(now, self.max_age.max(ACK_TIMEOUT));
+        self.trim_history(now);
+    }
+
+    /// Returns the number of unacknowledged packets that were discarded.
+    pub(super) fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// Returns the unacknowledged packets, each with the time at which Alertmanager sent it.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (Instant, &[u8])> {
+        self.pending.iter().map(|entry| (entry.created, entry.packet.as_slice()))
+    }
+
+    fn discard_older_than(&mut self, now: Instant, max_age: Duration) {
+        let before = self.pending.len();
+        self.pending.retain(|entry| now.saturating_duration_since(entry.created) <= max_age);
+        self.expired += (before - self.pending.len()) as u64;
+    }
+
     fn trim_history(&mut self, now: Instant) {
-        let is_old = |entry: &Entry| now.saturating_duration_since(entry.sent) > HISTORY_TTL;
+        let is_old = |entry: &Entry| {
+            now.saturating_duration_since(entry.sent) > HISTORY_TTL
+                || now.saturating_duration_since(entry.created) > self.max_age
+        };
         while self.history.len() > MAX_PACKETS || self.history.front().is_some_and(is_old) {
             self.history.pop_front();
         }

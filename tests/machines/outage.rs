@@ -16,7 +16,7 @@ use crate::recovery::over_a_forwarder;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
-use crate::support::{millis, seconds};
+use crate::support::{millis, seconds, wait_for};
 
 /// An outage in seconds: of the link, or of hushwire on machine2, which is stopped.
 #[derive(Clone, Copy, Debug)]
@@ -186,4 +186,27 @@ fn silences_arrive_after_a_cable_was_pulled_for_three_seconds() {
     }
     // Gossip is resent after up to 1.05 s, because the kernel may drop earlier packets.
     assert!(all.iter().all(|outage| outage.arrived_within(seconds(2))), "see the times above");
+}
+
+#[test]
+fn gossip_of_an_outage_survives_a_reload() {
+    let lab = Lab::new(2);
+    let (forwarder, identities) = over_a_forwarder(&lab);
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    let [sender, receiver] =
+        [1, 2].map(|n| lab.machine(n).udp(&format!("10.99.0.{n}:9094")).expect("a free port"));
+    forwarder.rules().cut = true;
+    let sent = || tunnels[0].peer("machine2").counters.tx_packets;
+    wait_for("machine2 to be down", seconds(30), || {
+        (!tunnels[0].peer("machine2").up).then_some(())
+    });
+    let before = sent();
+    sender.send_to(b"gossip", "10.99.0.2:9094").expect("a route");
+    wait_for("the worker to read it", seconds(10), || (sent() > before).then_some(()));
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+    forwarder.rules().cut = false;
+    receiver.set_nonblocking(true).expect("a socket");
+    let mut buffer = [0; 16];
+    let (length, _) = wait_for("the gossip", seconds(20), || receiver.recv(&mut buffer).ok());
+    assert_eq!(&buffer[..length], b"gossip");
 }

@@ -150,6 +150,8 @@ pub struct Net {
     start: std::time::Instant,
     /// Number of datagrams on the TCP connection.
     pub by_tcp: u64,
+    /// True while the TCP connection delivers nothing from A, and from B.
+    pub tcp_stalls: [bool; 2],
     /// Datagrams on the path, ordered by arrival, then by number.
     flight: BinaryHeap<Reverse<Flying>>,
     order: u64,
@@ -190,6 +192,7 @@ impl Net {
             gossip,
             now: Duration::ZERO,
             by_tcp: 0,
+            tcp_stalls: [false; 2],
             flight: BinaryHeap::new(),
             order: 0,
         };
@@ -382,7 +385,10 @@ impl Net {
 
     fn transmit(&mut self, from_a: bool, to: SocketAddr, datagram: Vec<u8>) {
         if to.port() == TCP_PORT {
-            // Nothing is lost or overtaken.
+            if self.tcp_stalls[usize::from(!from_a)] {
+                return;
+            }
+            // Nothing is overtaken.
             (self.by_tcp, self.order) = (self.by_tcp + 1, self.order + 1);
             let at = self.now + Duration::from_millis(self.path.delay.1);
             return self.flight.push(Reverse((at, self.order, from_a, to, datagram)));

@@ -13,6 +13,7 @@ mod handshakes;
 mod health;
 mod net;
 mod outages;
+mod resend;
 mod schedule;
 mod slow;
 mod tcp_fallback;

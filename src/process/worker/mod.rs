@@ -3,6 +3,7 @@
 //!
 //! [`Worker`] only routes events: to the [`Underlay`], the [`Monitor`] and the [`Servers`], which own the state.
 
+mod handover;
 mod monitor;
 mod query;
 mod recorder;
@@ -42,6 +43,7 @@ use crate::sys::sandbox::{self, Files, Rights};
 use crate::sys::tun::Tun;
 use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Candidate, Device, Event, Origin, PublicKey};
+use handover::Handover;
 use monitor::Monitor;
 use recorder::Recorder;
 use servers::{Incoming, Servers};
@@ -80,6 +82,7 @@ struct Worker {
     state: State,
     config: Config,
     settings: Settings,
+    handover: Handover,
     packets: Arc<Handle>,
     underlay: Underlay,
     monitor: Monitor,
@@ -135,8 +138,12 @@ impl Worker {
         let outage_log = take_socket(Socket::Record).map(|file| Recorder::start(file.into()));
         let outage_log = outage_log.transpose().map_err(lost)?;
 
+        let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into());
         let endpoints = EndpointCache::new(endpoints.into());
-        let device = configure_device(&config, &keys, &endpoints.read())?;
+        let mut device = configure_device(&config, &keys, &endpoints.read())?;
+        for gossip in handover.take().unwrap_or_default() {
+            device.restore_gossip(Clock::now(), gossip);
+        }
         let (notify, notices) = mpsc::unbounded_channel();
         let packets = packets::start(device, Some(udp.clone()), tun, notify)
             .map_err(|error| Error::Start("the packet loop", error))?;
@@ -159,6 +166,7 @@ impl Worker {
             state: *state,
             config,
             settings: Settings::new(settings.into()),
+            handover,
             packets,
             rights,
             clock,
@@ -195,7 +203,7 @@ impl Worker {
                 message = self.parent.receive() => match message {
                     Ok(Some((message, fds))) => self.handle_message(message, fds).await,
                     // A worker exits with its parent.
-                    _ => return Ok(()),
+                    _ => break,
                 },
                 _ = probe.tick() => {
                     self.monitor.probe_egress(&self.config).await.map_err(|_| Error::PacketLoop)?;
@@ -219,10 +227,16 @@ impl Worker {
                     Some(Incoming::Docker(call)) => {
                         self.servers.handle_docker(call, &self.config, self.state.container.as_ref());
                     }
-                    None => return Ok(()),
+                    None => break,
                 },
             }
         }
+        if let Ok(pending) = self.packets.with(|device, now| device.pending_gossip(now)).await
+            && let Err(error) = self.handover.save(&pending)
+        {
+            warn!(%error, "cannot hand unacknowledged gossip to the next worker");
+        }
+        Ok(())
     }
 
     /// Follows changes of the network and of the peers' health.

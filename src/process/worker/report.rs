@@ -138,6 +138,8 @@ fn assemble(
 }
 
 fn peer_status(peer: &PeerSnapshot, unix: &impl Fn(Instant) -> f64) -> PeerStatus {
+    let mut drops = by_reason(&peer.drops);
+    drops.insert("gossip_expired".to_owned(), peer.drops.gossip_expired());
     PeerStatus {
         name: None,
         public_key: peer.public_key.to_string(),
@@ -157,7 +159,7 @@ fn peer_status(peer: &PeerSnapshot, unix: &impl Fn(Instant) -> f64) -> PeerStatu
         last_heard: peer.last_heard.map(unix),
         tcp: peer.tcp,
         counters: peer.counters,
-        drops: by_reason(&peer.drops),
+        drops,
     }
 }
 

@@ -1,0 +1,134 @@
+//! The resend buffer: gossip of the last 30 s arrives after any kind of outage, and what does not is counted.
+
+use std::time::Duration;
+
+use crate::net::{Net, Path, millis, seconds};
+use crate::wire::{Delivery, gossip};
+
+const INTERVAL: Duration = millis(200);
+
+fn connected(seed: u64) -> Net {
+    let mut net = Net::gossiping(seed, Path::GOOD);
+    net.connect(true);
+    net.run(seconds(5));
+    net
+}
+
+/// Loses UDP from A, from B, or both.
+fn lose(net: &mut Net, from_a: bool, from_b: bool) {
+    net.fate = Box::new(move |a, _| match if a { from_a } else { from_b } {
+        true => Delivery::Lose,
+        false => Delivery::Deliver,
+    });
+}
+
+/// Lets A gossip for a time.
+fn gossip_for(net: &mut Net, time: Duration) {
+    net.send_from(Some(true), INTERVAL);
+    net.run(time);
+    net.send_from(None, INTERVAL);
+}
+
+/// Returns the number of A's packets that have not arrived, and the number that A has counted as expired.
+fn missing_and_expired(net: &Net) -> (u64, u64) {
+    let expired = net.wire.a.peer(net.wire.now, &net.wire.b).drops.gossip_expired();
+    (net.flows[0].sent - net.flows[0].delivered, expired)
+}
+
+#[test]
+fn gossip_survives_a_long_outage_in_one_direction() {
+    for seed in 0..20 {
+        // The last one begins just before a rekey.
+        for (before, outage) in [(0, 4), (0, 12), (0, 25), (112, 12)] {
+            let mut net = connected(seed);
+            net.run(seconds(before) + millis(50 * seed));
+            lose(&mut net, true, false);
+            gossip_for(&mut net, seconds(outage));
+            lose(&mut net, false, false);
+            net.run(seconds(2));
+            let context = format!("{outage} s after {before} s, seed {seed}");
+            assert_eq!(missing_and_expired(&net), (0, 0), "{context}: {}", net.report());
+        }
+    }
+}
+
+#[test]
+fn gossip_survives_an_outage_that_ends_in_one_direction_first() {
+    for seed in 0..20 {
+        let mut net = connected(seed);
+        lose(&mut net, true, true);
+        gossip_for(&mut net, seconds(15));
+        lose(&mut net, true, false);
+        gossip_for(&mut net, seconds(8));
+        lose(&mut net, false, false);
+        net.run(seconds(2));
+        assert_eq!(missing_and_expired(&net), (0, 0), "seed {seed}: {}", net.report());
+    }
+}
+
+#[test]
+fn gossip_that_is_given_up_is_counted() {
+    // Too old, then too many.
+    for (outage, interval) in [(seconds(40), INTERVAL), (seconds(10), millis(10))] {
+        let mut net = connected(1);
+        lose(&mut net, true, true);
+        net.run(millis(100));
+        net.send_from(Some(true), interval);
+        net.run(outage);
+        net.send_from(None, interval);
+        assert_ne!(missing_and_expired(&net).1, 0, "it is counted during the outage");
+        lose(&mut net, false, false);
+        net.run(seconds(3));
+        let (missing, expired) = missing_and_expired(&net);
+        assert_eq!(expired, missing, "{}", net.report());
+    }
+}
+
+#[test]
+fn gossip_waits_while_the_only_tcp_connection_is_replaced() {
+    for dialer in [true, false] {
+        let mut net = Net::gossiping(2, Path::GOOD);
+        net.open_stream(dialer);
+        gossip_for(&mut net, seconds(5));
+        net.run(millis(100));
+        net.close_stream();
+        gossip_for(&mut net, seconds(2));
+        net.open_stream(dialer);
+        net.run(seconds(1));
+        assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+    }
+}
+
+#[test]
+fn gossip_leaves_a_stalled_tcp_connection() {
+    // A stall in both directions ends the reports. After one from A alone, B closes the connection.
+    for stalls in [[true, true], [true, false]] {
+        let mut net = connected(3);
+        net.open_stream(true);
+        lose(&mut net, true, false);
+        net.run(seconds(5));
+        net.tcp_stalls = stalls;
+        gossip_for(&mut net, seconds(1));
+        lose(&mut net, false, false);
+        net.run(seconds(2));
+        assert_eq!(missing_and_expired(&net), (0, 0), "{stalls:?}: {}", net.report());
+    }
+}
+
+#[test]
+fn successor_resends_the_gossip_of_a_replaced_device() {
+    let mut net = connected(4);
+    lose(&mut net, true, true);
+    net.run(millis(100));
+    net.send(true);
+    net.run(gossip().resend - seconds(5));
+    gossip_for(&mut net, seconds(4));
+    let pending = net.wire.a.device.pending_gossip(net.wire.now);
+    net.restart(true, Duration::ZERO);
+    pending.into_iter().for_each(|it| net.wire.a.device.restore_gossip(net.wire.now, it));
+    net.run(seconds(2));
+    lose(&mut net, false, false);
+    net.run(seconds(3));
+    assert!(!net.flows[0].has_arrived(0), "the first packet has kept its age");
+    assert_eq!(missing_and_expired(&net), (1, 1), "{}", net.report());
+}
