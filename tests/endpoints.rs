@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use hushwire::net::ip::Ecn;
-use hushwire::tunnel::{Endpoint, Source};
+use hushwire::tunnel::{Candidate, Endpoint, Origin, Source};
 use wire::{PORT, Station, Wire, gossip, udp};
 
 const fn seconds(n: u64) -> Duration {
@@ -51,6 +51,9 @@ struct Net {
     count: usize,
     now: Duration,
     is_lost: IsLost,
+    /// Paths that lose 30 % at random.
+    is_lossy: IsLost,
+    rng: fastrand::Rng,
     /// The longest time without a packet, from A and from B, and the last arrival.
     silences: [(Duration, Duration); 2],
     /// The addresses to which A and B send, and how often they have changed.
@@ -72,6 +75,8 @@ impl Net {
             count: 0,
             now: Duration::ZERO,
             is_lost: |_, _| false,
+            is_lossy: |_, _| false,
+            rng: fastrand::Rng::with_seed(0),
             silences: [(Duration::ZERO, Duration::ZERO); 2],
             used: [(None, 0); 2],
         };
@@ -158,7 +163,8 @@ impl Net {
         }
         for (from, to, datagram) in sent {
             self.count += 1;
-            if !(self.is_lost)(from, to) {
+            let is_unlucky = (self.is_lossy)(from, to) && self.rng.f64() < 0.3;
+            if !(self.is_lost)(from, to) && !is_unlucky {
                 let at = (self.now + DELAY, self.count);
                 self.flying.insert(at, Flying { from_a: side == 0, from, to, datagram });
             }
@@ -171,6 +177,20 @@ impl Net {
         [a.peer(now, b), b.peer(now, a)].map(|peer| peer.endpoint.expect("it has two"))
     }
 
+    /// Sets the addresses at which A tries to reach B.
+    fn set_candidates(&mut self, candidates: &[(SocketAddr, Origin)]) {
+        let candidates = candidates.iter().map(|&(address, origin)| Candidate { address, origin });
+        let (now, b) = (self.wire.now, self.wire.b.public_key());
+        self.wire.a.device.set_candidates(now, &b, candidates.collect());
+    }
+
+    /// Replaces the device of A by one with these candidates.
+    fn reload(&mut self, candidates: &[(SocketAddr, Origin)]) {
+        self.wire.a.restart(7, self.wire.now, Some(gossip()));
+        self.wire.a.add_peer(self.wire.now, &self.wire.b, false);
+        self.set_candidates(candidates);
+    }
+
     fn changes(&self) -> usize {
         self.used.iter().map(|(_, changes)| changes).sum()
     }
@@ -181,7 +201,7 @@ fn is_first(address: SocketAddr) -> bool {
 }
 
 #[test]
-fn next_endpoint_is_used_before_a_member_is_lost() {
+fn failover_precedes_the_loss_of_a_member_and_failback_follows_recovery() {
     let cases: [(&str, IsLost, Duration); 5] = [
         ("the first uplink of B", |from, to| [from, to].contains(&addresses(2)[0]), seconds(2)),
         ("the first uplinks of both", |from, to| is_first(from) || is_first(to), seconds(2)),
@@ -198,9 +218,77 @@ fn next_endpoint_is_used_before_a_member_is_lost() {
         let endpoints = net.endpoints();
         let silence = net.run(seconds(20));
         assert!(silence < seconds(1) && net.changes() == 0, "{what}: {silence:?}, {endpoints:?}");
-        // Nothing moves when the first one is back.
+        // Trials of the dead endpoint interrupt nothing.
+        let silence = net.run(seconds(130));
+        assert!(silence <= INTERVAL + DELAY, "{what}: {silence:?}");
+        assert_eq!(net.endpoints(), endpoints, "{what}");
         net.is_lost = |_, _| false;
-        let silence = net.run(seconds(5));
-        assert!(silence < seconds(1) && net.changes() == 0, "{what}: {silence:?}, {endpoints:?}");
+        let silence = net.run(seconds(125));
+        assert!(silence <= INTERVAL + DELAY, "{what}: {silence:?}");
+        assert_eq!(net.endpoints(), [addresses(2)[0], addresses(1)[0]], "{what}");
+    }
+}
+
+#[test]
+fn failback_after_a_short_outage_waits_for_half_a_minute() {
+    let mut net = Net::new();
+    net.is_lost = |from, to| is_first(from) || is_first(to);
+    net.run(seconds(5));
+    net.is_lost = |_, _| false;
+    net.run(seconds(25));
+    assert_eq!(net.endpoints(), [addresses(2)[1], addresses(1)[1]]);
+    net.run(seconds(5));
+    assert_eq!(net.endpoints(), [addresses(2)[0], addresses(1)[0]]);
+}
+
+#[test]
+fn busy_tunnel_leaves_a_lossy_link_and_stays_away() {
+    for seed in 0..8 {
+        let mut net = Net::new();
+        net.rng = fastrand::Rng::with_seed(seed);
+        net.is_lossy = |from, to| is_first(from) || is_first(to);
+        net.run(seconds(20));
+        assert_eq!(net.endpoints(), [addresses(2)[1], addresses(1)[1]], "seed {seed}");
+        // A peer that has seen little loss may try to fail back.
+        let on_lossy_link = (0..150).filter(|_| {
+            net.run(seconds(1));
+            net.endpoints().into_iter().any(is_first)
+        });
+        let time = on_lossy_link.count();
+        assert!(time <= 15, "seed {seed}: {time} s");
+    }
+}
+
+#[test]
+fn reload_uses_a_changed_endpoint_although_the_old_one_responds() {
+    let [old, new] = addresses(2);
+    for listed in [&[new][..], &[new, old]] {
+        let mut net = Net::new();
+        let listed = listed.iter().map(|address| (*address, Origin::Configured));
+        net.reload(&[(old, Origin::Learned)].into_iter().chain(listed).collect::<Vec<_>>());
+        net.run(seconds(2));
+        assert_eq!(net.endpoints()[0], new);
+    }
+}
+
+#[test]
+fn reload_finds_a_peer_that_has_roamed_from_its_configured_endpoint() {
+    let [configured, roamed] = addresses(2);
+    let mut net = Net::new();
+    net.is_lost = |from, to| is_first(from) || is_first(to);
+    net.reload(&[(roamed, Origin::Learned), (configured, Origin::Configured)]);
+    net.run(millis(300));
+    assert_eq!(net.endpoints()[0], roamed);
+}
+
+#[test]
+fn addresses_of_one_host_name_rank_equally() {
+    let [first, second] = addresses(2);
+    for (entry, expected) in [(0, first), (1, second)] {
+        let mut net = Net::new();
+        let [a, b] = [0, entry].map(|entry| Origin::Resolved { entry });
+        net.set_candidates(&[(second, a), (first, b)]);
+        net.run(seconds(5));
+        assert_eq!(net.endpoints()[0], expected);
     }
 }

@@ -3,22 +3,40 @@
 //! Datagrams go to the endpoint at which the peer was last heard (roaming). While the peer is silent, they rotate through
 //! all candidates, and the peer responds on the path that works.
 //!
+//! A working path is left for a preferred one (failback), or because it loses datagrams. The other path gets a trial first: a
+//! handshake, which proves both directions with any WireGuard. Traffic stays where it is unless the response arrives.
+//!
 //! A TCP connection is a standby for each direction. Over it, each end reports twice a second whether it receives the other's
 //! UDP datagrams. While it does not, all datagrams take the connection, and keepalives keep probing UDP.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use tracing::debug;
 
 use super::snapshot::Tcp;
-use super::timers::SILENT_AFTER;
+use super::timers::{REKEY_AFTER_TIME, SILENT_AFTER};
 use crate::net::datagram::{Endpoint, Stream};
 
 /// The time for which datagrams on a previous path may still arrive.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 /// UDP is reported as blocked after this time. One lost keepalive causes a shorter gap.
 const UDP_BLOCKED_AFTER: Duration = Duration::from_secs(2);
+
+/// Hold-down of an endpoint after a failover from it. A link that has just failed may fail again.
+const FAILBACK_DELAY: Duration = Duration::from_secs(30);
+/// Hold-down of an endpoint after a trial. At this interval, trials take the place of the regular rekeys.
+const TRIAL_INTERVAL: Duration = REKEY_AFTER_TIME;
+/// Hold-down of an endpoint that was losing datagrams. A trial often succeeds despite the loss.
+const LOSSY_HOLD_DOWN: Duration = Duration::from_secs(600);
+/// A gap in the peer's counters adds this to the loss score, and a datagram in order subtracts 1. So the score rises above
+/// about 9 % loss, and a short outage counts only once.
+const GAP_PENALTY: u32 = 10;
+/// The loss score at which another endpoint gets a trial: after about 30 datagrams at 30 % loss.
+const LOSS_THRESHOLD: u32 = 5 * GAP_PENALTY;
+/// The score from which an endpoint that is left counts as lossy. The peer may reach the threshold first, and move us.
+const SUSPECT_THRESHOLD: u32 = GAP_PENALTY + 1;
 
 /// A UDP address at which a peer may be reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +50,8 @@ pub struct Candidate {
 pub enum Origin {
     /// It is written in the configuration, or was set with `wg`.
     Configured,
-    /// A host name in the configuration resolves to it.
-    Resolved,
+    /// The host name at this position of the configured list resolves to it. All addresses of a name rank equally.
+    Resolved { entry: usize },
     /// The peer was heard there, possibly by a previous worker.
     Learned,
 }
@@ -58,6 +76,14 @@ pub(super) struct PathSelector {
     candidates: Vec<Candidate>,
     /// Candidates that did not respond when they were last in use, while another one did.
     silent: Vec<SocketAddr>,
+    /// Candidates that get no trial before a time.
+    hold_downs: HashMap<SocketAddr, Instant>,
+    /// The candidate whose handshake is in progress.
+    trial: Option<SocketAddr>,
+    /// After a trial, datagrams that are still in flight on other paths cause no roaming until then.
+    pinned_until: Option<Instant>,
+    /// The loss score of `current`.
+    loss: u32,
     /// The position of the next datagram in [`Self::rotation`]; 0 while `current` works.
     cursor: usize,
     /// True if a datagram has tried an endpoint since the last routing error.
@@ -126,21 +152,72 @@ impl PathSelector {
         self.rotation().count().max(1)
     }
 
+    /// Returns an endpoint to send a handshake initiation to, because it may be better than the current one.
+    pub(super) fn begin_trial(&mut self, now: Instant) -> Option<Endpoint> {
+        let current = self.current?.address;
+        let is_lossy = self.loss >= LOSS_THRESHOLD;
+        let candidate = self.candidates.iter().find(|it| {
+            it.address != current
+                && it.origin != Origin::Learned
+                && (is_lossy || self.is_preferred(it.address, current))
+                && self.hold_downs.get(&it.address).is_none_or(|until| now >= *until)
+        });
+        let address = candidate.filter(|_| self.active_connection(now).is_none())?.address;
+        debug!(to = %address, is_lossy, "trying another endpoint");
+        self.hold_down(address, now + TRIAL_INTERVAL);
+        self.trial = Some(address);
+        Some(address.into())
+    }
+
+    /// Handles a handshake response, which ends a trial on whichever path it has arrived.
+    pub(super) fn end_trial(&mut self, now: Instant) {
+        if self.trial.take().is_some() {
+            self.pinned_until = Some(now + IN_FLIGHT);
+        }
+    }
+
+    /// Returns true if the configuration lists `address` in an earlier entry than `other`.
+    fn is_preferred(&self, address: SocketAddr, other: SocketAddr) -> bool {
+        let position = |address| self.candidates.iter().position(|it| it.address == address);
+        match (self.origin(address), self.origin(other)) {
+            // A peer that has roamed stays where it is.
+            (Origin::Learned, _) | (_, Origin::Learned) => false,
+            (origin @ Origin::Resolved { .. }, other) if origin == other => false,
+            _ => position(address) < position(other),
+        }
+    }
+
+    fn hold_down(&mut self, address: SocketAddr, until: Instant) {
+        if self.is_listed(address) {
+            let held = self.hold_downs.entry(address).or_insert(until);
+            *held = until.max(*held);
+        }
+    }
+
     // Configuration.
 
-    /// Replaces the candidates. The current endpoint stays if it is among them.
+    /// Replaces the candidates. The current endpoint stays if the configuration still lists it.
+    ///
+    /// A learned address is tried first if it is also listed, and otherwise last: the operator may have replaced it.
     pub(super) fn set_candidates(&mut self, candidates: Vec<Candidate>) {
+        let (learned, listed): (Vec<_>, Vec<_>) =
+            candidates.into_iter().partition(|it| it.origin == Origin::Learned);
         self.candidates.clear();
-        for candidate in candidates {
+        for candidate in listed.iter().chain(&learned) {
             if self.candidate(candidate.address).is_none() {
-                self.candidates.push(candidate);
+                self.candidates.push(*candidate);
             }
         }
-        let stays = self.current.is_some_and(|it| self.candidate(it.address).is_some());
-        if !stays && let Some(first) = self.candidates.first() {
-            self.current = Some(first.address.into());
+        let first =
+            learned.iter().find(|it| self.is_listed(it.address)).or(self.candidates.first());
+        if let Some(first) = first
+            && !self.current.is_some_and(|it| self.is_listed(it.address))
+        {
+            (self.current, self.loss) = (Some(first.address.into()), 0);
         }
-        self.silent.retain(|address| self.candidates.iter().any(|it| it.address == *address));
+        let is_candidate = |address: &_| self.candidates.iter().any(|it| it.address == *address);
+        self.silent.retain(is_candidate);
+        self.hold_downs.retain(|address, _| is_candidate(address));
     }
 
     /// Records that neither this host nor the peer has an endpoint.
@@ -151,16 +228,42 @@ impl PathSelector {
     // Events.
 
     /// Follows the peer to the UDP source of an authenticated message.
-    pub(super) fn roam(&mut self, to: Endpoint) {
+    pub(super) fn roam(&mut self, now: Instant, to: Endpoint) {
         let was_rotating = std::mem::take(&mut self.cursor) > 0;
-        let before = self.current.replace(to).map(|before| before.address);
-        if before == Some(to.address) {
-            return;
+        if let Some(before) = self.current.filter(|before| before.address != to.address) {
+            if self.pinned_until.is_some_and(|until| now < until) {
+                return;
+            }
+            self.leave(now, before.address, to.address, was_rotating);
         }
-        debug!(to = %to.address, origin = ?self.origin(to.address), "endpoint changed");
-        self.silent.retain(|address| *address != to.address && Some(*address) != before);
-        let failed = before.filter(|address| was_rotating && self.candidate(*address).is_some());
-        self.silent.extend(failed);
+        self.current = Some(to);
+    }
+
+    #[cold]
+    fn leave(&mut self, now: Instant, from: SocketAddr, to: SocketAddr, was_silent: bool) {
+        debug!(%from, %to, origin = ?self.origin(to), "endpoint changed");
+        self.silent.retain(|address| ![from, to].contains(address));
+        if was_silent && self.is_listed(from) {
+            self.silent.push(from);
+        }
+        if std::mem::take(&mut self.loss) >= SUSPECT_THRESHOLD {
+            self.hold_down(from, now + LOSSY_HOLD_DOWN);
+            if self.trial == Some(to) {
+                // The peer may move us back to the lossy path.
+                self.hold_downs.remove(&to);
+            }
+        } else if self.is_preferred(from, to) {
+            self.hold_down(from, now + FAILBACK_DELAY);
+        }
+    }
+
+    /// Scores a UDP datagram by the number of those missing before it; -1 if it was missing itself.
+    pub(super) fn score(&mut self, missing: i64) {
+        self.loss = match missing {
+            0 => self.loss.saturating_sub(1),
+            ..0 => self.loss.saturating_sub(GAP_PENALTY),
+            1.. => (self.loss + GAP_PENALTY).min(2 * LOSS_THRESHOLD),
+        };
     }
 
     /// Records the transport of data or of a handshake response. Returns true if it is a new TCP connection.

@@ -208,6 +208,9 @@ impl Peer {
         }
         let pause = self.timers.heard(cx.now);
         self.received(cx, from, data.len());
+        if from.stream.is_none() {
+            self.path.score(missing);
+        }
         if is_newer {
             // The peer has used the session as soon as it had our response.
             let responded = self.keys.last_initiation().map(|(at, _)| at);
@@ -224,6 +227,7 @@ impl Peer {
             self.timers.ack_wanted(cx.now);
         }
         self.keep_fresh(cx, REKEY_AFTER_TIME_RECEIVING);
+        self.try_better_path(cx);
         Ok(opened)
     }
 
@@ -276,7 +280,7 @@ impl Peer {
         self.counters.rx_bytes += len as u64;
         if from.stream.is_none() {
             let source = from.source.filter(|_| !self.timers.is_source_changing(cx.now));
-            self.path.roam(Endpoint { source, ..from });
+            self.path.roam(cx.now, Endpoint { source, ..from });
         }
         self.resend.acknowledge(cx.now, self.timers.is_set(Timer::Missing));
         self.timers.received(cx.now);
@@ -337,8 +341,11 @@ impl Peer {
             self.drops.add(DropReason::StagedExpired, self.staged.drain(..).count());
         }
         if is_wanted || self.timers.persistent_keepalive() != 0 {
-            // The source address may have stopped working (kernel: timers.c, `wg_expired_retransmit_handshake`).
-            self.path.forget_source();
+            // The source address may have stopped working (kernel: timers.c, `wg_expired_retransmit_handshake`). A failed
+            // trial, which is no attempt, says nothing about it.
+            if self.timers.attempts() > 0 {
+                self.path.forget_source();
+            }
             self.initiate(cx);
         } else {
             self.timers.gave_up(cx.now);
@@ -406,6 +413,7 @@ impl Peer {
         }
         self.heard_on(cx, &from);
         self.received(cx, from, response.len());
+        self.path.end_trial(cx.now);
         self.queue(cx, from, Ecn::NotCapable, len);
         debug!(peer = %self.public_key, from = %from.address, "handshake response received");
         self.established(cx);
@@ -580,6 +588,18 @@ impl Peer {
         self.path.forget_source();
         self.timers.source_changed(cx.now);
         self.seal(cx, &[]);
+    }
+
+    /// Sends an initiation to an endpoint that may be better. Without a response, the handshake completes on the current one.
+    fn try_better_path(&mut self, cx: &mut Context<'_>) {
+        // A bare device only roams, as any WireGuard does.
+        if cx.has_gossip
+            && !self.timers.is_set(Timer::Retry)
+            && let Some(to) = self.path.begin_trial(cx.now)
+        {
+            self.send_initiation(cx, to);
+            self.timers.trial_started(cx.now);
+        }
     }
 
     /// Records the transport of an authenticated datagram. A new TCP connection needs a report at once.

@@ -35,6 +35,8 @@ const SECOND_RETRY: Duration = Duration::from_secs(2);
 const KEEPALIVE_RETRY: Duration = Duration::from_secs(1);
 /// Delay before the next of several addresses is tried (RFC 8305 section 8).
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(250);
+/// Time for the response to a trial of another endpoint. It ends before the responder's [`CONFIRM_TIMEOUT`].
+const TRIAL_TIMEOUT: Duration = Duration::from_millis(750);
 /// With a longer round trip, the next initiation is sent before the response to this one arrives. boringtun then refuses
 /// the response if the peer has sent an initiation, too.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(900);
@@ -223,6 +225,13 @@ impl Timers {
     /// Handles the start of a handshake.
     pub(super) fn handshake_started(&mut self) {
         self.attempts = 0;
+    }
+
+    /// Handles an initiation that tries another endpoint. Its loss is no sign of trouble.
+    pub(super) fn trial_started(&mut self, now: Instant) {
+        self.handshake_wanted(now);
+        self.handshake_started();
+        self.set(Timer::Retry, now + TRIAL_TIMEOUT);
     }
 
     /// Handles an initiation that was sent to one of several addresses, which are tried in turn.

@@ -80,7 +80,7 @@ fn lose_first(endpoint: &str, addresses: &[&str]) {
     for number in [1, 2] {
         lab.machine(number).run("nft", &["delete table inet dead"]);
     }
-    sleep(seconds(3));
-    assert_eq!(at().as_deref(), Some(SPARE), "nothing moves when the first endpoint is back");
+    let (_, time) = wait_for("the failback", seconds(150), || at().filter(|it| it != SPARE));
+    println!("{endpoint} is in use again after {time:.1?}");
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
 }

@@ -454,13 +454,9 @@ fn configure_device(
         peer.allowed_ips.iter().for_each(|prefix| device.add_allowed_ip(key, *prefix));
         let last = last.iter().filter(|(peer, _)| peer == key).map(|(_, at)| *at);
         let literal = peer.udp_endpoints().filter_map(PeerEndpoint::address);
-        let literal: Vec<_> = literal.collect();
-        let candidate = |address| match literal.contains(&address) {
-            true => Candidate { address, origin: Origin::Configured },
-            false => Candidate { address, origin: Origin::Learned },
-        };
-        let candidates = last.chain(literal.iter().copied()).map(candidate);
-        device.set_candidates(now, key, candidates.collect());
+        let learned = last.map(|address| Candidate { address, origin: Origin::Learned });
+        let literal = literal.map(|address| Candidate { address, origin: Origin::Configured });
+        device.set_candidates(now, key, literal.chain(learned).collect());
         if config.interface.is_unreachable() && peer.endpoints.is_empty() {
             device.set_no_endpoint(key);
         }

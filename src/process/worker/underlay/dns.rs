@@ -137,7 +137,8 @@ impl Dns {
         for (entry, endpoint) in peer.endpoints.iter().enumerate() {
             let names = of_peer().filter(|name| name.at.endpoint == entry);
             let resolved = names.flat_map(|name| &name.addresses);
-            let resolved = resolved.map(|&address| Candidate { address, origin: Origin::Resolved });
+            let resolved =
+                resolved.map(|&address| Candidate { address, origin: Origin::Resolved { entry } });
             let literal =
                 endpoint.address().map(|address| Candidate { address, origin: Origin::Configured });
             all.extend(
