@@ -749,9 +749,7 @@ impl Device {
         };
         if let Some(Outgoing { to, mut packet }) = run(&mut self.queries, &mut cx) {
             packet.resize(message::padded_len(packet.len(), self.mtu), 0);
-            self.with_peer(now, to, |peer, cx| {
-                peer.send_data(cx, &packet);
-            });
+            self.with_peer(now, to, |peer, cx| peer.send_query(cx, &packet));
         }
     }
 

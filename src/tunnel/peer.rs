@@ -132,6 +132,11 @@ impl Peer {
         true
     }
 
+    /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
+    pub(super) fn send_query(&mut self, cx: &mut Context<'_>, packet: &[u8]) {
+        self.counters.tx_packets += u64::from(self.seal(cx, packet));
+    }
+
     /// Resends the gossip that the peer has missed.
     fn resend_lost(&mut self, cx: &mut Context<'_>) {
         let lost = self.resend.take_lost(cx.now);
@@ -206,7 +211,7 @@ impl Peer {
         if is_older && from.stream.is_none() {
             self.detect_duplicate_key(cx.now, from);
         }
-        let pause = self.timers.heard(cx.now);
+        let pause = self.timers.heard(cx.now, opened == Opened::Keepalive);
         self.received(cx, from, data.len());
         if from.stream.is_none() {
             self.path.score(missing);

@@ -345,7 +345,7 @@ impl Timers {
     }
 
     /// Handles transport data of the peer: a packet or a keepalive. Returns how long it had sent nothing.
-    pub(super) fn heard(&mut self, now: Instant) -> Pause {
+    pub(super) fn heard(&mut self, now: Instant, is_keepalive: bool) -> Pause {
         let is_away = self.last_heard.is_some_and(|at| now >= at + AWAY_AFTER);
         let pause = match self.is_silent(now) {
             _ if is_away => Pause::Away,
@@ -353,7 +353,10 @@ impl Timers {
             false => Pause::None,
         };
         self.last_heard = Some(now);
-        self.only_responses = 0;
+        // A passive peer sends single keepalives, too: 10 s after a packet that it has not responded to.
+        if !(self.is_passive() && is_keepalive && pause != Pause::None) {
+            self.only_responses = 0;
+        }
         pause
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hushwire::tunnel::{Health, PrivateKey, Trouble};
+use mock_instant::MockClock;
 
 use crate::net::{Net, Path, seconds};
 use crate::wire::{Delivery, Wire, kind, preshared, udp};
@@ -228,4 +229,28 @@ fn idle_peer_with_another_wireguard_gets_few_handshakes() {
     net.send_from(Some(true), seconds(1));
     net.run(KNOWN);
     assert_eq!(trouble(&net)[0], Some(Trouble::Silent), "{}", net.report());
+}
+
+#[test]
+fn polling_the_status_causes_no_handshakes_with_an_idle_peer_of_another_kind() {
+    for interval in [1, 5, 15] {
+        let mut net = Net::with_a_bare_peer(8, Path::GOOD);
+        net.run(seconds(60));
+        let (wire, mut initiations) = (&mut net.wire, 0);
+        wire.a.device.set_own_addresses(vec![wire.a.overlay.parse().unwrap()]);
+        for _ in 0..600 / interval {
+            wire.a.device.send_request(wire.now, &wire.b.public_key(), None, b"status", 100);
+            wire.a.collect();
+            for _ in 0..interval {
+                MockClock::advance(seconds(1));
+                wire.pass_with(seconds(1), |_, datagram| {
+                    initiations += u64::from(kind(datagram) == "initiation");
+                    Delivery::Deliver
+                });
+            }
+            assert_eq!(health(wire)[0], Health::default());
+        }
+        assert_eq!(wire.b.received.len() as u64, 600 / interval, "the requests were sent");
+        assert!(initiations <= 600 / 25, "every {interval} s: {initiations} in 10 minutes");
+    }
 }
