@@ -10,9 +10,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
@@ -27,13 +27,17 @@ use crate::tunnel::PublicKey;
 const PREFIX_LEN: usize = 2;
 /// The length of a handshake initiation.
 const INITIATION_LEN: u16 = 148;
+/// The length of a report on UDP.
+const REPORT_LEN: usize = 1;
 /// Time for the first datagram.
 const INITIATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most initiations before the first response: during a key rotation, peers send one for each key.
 const MAX_INITIATIONS: usize = 2;
-/// Each end reports twice a second. A connection without a byte for this time is dead, or another one has replaced it.
-/// Alertmanager marks a member as failed after 4 s.
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for each read until the first report, which takes a round trip.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same from then on. Each end reports twice a second, so a silent connection is dead, or another one has replaced it.
+/// Its successor must work before Alertmanager marks the member as failed, after 4 s.
+const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The most datagrams that wait for a connection: the gossip of some seconds.
 const MAX_QUEUED: usize = 256;
 /// The most connections of one peer. It needs one, and another one while it replaces that.
@@ -118,6 +122,11 @@ impl Drop for Registration {
 /// [`Ended`].
 pub async fn is_connected(packets: &Commands, peer: PublicKey) -> Result<bool, Ended> {
     packets.run(move |packets, _| packets.device.has_stream(&peer)).await
+}
+
+/// Returns true if UDP does not work with a peer, so that a connection would be more than a standby.
+pub(crate) async fn is_needed(packets: &Commands, peer: PublicKey) -> bool {
+    packets.run(move |packets, now| !packets.device.is_up_by_udp(now, &peer)).await == Ok(true)
 }
 
 /// Starts a handshake on a connection that this host has dialed.
@@ -220,12 +229,13 @@ async fn send(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<Vec<u8>>) ->
 async fn receive(
     packets: &Commands,
     from: Endpoint,
-    mut reader: OwnedReadHalf,
+    mut reader: impl AsyncRead + Unpin,
     is_heard: &mut bool,
 ) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(PREFIX_LEN + usize::from(u16::MAX));
+    let mut limit = SETUP_TIMEOUT;
     loop {
-        if timeout(READ_TIMEOUT, reader.read_buf(&mut bytes)).await?? == 0 {
+        if timeout(limit, reader.read_buf(&mut bytes)).await?? == 0 {
             return Ok(());
         }
         let complete = complete(&bytes);
@@ -235,6 +245,9 @@ async fn receive(
         let rest = bytes.split_off(complete);
         let datagrams = std::mem::replace(&mut bytes, rest);
         *is_heard = true;
+        if limit != READ_TIMEOUT && split(&datagrams).any(|datagram| datagram.len() == REPORT_LEN) {
+            limit = READ_TIMEOUT;
+        }
         // The next ones wait in the socket until the packet loop has handled these.
         let handle = move |packets: &mut PacketLoop, now| {
             for datagram in split(&datagrams) {
@@ -281,6 +294,27 @@ mod tests {
         assert_eq!(open().await, Ok(1));
         drop(connection.run());
         assert_eq!(open().await, Ok(0));
+    }
+
+    #[tokio::test]
+    async fn silent_connection_is_closed_sooner_once_reports_have_begun() {
+        let (notices, _) = mpsc::unbounded_channel();
+        let packets = start(Device::new(1, None), None, None, notices).unwrap();
+        let (commands, from) = (packets.commands(), SocketAddr::from(([192, 0, 2, 1], 443)));
+        let silent_after = async |bytes: &[u8]| {
+            let (mut peer, reader) = tokio::io::duplex(64);
+            peer.write_all(bytes).await.unwrap();
+            receive(&commands, from.into(), reader, &mut false).await.unwrap_err().kind()
+        };
+        tokio::select! {
+            biased;
+            error = async {
+                // With the same timeout for both, this one would be closed last.
+                tokio::time::sleep(Duration::from_millis(20)).await;
+                silent_after(&[0, 1, 1]).await
+            } => assert_eq!(error, io::ErrorKind::TimedOut),
+            _ = silent_after(&[0, 2, 7, 7]) => panic!("the one without a report was closed first"),
+        }
     }
 
     #[test]
