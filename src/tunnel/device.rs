@@ -678,6 +678,12 @@ impl Device {
         peer.is_some_and(|peer| peer.path().connection().is_some())
     }
 
+    /// Returns true if the peer is up, and its UDP datagrams arrive.
+    pub(crate) fn is_up_by_udp(&self, now: Instant, key: &PublicKey) -> bool {
+        let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));
+        peer.is_some_and(|it| it.path().receives_udp(now) && it.health(now).down_since.is_none())
+    }
+
     /// Handles the end of a connection.
     pub fn close_stream(&mut self, stream: Stream) {
         while let Some(peer) = self.owner_of(stream).and_then(|id| self.peers.get_mut(id)) {

@@ -2,6 +2,7 @@
 //!
 //! It supplies the device with sockets and addresses. The device chooses among them.
 
+mod backoff;
 mod dns;
 mod endpoint_cache;
 mod source_port;

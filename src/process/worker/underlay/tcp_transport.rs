@@ -18,18 +18,18 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use super::backoff::Backoff;
 use crate::control::listener;
 use crate::packets::{Commands, Ended, tcp_transport};
 use crate::process::channel::{FromWorker, Link};
+use crate::process::clock::Clock;
 use crate::sys::tcp;
 use crate::tunnel::PublicKey;
 
 /// Time before the first connection. The first handshake by UDP comes before it.
 const START_DELAY: Duration = Duration::from_millis(100);
-/// Time between two connections. A restarted peer is heard again before Alertmanager misses it.
-const MIN_BACKOFF: Duration = Duration::from_millis(500);
-/// The longest backoff, while another program has the port of the peer.
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The shortest time between two connections. A restarted peer is heard again before Alertmanager misses it.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for a connection to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most unauthenticated connections of one source.
@@ -134,26 +134,27 @@ impl Dialer {
         addresses: watch::Receiver<Vec<SocketAddr>>,
         packets: Commands,
     ) {
-        let (mut backoff, mut tries) = (MIN_BACKOFF, 0);
+        let (mut backoff, mut tries) = (Backoff::default(), 0);
         sleep(jitter(START_DELAY)).await;
         while let Ok(is_connected) = tcp_transport::is_connected(&packets, self.peer).await {
             let address = {
                 let addresses = addresses.borrow();
                 addresses.get(tries % addresses.len().max(1)).copied()
             };
-            if let Some(address) = address.filter(|_| !is_connected) {
+            let is_needed = !is_connected && tcp_transport::is_needed(&packets, self.peer).await;
+            if is_connected {
+                backoff.record(Clock::now(), true);
+            } else if let Some(address) =
+                address.filter(|_| backoff.is_due(Clock::now(), is_needed))
+            {
                 tries += 1;
-                backoff = match timeout(CONNECT_TIMEOUT, self.connect(address)).await {
-                    Ok(Ok(socket)) => match self.carry(&packets, socket, address).await {
-                        Ok(true) => MIN_BACKOFF,
-                        // Another program listens there.
-                        Ok(false) => (backoff * 2).min(MAX_BACKOFF),
-                        Err(Ended) => return,
-                    },
-                    _ => MIN_BACKOFF,
+                let was_heard = match timeout(CONNECT_TIMEOUT, self.connect(address)).await {
+                    Ok(Ok(socket)) => self.carry(&packets, socket, address).await == Ok(true),
+                    _ => false,
                 };
+                backoff.record(Clock::now(), was_heard);
             }
-            sleep(jitter(backoff)).await;
+            sleep(jitter(POLL_INTERVAL)).await;
         }
     }
 
