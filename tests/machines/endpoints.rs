@@ -34,10 +34,10 @@ fn doctor_names_each_endpoint_that_does_not_answer() {
     let said = |tunnel: &Tunnel<'_>, what: &str| {
         wait_for(what, seconds(30), || tunnel.said("doctor").contains(what).then_some(()));
     };
-    said(&tunnels[0], "machine2.test:51820 has no address here");
-    said(&tunnels[0], "no program listens on UDP 192.0.2.2:51821");
+    said(&tunnels[0], "cannot resolve machine2.test:51820");
+    said(&tunnels[0], r#"UDP 192.0.2.2:51821 answers with "port unreachable""#);
     tunnels[1].terminate();
-    said(&tunnels[0], "no program listens on UDP 192.0.2.2:51820");
+    said(&tunnels[0], r#"UDP 192.0.2.2:51820 answers with "port unreachable""#);
 }
 
 /// Starts a cluster in which machine2 has this endpoint and a spare one. Then datagrams from and to these addresses of

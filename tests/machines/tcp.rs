@@ -60,7 +60,7 @@ fn cluster_lives_where_only_tcp_passes() {
     wait_for_way(&tunnels[0], "machine2", true, true);
     let text = tunnels[0].hushwire("status", &[]).stdout;
     let text = String::from_utf8_lossy(&text);
-    assert!(text.contains("way         TCP, because no UDP passes\n"), "{text}");
+    assert!(text.contains("transport   TCP, because no UDP passes\n"), "{text}");
 
     let text = tunnels[0].said("doctor");
     let cure = "open UDP port 51820 there and UDP port 51820 here, also in the firewalls between";
@@ -144,7 +144,7 @@ fn doctor_names_the_tcp_port_that_could_replace_udp() {
     });
     let text = tunnels[0].said("doctor");
     let found =
-        "nothing answers on TCP 192.0.2.2:443, which could replace UDP open this port there";
+        "TCP 192.0.2.2:443, which could replace UDP, does not answer open this port on machine2";
     assert!(text.contains(found), "{text}");
 }
 
