@@ -1,7 +1,7 @@
 //! The TCP transport: connections that carry datagrams where UDP is blocked.
 //!
-//! Each datagram has a two-byte length prefix, as in RFC 9329. A connection begins with a handshake initiation. Unless a peer
-//! has sent that, the connection is closed without a response.
+//! Each datagram has a two-byte big-endian length prefix, which does not count itself. A connection begins with a handshake
+//! initiation. Unless a peer has sent that, the connection is closed without a response.
 //!
 //! tunnel/path.rs decides which datagrams take a connection. Like a UDP socket, a full one drops them.
 
