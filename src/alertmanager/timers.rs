@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::flags::Flags;
 
-/// A silent member is declared dead after five to six intervals. From then on, the others no longer wait for it.
+/// A silent member is declared dead after five to seven intervals. From then on, the others no longer wait for it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A full exchange must repair lost gossip within the peer timeout of 15 s.
