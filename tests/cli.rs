@@ -562,16 +562,16 @@ fn check_reports_files_that_the_service_cannot_read() {
     assert_code(&output, 2);
     let error = format!("{config}: hushwire.service cannot read this file\n");
     assert!(text(&output.stderr).starts_with(&error), "{}", text(&output.stderr));
-    let cure = format!("`chmod a+r {config}`");
+    let fix = format!("`chmod a+r {config}`");
     let words =
         |output: &Output| text(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words(&output).contains(&cure), "{}", words(&output));
+    assert!(words(&output).contains(&fix), "{}", words(&output));
     // A user who cannot read it, such as that of the service, gets the same advice.
     mode(0).unwrap();
     let without_rights = ["--bounding-set=-all", program, "check", "--config", &config];
     let output = run("setpriv", &without_rights, b"");
     assert_code(&output, 2);
-    assert!(words(&output).contains(&cure), "{}", words(&output));
+    assert!(words(&output).contains(&fix), "{}", words(&output));
     mode(0o644).unwrap();
     assert_code(&check(), 0);
 

@@ -43,8 +43,8 @@ fn alerts_fire_for_their_reasons_alone() {
 }
 
 #[test]
-fn every_alert_links_to_its_cure() {
-    let cures = include_str!("../config/prometheus/README.md");
+fn every_alert_links_to_its_runbook() {
+    let runbook = include_str!("../config/prometheus/README.md");
     let documents = Yaml::load_from_str(include_str!("../config/prometheus/alerts.yml"));
     let rules = documents.expect("YAML")[0]["groups"][0]["rules"].clone();
     let rules = rules.as_sequence().expect("rules");
@@ -56,6 +56,6 @@ fn every_alert_links_to_its_cure() {
             link.ends_with(&format!("/prometheus/README.md#{}", name.to_lowercase())),
             "{link}"
         );
-        assert!(cures.contains(&format!("\n### {name}\n")), "{name} has no cure");
+        assert!(runbook.contains(&format!("\n### {name}\n")), "{name} has no cure");
     }
 }

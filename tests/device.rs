@@ -198,7 +198,7 @@ fn packet_with_an_exhausted_counter_is_refused() {
         wire.b.receive(wire.now, wire.a.address, &sealed);
         assert_eq!(wire.b.dropped(wire.now, DropReason::SessionExpired), refused, "{counter}");
     }
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn hostile_datagrams_are_dropped_and_counted() {
     let answers = wire.b.sent.drain(..).filter(|(_, sent)| kind(sent) != "cookie reply").count();
     assert_eq!(answers, 0, "seed {seed}");
     assert_eq!(wire.b.peer(wire.now, &wire.a).endpoint, Some(wire.a.address), "seed {seed}");
-    assert!(wire.both_ways(), "seed {seed}");
+    assert!(wire.both_directions(), "seed {seed}");
 }
 
 /// A machine that was started from a snapshot of its memory does that. Two copies prove nothing, and a session is replaced
@@ -278,10 +278,10 @@ fn counters_that_are_used_again_cause_a_handshake() {
     assert!(repeat(&mut wire, &old).is_empty(), "the session is too young");
     wire.pass(seconds(10));
     assert!(repeat(&mut wire, &old[..2]).is_empty());
-    assert!(wire.both_ways());
+    assert!(wire.both_directions());
     assert!(repeat(&mut wire, &[&old[1..3], &old[..2]].concat()).is_empty());
     assert_eq!(repeat(&mut wire, &old[3..]), ["initiation"]);
-    assert!(wire.both_ways(), "the session is in use until there is another one");
+    assert!(wire.both_directions(), "the session is in use until there is another one");
 }
 
 /// After a pause of the peer, datagrams of two sessions arrive at once.
@@ -382,7 +382,7 @@ fn addresses_of_a_peer_are_tried_a_quarter_of_a_second_apart() {
     wire.pass(millis(1));
     wire.settle();
     assert_eq!(wire.a.peer(wire.now, &wire.b).endpoint, Some(wire.b.address));
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 #[test]
@@ -566,7 +566,7 @@ fn packets_wait_while_both_ends_change_keys() {
     assert_eq!(numbers(&wire.a.received), [2], "{:#?}", wire.log);
     wire.a.received.clear();
     wire.b.received.clear();
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 /// With such a key, everybody who knows our public key could impersonate the peer.
@@ -606,7 +606,7 @@ fn change_of_one_peer_does_not_affect_others() {
     wire.a.sent.clear();
     assert_eq!(wire.a.peer(wire.now, &wire.b).last_handshake, before.last_handshake);
     assert_eq!(wire.a.peer(wire.now, &wire.b).allowed_ips, before.allowed_ips);
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 #[test]
@@ -625,7 +625,7 @@ fn allowed_ip_moves_to_the_peer_that_gets_it_last() {
     wire.a.send(wire.now, &numbered(1));
     assert_eq!(wire.a.dropped(wire.now, DropReason::NoEndpoint), 1);
     wire.a.device.add_allowed_ip(&b, prefix);
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
     wire.a.device.remove_peers();
     wire.a.device.set_peer(wire.now, b, None);
     wire.a.send(wire.now, &numbered(2));
@@ -640,7 +640,7 @@ fn established_event_is_not_repeated_by_a_rekey() {
     };
     for _ in 0..30 {
         wire.pass(seconds(20));
-        assert!(wire.both_ways());
+        assert!(wire.both_directions());
     }
     assert_eq!(announced(&wire.a.events), 1, "{:#?}", wire.log);
     wire.pass_with(seconds(400), |_, _| Delivery::Lose);
@@ -677,7 +677,7 @@ fn flooding_source_gets_cookies_and_a_peer_connects() {
     assert!(wire.b.sent.drain(..).all(|sent| is_smaller_cookie(&sent)));
     wire.a.add_peer(wire.now, &wire.b, true);
     wire.settle();
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 #[test]
@@ -697,7 +697,7 @@ fn peer_at_a_flooding_address_connects_with_its_cookie() {
     flood(&mut wire);
     wire.a.timeout(wire.now);
     wire.settle();
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 /// A recorded response has a valid receiver index and mac1.
@@ -718,7 +718,7 @@ fn repeated_responses_are_rate_limited() {
     }
     assert_eq!(wire.a.dropped(wire.now, DropReason::UnderLoad), 990);
     wire.a.sent.clear();
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }
 
 #[test]
@@ -851,14 +851,14 @@ fn peer_may_change_between_two_keys_and_old_initiations_change_nothing() {
             }
             Delivery::Deliver
         });
-        assert!(wire.both_ways(), "{:#?}", wire.log);
+        assert!(wire.both_directions(), "{:#?}", wire.log);
         assert_eq!(wire.a.device.snapshot(wire.now).peers.len(), 1);
         assert!(wire.a.peer(wire.now, &wire.b).health.down_since.is_none());
         wire.pass(seconds(1));
         for initiation in &initiations {
             wire.a.receive(wire.now, wire.b.address, initiation);
             wire.settle();
-            assert!(wire.both_ways(), "{:#?}", wire.log);
+            assert!(wire.both_directions(), "{:#?}", wire.log);
         }
     }
     // A restart here: the first initiation is for the right key.
@@ -869,5 +869,5 @@ fn peer_may_change_between_two_keys_and_old_initiations_change_nothing() {
     wire.a.device.set_endpoints(wire.now, &keys[0].public_key(), vec![wire.b.address]);
     wire.a.collect();
     wire.settle();
-    assert!(wire.both_ways(), "{:#?}", wire.log);
+    assert!(wire.both_directions(), "{:#?}", wire.log);
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use hushwire::config::{Rule, values};
 use hushwire::control::uapi::listen_for;
 use hushwire::overlay::{
-    Overlay, Place, Reconciler, State, install_firewall, remove_firewalls, remove_legacy,
+    NetnsTarget, Overlay, Reconciler, State, install_firewall, remove_firewalls, remove_legacy,
 };
 use ipnet::IpNet;
 use nix::time::{ClockId, clock_gettime};
@@ -72,7 +72,7 @@ fn state(machine: &Machine) -> String {
 #[test]
 fn foreign_changes_are_corrected() {
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(2), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
     let mut apply = || {
         machine.inside(|| bring_up(&mut reconciler));
         settle(&machine);
@@ -104,7 +104,7 @@ fn foreign_changes_are_corrected() {
 }
 
 #[test]
-fn closed_prefix_is_reached_by_no_other_way() {
+fn blocked_prefix_is_reached_by_no_other_route() {
     let machine = Machine::new("machine");
     machine.ip("link add way type veth peer name other");
     machine.ip("link set way up");
@@ -128,7 +128,7 @@ fn closed_prefix_is_reached_by_no_other_way() {
 #[test]
 fn addresses_can_be_used_at_once() {
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(2), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
     for _ in 0..100 {
         machine.inside(|| {
             bring_up(&mut reconciler);
@@ -144,13 +144,13 @@ fn addresses_can_be_used_at_once() {
 #[test]
 fn addresses_change_their_length() {
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(2), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
     machine.inside(|| bring_up(&mut reconciler));
     for lengths in [[24, 64], [16, 48], [32, 128]] {
         let own = ["10.99.0.1", "fd99::1"].iter().zip(lengths);
         let own: Vec<_> = own.map(|(address, length)| format!("{address}/{length}")).collect();
         let addresses = own.iter().map(|own| own.parse().expect("an address")).collect();
-        reconciler.declare(Overlay { addresses, ..overlay(2) }, Place::Own);
+        reconciler.declare(Overlay { addresses, ..overlay(2) }, NetnsTarget::Own);
         machine.inside(|| bring_up(&mut reconciler));
         let shown = machine.ip("-brief addr show hush0");
         let shown: Vec<_> = shown.split_whitespace().skip(2).collect();
@@ -204,7 +204,7 @@ fn reaches(machine: &Machine, address: &str) -> bool {
 
 /// Alertmanager knows members that no file has, and sends to them from its overlay address.
 #[test]
-fn packet_from_an_overlay_address_leaves_by_no_other_way() {
+fn packet_from_an_overlay_address_leaves_by_no_other_interface() {
     let [machine, neighbour] = neighbours(["192.0.2.1/24", "192.0.2.2/24"]);
     machine.ip("addr add 10.99.0.1/32 dev lo");
     let inbox = neighbour.udp("192.0.2.2:9094").expect("cannot bind");
@@ -277,7 +277,7 @@ fn saved_table_can_be_loaded_for_every_interface_name() {
 #[test]
 fn stale_tables_are_deleted_at_any_time() {
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(2), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
     let mut apply = || machine.inside(|| bring_up(&mut reconciler));
     let closes = |address: &str| format!("{{ chain beside {{ ip daddr {address} drop; }}; }}");
     let (ours, others) = (closes("10.99.0.1"), closes("10.98.0.1"));
@@ -285,8 +285,8 @@ fn stale_tables_are_deleted_at_any_time() {
         apply();
         let old = ["", "-hush0", "-am0", "_am0", "_"]
             .map(|name| format!("table inet hushwire{name} {ours}"));
-        let kept = format!("table inet hushwire_office0 {others}; table ip hushwire {ours}");
-        machine.run("nft", &[&format!("{}; {kept}", old.join("; "))]);
+        let remaining = format!("table inet hushwire_office0 {others}; table ip hushwire {ours}");
+        machine.run("nft", &[&format!("{}; {remaining}", old.join("; "))]);
     }
     apply();
     let tables = machine.run("nft", &["list", "tables"]);
@@ -300,7 +300,7 @@ fn stale_tables_are_deleted_at_any_time() {
 #[test]
 fn table_of_another_running_hushwire_stays() {
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(2), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
     let interface = format!("test{:x}", fastrand::u32(..));
     let running = listen_for(&interface).expect("a control socket");
     // The first table is of version 0.2.
@@ -321,10 +321,10 @@ fn table_of_another_running_hushwire_stays() {
 
 /// The parent looks twice a second.
 #[test]
-fn look_without_changes_causes_no_events() {
-    const LOOKS: u32 = 1000;
+fn pass_without_changes_causes_no_events() {
+    const PASSES: u32 = 1000;
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(10), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(10), NetnsTarget::Own, None);
     machine.inside(|| bring_up(&mut reconciler));
     settle(&machine);
     let monitors = ["ip", "nft"].map(|program| machine.start(program, &["monitor"]));
@@ -339,12 +339,12 @@ fn look_without_changes_causes_no_events() {
         let clock =
             || Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("a clock"));
         let before = clock();
-        for _ in 0..LOOKS {
+        for _ in 0..PASSES {
             bring_up(&mut reconciler);
         }
         clock() - before
     });
-    println!("a look that changes nothing, with 10 peers: {:.0?} of processor time", used / LOOKS);
+    println!("a look that changes nothing, with 10 peers: {:.0?} of processor time", used / PASSES);
     thread::sleep(millis(100));
     for monitor in &monitors {
         assert!(!monitor.log().contains("hush"), "a look causes an event: {}", monitor.log());
@@ -354,9 +354,9 @@ fn look_without_changes_causes_no_events() {
 /// A listing is interrupted by each change to any table.
 #[test]
 fn busy_firewall_of_others_is_no_change_of_the_table() {
-    const LOOKS: u32 = 500;
+    const PASSES: u32 = 500;
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(100), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(100), NetnsTarget::Own, None);
     let net = |text: &str| text.parse::<IpNet>().expect("a prefix");
     let others = Overlay {
         interface: "busy0".to_owned(),
@@ -375,11 +375,11 @@ fn busy_firewall_of_others_is_no_change_of_the_table() {
             });
         });
         let changed = machine.inside(|| {
-            let look = |_| {
+            let reconcile = |_| {
                 bring_up(&mut reconciler);
                 reconciler.corrected().len()
             };
-            (0..LOOKS).map(look).sum()
+            (0..PASSES).map(reconcile).sum()
         });
         is_done.store(true, Ordering::Relaxed);
         changed
@@ -398,7 +398,7 @@ fn interface_in_another_namespace_does_not_keep_it_alive() {
     add();
     // The machine has its own /run.
     let path = format!("/proc/{}/root/run/netns/am", machine.pid());
-    let mut reconciler = Reconciler::new(overlay(2), Place::At(path.into()), None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::At(path.into()), None);
     for _ in 0..2 {
         machine.inside(|| bring_up(&mut reconciler));
         assert!(!machine.has_interface("hush0"));
@@ -417,7 +417,7 @@ fn interface_in_another_namespace_does_not_keep_it_alive() {
 #[test]
 fn rules_and_routes_that_no_hushwire_needs_are_removed() {
     let machine = Machine::new("machine");
-    let mut reconciler = Reconciler::new(overlay(2), Place::Own, None);
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
     assert!(matches!(machine.inside(|| reconciler.apply()), State::Up));
     let own = || {
         let rules =
@@ -438,13 +438,15 @@ fn rules_and_routes_that_no_hushwire_needs_are_removed() {
         machine.ip(&format!("{family}rule add priority 4999 protocol 108 table 17000001"));
     }
     assert_ne!(own(), before);
-    machine.inside(|| remove_legacy(&Place::Own)).expect("legacy rules are removed");
+    machine.inside(|| remove_legacy(&NetnsTarget::Own)).expect("legacy rules are removed");
     assert_eq!(own(), before);
-    machine.inside(|| remove_legacy(&Place::Own)).expect("a second call has nothing to remove");
+    machine
+        .inside(|| remove_legacy(&NetnsTarget::Own))
+        .expect("a second call has nothing to remove");
 }
 
 #[test]
-fn firewall_protects_the_addresses_of_a_faulty_configuration() {
+fn firewall_protects_the_addresses_of_an_invalid_configuration() {
     let machine = Machine::new("machine");
     let directory = Scratch::new("faulty");
     let file = directory.path().join("hushwire.toml");

@@ -136,8 +136,8 @@ fn linked_files_and_sections_exist() {
 
 /// Returns the anchor that GitHub gives to a heading.
 fn anchor_of(title: &str) -> String {
-    let kept = title.to_lowercase().replace(' ', "-");
-    kept.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
+    let slug = title.to_lowercase().replace(' ', "-");
+    slug.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
 }
 
 /// Returns the text below a heading of the second level.

@@ -18,7 +18,7 @@ type Refusal = (usize, &'static str);
 /// backup, or `None` if the file has no such flags.
 pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<String>, PathBuf)>> {
     let path = path.canonicalize()?;
-    let bytes = file::read(&path, file::MOST)?;
+    let bytes = file::read(&path, file::MAX_LEN)?;
     if bytes.contains(&0) {
         return Err(io::Error::other(
             "it is binary or UTF-16, which neither systemd nor a shell reads",

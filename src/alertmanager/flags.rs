@@ -208,7 +208,7 @@ fn included(argument: &OsStr) -> Option<&Path> {
 /// Returns the arguments in an `@file`, or the argument itself. Alertmanager reports an unreadable file.
 fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsString> {
     let path = included(argument).filter(|_| *files_left > 0);
-    let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MOST)) else {
+    let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MAX_LEN)) else {
         return vec![argument.to_owned()];
     };
     *files_left -= 1;

@@ -46,7 +46,7 @@ impl Membership {
 
     /// Reads a published file.
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&file::read(path, file::MOST)?)?)
+        Ok(serde_json::from_slice(&file::read(path, file::MAX_LEN)?)?)
     }
 
     /// Publishes the membership, unless the file has it already.

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::config;
 use crate::health::cause::{Cause, Context};
 use crate::health::status::Status;
-use crate::process::Kept;
+use crate::process::LastKnownGood;
 
 /// A change of the file that the running hushwire has not loaded.
 pub(crate) struct Drift {
@@ -50,7 +50,7 @@ impl Drift {
 /// Returns the text of the configuration in use, if the state directory has a copy of it.
 pub(crate) fn loaded_text(status: &Status, state_directory: Option<&Path>) -> Option<String> {
     let running = status.configuration.as_ref()?;
-    let copy = Kept::of(&running.path, state_directory).read();
+    let copy = LastKnownGood::of(&running.path, state_directory).read();
     copy.filter(|text| config::hash(text) == running.hash)
 }
 

@@ -166,7 +166,7 @@ fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     let (sender, response) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
-        let _ = output.take(resolver::MOST).read_to_end(&mut bytes);
+        let _ = output.take(resolver::MAX_OUTPUT_LEN).read_to_end(&mut bytes);
         sender.send(bytes)
     });
     match response.recv_timeout(RESOLVE_TIMEOUT) {

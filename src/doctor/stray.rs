@@ -15,7 +15,7 @@ use crate::config::{self, Config};
 use crate::control::uapi::fetch_label;
 use crate::health::cause::{Cause, Context};
 use crate::health::status::{PeerStatus, Status};
-use crate::process::{Kept, Removed};
+use crate::process::{LastKnownGood, Removed};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -45,7 +45,7 @@ pub(super) fn find(
     all.extend(states.iter().flatten().flatten().map(|(address, _)| *address));
 
     // The firewall blocks the addresses of removed machines.
-    let removed = Removed::listed(&Kept::of(&config.path, facts.kept.parent()));
+    let removed = Removed::listed(&LastKnownGood::of(&config.path, facts.kept.parent()));
     all.retain(|it| !config.is_in_overlay(it.ip()) && !removed.contains(&it.ip().into()));
     all.into_iter().collect()
 }

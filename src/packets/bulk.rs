@@ -125,11 +125,11 @@ mod tests {
     #[test]
     fn queue_is_limited_in_bytes_and_packets() {
         let now = Instant::now();
-        for (length, most) in [(60_000, MAX_BYTES / 60_000), (3_000, MAX_PACKETS)] {
+        for (length, limit) in [(60_000, MAX_BYTES / 60_000), (3_000, MAX_PACKETS)] {
             let mut bulk = Bulk::default();
             let waiting =
                 (0..2000).take_while(|_| bulk.push(now, packet(1, length, true)).is_ok()).count();
-            assert_eq!(waiting, most);
+            assert_eq!(waiting, limit);
             bulk.pop(now).unwrap();
             bulk.push(now, packet(1, length, true)).unwrap();
         }

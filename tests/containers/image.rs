@@ -10,7 +10,7 @@ use crate::support::{seconds, wait_for};
 
 const PAGE: &str = include_str!("../../config/pod/README.md");
 /// The largest allowed size of the program.
-const MOST_BYTES: u64 = 6_000_000;
+const MAX_BYTES: u64 = 6_000_000;
 
 fn context() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("target/image")
@@ -20,7 +20,7 @@ fn context() -> PathBuf {
 fn image_is_small_and_finds_its_peer_by_name() {
     let program = context().join("hushwire");
     let size = program.metadata().expect("scripts/image.sh builds it").len();
-    assert!(size < MOST_BYTES, "{size} bytes");
+    assert!(size < MAX_BYTES, "{size} bytes");
     let machine = Machine::new("machine1");
     let docker = Docker::start(&machine, &[]);
     docker.cli(&["build", "--tag", "hushwire", context().to_str().expect("a path of ASCII")]);

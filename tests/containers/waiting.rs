@@ -23,7 +23,7 @@ fn hold_socket(machine: &Machine, config: &str) -> Process {
 }
 
 #[test]
-fn container_starts_while_hushwire_is_stopped_faulty_or_without_its_port() {
+fn container_starts_while_hushwire_is_stopped_misconfigured_or_without_its_port() {
     need("systemd-socket-activate");
     let machine = Machine::new("machine1");
     let identities = Identity::all(2, Family::V4, &[Family::V4]);

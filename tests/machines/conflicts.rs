@@ -76,8 +76,8 @@ fn network_of_another_interface_is_left_to_it() {
     identities[1].allowed_ips.push("172.20.5.0/24".to_owned());
     let _tunnels = Tunnel::start_all(&lab, &identities);
     lab.machine(2).wait_for_echo(&overlay(1, Family::V4));
-    let way = || machine.ip("-o route get 172.20.5.9");
-    assert!(way().contains("dev lan"), "{}", way());
+    let route = || machine.ip("-o route get 172.20.5.9");
+    assert!(route().contains("dev lan"), "{}", route());
     let closed = machine.run("nft", &["list", "chain", "inet", "hushwire_hush0", "beside"]);
     assert!(!closed.contains("172.20.5."), "{closed}");
 
@@ -182,7 +182,7 @@ fn status_has_no_ipv6_address_where_ipv6_is_disabled() {
 fn changes_of_other_interfaces_do_not_make_the_parent_list_them_all() {
     let machine = crate::support::machine::Machine::new("machine1");
     let head = "[filter]\nallow = [\"icmp\"]\nnetwork = \"10.99.0.0/24\"";
-    let (tunnel, trace) = crate::rights::start_traced(&machine, head, "trace=sendto");
+    let (tunnel, trace) = crate::privileges::start_traced(&machine, head, "trace=sendto");
     let before = trace().len();
     machine.ip("link add near up type veth peer name far");
     machine.ip("address add 10.99.0.200/24 dev near");

@@ -38,7 +38,7 @@ pub(crate) fn all(scene: &Scene, first: u32) -> Vec<Try> {
     let group: [u8; 6] =
         if scene.target.is_ipv4() { [1, 0, 0x5e, 0, 0, 1] } else { [0x33, 0x33, 0, 0, 0, 1] };
     let ether_type = if scene.target.is_ipv4() { [8, 0] } else { [0x86, 0xdd] };
-    let ways = [
+    let paths = [
         ("to its hardware address", [&target[..], stranger, &ether_type].concat()),
         (
             "to its hardware address, tagged VLAN 0",
@@ -55,14 +55,14 @@ pub(crate) fn all(scene: &Scene, first: u32) -> Vec<Try> {
     let mut tries = Vec::new();
     for (protocol, kind) in KINDS {
         for &(source, from) in &scene.sources {
-            for (way, ethernet) in &ways {
+            for (path, ethernet) in &paths {
                 for (shape, make) in shapes {
                     let number = first + u32::try_from(tries.len()).expect("a few thousand");
                     let packets = make(&Inner::new(scene, from, kind, number));
                     let framed = |packet: Vec<u8>| [&ethernet[..], &packet].concat();
                     let frames = packets.into_iter().map(framed).collect();
                     let labels =
-                        [protocol, shape, source, way].map(|word| format!("{family} {word}"));
+                        [protocol, shape, source, path].map(|word| format!("{family} {word}"));
                     tries.push(Try { frames, labels });
                 }
             }

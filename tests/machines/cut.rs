@@ -26,7 +26,7 @@ fn cut(lab: &Lab, machine: usize) {
     lab.machine(machine).run("nft", &[table]);
 }
 
-fn mend(lab: &Lab, machine: usize) {
+fn restore(lab: &Lab, machine: usize) {
     lab.machine(machine).run("nft", &["delete table inet cut"]);
 }
 
@@ -80,7 +80,7 @@ fn status_wait_log_metrics_and_service_manager_agree_about_a_peer() {
     {
         ends.iter().for_each(|end| cut(&lab, *end));
         expect(Some(trouble), KNOWN);
-        ends.iter().for_each(|end| mend(&lab, *end));
+        ends.iter().for_each(|end| restore(&lab, *end));
         expect(None, BACK);
     }
 }

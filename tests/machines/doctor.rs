@@ -273,7 +273,7 @@ fn machine_without_an_alertmanager_is_missed_by_nobody() {
 }
 
 #[test]
-fn cause_on_the_way_is_named() {
+fn cause_on_the_path_is_named() {
     let lab = Lab::new(3);
     let identities = Identity::all(3, Family::V4, &[Family::V4]);
     let (mut tunnels, _alertmanagers) = healthy(&lab, &identities);

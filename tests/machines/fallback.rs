@@ -121,7 +121,7 @@ fn repaired_file_takes_effect_by_itself() {
 
 /// The copy still has its key.
 #[test]
-fn machine_that_a_faulty_file_no_longer_has_stays_out() {
+fn machine_that_an_invalid_file_no_longer_has_stays_out() {
     let lab = Lab::new(3);
     let identities = Identity::all(3, Family::V4, &[Family::V4]);
     let _others: Vec<_> = (2..=3)

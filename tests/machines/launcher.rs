@@ -53,7 +53,7 @@ fn is_alertmanager(process: &Process) -> bool {
 #[derive(Debug, Default)]
 struct Case {
     given: Vec<String>,
-    kept: Vec<String>,
+    passed_on: Vec<String>,
 }
 
 impl Case {
@@ -79,18 +79,18 @@ impl Case {
         random.shuffle(&mut flags);
         flags.truncate(random.usize(..=flags.len()));
         let mut case = Self::default();
-        for (number, (name, value, is_kept)) in flags.into_iter().enumerate() {
+        for (number, (name, value, is_passed_on)) in flags.into_iter().enumerate() {
             let is_joined = random.bool();
             let words = if is_joined {
                 vec![format!("{name}={value}")]
             } else {
                 vec![name.into(), value.into()]
             };
-            case.kept.extend(words.iter().filter(|_| is_kept).cloned());
+            case.passed_on.extend(words.iter().filter(|_| is_passed_on).cloned());
             case.given.extend(words);
             // A file cannot hold an empty argument. It may hold an earlier file.
             let from = random.usize(..case.given.len());
-            if !is_kept && random.bool() && !case.given[from..].contains(&String::new()) {
+            if !is_passed_on && random.bool() && !case.given[from..].contains(&String::new()) {
                 let newline =
                     random.choice(["\n", "\r\n", "\n\n# --cluster.peer\n"]).expect("a value");
                 let file = scratch.path().join(format!("flags {number}"));
@@ -117,15 +117,17 @@ fn rewriting_replaces_the_address_flags_adds_unset_timers_and_keeps_all_others()
     for seed in 0..300 {
         let case = Case::generate(seed, &scratch);
         let is_given = |timer: &str| {
-            case.kept.iter().any(|word| word.split('=').next() == timer.split('=').next())
+            case.passed_on.iter().any(|word| word.split('=').next() == timer.split('=').next())
         };
         let added = TIMERS.into_iter().filter(|timer| !is_given(timer)).chain(OVERLAY);
-        let expected: Vec<_> = case.kept.iter().cloned().chain(added.map(String::from)).collect();
+        let expected: Vec<_> =
+            case.passed_on.iter().cloned().chain(added.map(String::from)).collect();
         let text = expected.join("\n") + "\n";
         assert_eq!(print(&[], &case.given), text, "seed {seed}: {case:?}");
         if seed < 30 {
             assert_eq!(print(&[], &expected), text, "seed {seed}: not idempotent");
-            let without = [&case.kept[..], &OVERLAY.map(String::from)].concat().join("\n") + "\n";
+            let without =
+                [&case.passed_on[..], &OVERLAY.map(String::from)].concat().join("\n") + "\n";
             assert_eq!(print(&["--no-timers"], &case.given), without, "seed {seed}");
             let line = print(&["--dry-run"], &case.given);
             assert_eq!(lab.machine(1).run("sh", &["-c", &line]), text, "seed {seed}: {line}");

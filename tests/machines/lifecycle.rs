@@ -198,11 +198,11 @@ fn start_by_hand_names_the_service_that_owns_its_directory() {
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let files = Tunnel::write_files(&identities[0], &shared_file("", &identities));
     let config = files.path().join("hushwire.toml").display().to_string();
-    for (owner, cure) in [("12345", "`systemctl start hushwire`"), ("0", "`chmod u+rwx /var/run")] {
+    for (owner, fix) in [("12345", "`systemctl start hushwire`"), ("0", "`chmod u+rwx /var/run")] {
         let directory = format!("install --directory --owner={owner} --mode=0 /run/wireguard");
         machine.run("sh", &["-c", &directory]);
         let ended = machine.attempt(HUSHWIRE, &["up", "--config", &config]);
         let error = String::from_utf8_lossy(&ended.stderr);
-        assert!(ended.status.code() == Some(1) && error.contains(cure), "{error}");
+        assert!(ended.status.code() == Some(1) && error.contains(fix), "{error}");
     }
 }

@@ -34,7 +34,7 @@
 //! - [`rulesets`]: rules of all firewalls are flushed, saved and loaded
 //! - [`closed`]: no gossip leaves in clear while hushwire does not run
 //! - [`unlisted`]: nor for members that the file here does not have
-//! - [`rights`]: capabilities and file access of each process; [`older`]: older kernels
+//! - [`privileges`]: capabilities and file access of each process; [`older`]: older kernels
 //! - [`tcp`]: UDP is dropped, and TCP connections carry the gossip; [`proxy`]: through an HTTP proxy
 //! - [`vpn`]: another VPN has routes and policies for overlay addresses
 //! - [`uplinks`]: the default route moves to another uplink
@@ -78,11 +78,11 @@ mod older;
 mod outage;
 mod pair;
 mod past;
+mod privileges;
 mod proxy;
 mod questions;
 mod recovery;
 mod reload;
-mod rights;
 mod rolling;
 mod rulesets;
 mod service;

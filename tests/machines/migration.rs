@@ -75,14 +75,14 @@ fn each_alert_is_notified_once_in_a_move_from_a_cluster_with_tls() {
 #[test]
 fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
     let lab = Lab::new(2);
-    let old_way = [(1, 2), (2, 1)].map(|(own, peer)| old_way(lab.machine(own), peer));
+    let forwarders = [(1, 2), (2, 1)].map(|(own, peer)| forwarders(lab.machine(own), peer));
     let flags = [
         "listen-address=127.0.0.1:9094",
         "advertise-address=127.0.0.1:8084",
         "peer=127.0.0.1:8084",
     ];
     let flags = flags.map(|flag| format!("--cluster.{flag}"));
-    move_cluster(&lab, &[flags.to_vec(), flags.to_vec()], &STEPS, old_way);
+    move_cluster(&lab, &[flags.to_vec(), flags.to_vec()], &STEPS, forwarders);
 }
 
 /// Creates a certificate for the gossip of two machines, and returns the flag that uses it.
@@ -98,7 +98,7 @@ pub(crate) fn tls_flag(scratch: &Scratch) -> String {
 }
 
 /// Starts HAProxy and socat on a machine, which is connected to machine `peer`.
-fn old_way(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
+fn forwarders(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
     let scratch = Scratch::new("haproxy");
     let file = scratch.path().join("haproxy.cfg");
     let text = HAPROXY.replace("PEER", &format!("192.0.2.{peer}"));
@@ -118,7 +118,7 @@ fn old_way(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
 }
 
 /// Starts Alertmanagers with their old flags, and restarts one after the other through the launcher for each step.
-fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], old_way: impl Sized) {
+fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], forwarders: impl Sized) {
     Alerts::watch(lab, 2, |alerts| {
         let start =
             |number| Alertmanager::start_with(lab.machine(number), CONFIGURATION, &old[number - 1]);
@@ -144,7 +144,7 @@ fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], old_way: i
             alertmanager.wait_for_members(&members(2, Family::V4), seconds(10));
             assert_eq!(tunnel.status().drops["member_outside_overlay"], 0, "gossip was dropped");
         }
-        drop(old_way);
+        drop(forwarders);
         alerts.assert_notified_once();
     });
 }

@@ -49,10 +49,10 @@ fn interface_is_made_when_its_namespace_appears() {
     let mut first = Tunnel::start(machine, &identities[0], &shared_file(HEAD, &identities));
     let mut second = Tunnel::start(lab.machine(2), &identities[1], &shared_file("", &identities));
     second.wait_until_attached();
-    let waits_for = |cure: &str| {
-        wait_for(cure, seconds(5), || {
+    let waits_for = |fix: &str| {
+        wait_for(fix, seconds(5), || {
             let detail = first.try_status()?.interface.detail;
-            (detail.contains("/run/netns/am: ") && detail.contains(cure)).then_some(())
+            (detail.contains("/run/netns/am: ") && detail.contains(fix)).then_some(())
         });
     };
     waits_for("make it with `ip netns add`");

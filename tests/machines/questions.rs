@@ -63,8 +63,8 @@ fn three_machines_with_a_dead_link_show_the_same_cluster() {
         let machines = cluster.machines.iter();
         machines.map(|it| (it.public_key.clone(), it.through.clone())).collect::<Vec<_>>()
     };
-    let row = |machine: usize, way: Option<usize>| {
-        (keys[machine].clone(), way.map(|machine| keys[machine].clone()))
+    let row = |machine: usize, relay: Option<usize>| {
+        (keys[machine].clone(), relay.map(|machine| keys[machine].clone()))
     };
     assert_eq!(through(&shown[0]), [row(0, None), row(1, Some(2)), row(2, None)]);
     assert_eq!(through(&shown[1]), [row(0, Some(2)), row(1, None), row(2, None)]);

@@ -187,7 +187,7 @@ fn joins_over_a_late_tunnel(family: Family) {
             std::thread::sleep(seconds(pause));
             tunnel.restart();
             tunnel.wait_until_attached();
-            let time = gossips_both_ways(&alertmanagers);
+            let time = gossips_in_both_directions(&alertmanagers);
             met(Instant::now());
             println!("{family:?}: machine{number} back after {pause} s: gossip in {time:.0?}");
         }
@@ -196,7 +196,7 @@ fn joins_over_a_late_tunnel(family: Family) {
 
 /// Returns how long a new silence of each member takes to reach the other.
 #[track_caller]
-fn gossips_both_ways(alertmanagers: &[Alertmanager<'_>]) -> Duration {
+fn gossips_in_both_directions(alertmanagers: &[Alertmanager<'_>]) -> Duration {
     let [alpha, beta] = alertmanagers else { unreachable!() };
     let start = Instant::now();
     let (from_alpha, from_beta) = (alpha.silence("from alpha"), beta.silence("from beta"));

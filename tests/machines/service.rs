@@ -65,7 +65,7 @@ impl<'lab> Setup<'lab> {
     }
 
     #[track_caller]
-    fn names_kept(&self) -> Vec<(&str, usize)> {
+    fn stored_names(&self) -> Vec<(&str, usize)> {
         self.manager.store.iter().map(|(name, fds)| (name.as_str(), fds.len())).collect()
     }
 
@@ -115,7 +115,7 @@ impl<'lab> Setup<'lab> {
     }
 }
 
-const ALL_KEPT: [(&str, usize); 4] = [("endpoints", 1), ("tun", 1), ("udp4", 1), ("udp6", 1)];
+const ALL_STORED: [(&str, usize); 4] = [("endpoints", 1), ("tun", 1), ("udp4", 1), ("udp6", 1)];
 
 #[test]
 fn restart_keeps_the_interface_and_its_queue() {
@@ -123,7 +123,7 @@ fn restart_keeps_the_interface_and_its_queue() {
     let mut setup = Setup::new(&lab);
     let mut process = setup.start();
     setup.ping();
-    assert_eq!(setup.names_kept(), ALL_KEPT);
+    assert_eq!(setup.stored_names(), ALL_STORED);
     let (index, machine) = (setup.index(), setup.machine());
 
     let pings = |from, to| Pings::start(from, &overlay(to, Family::V4), millis(10));
@@ -135,7 +135,7 @@ fn restart_keeps_the_interface_and_its_queue() {
     setup.manager.wait_for("STOPPING=1", seconds(1));
     let mut process = setup.start();
     let more = watch.busy().as_millis() as usize / 10;
-    assert_eq!((setup.index(), setup.names_kept()), (index.clone(), ALL_KEPT.to_vec()));
+    assert_eq!((setup.index(), setup.stored_names()), (index.clone(), ALL_STORED.to_vec()));
     let (outward, inward) = (outward.lost(200), inward.lost(200));
     println!(
         "a ping every 10 ms across a restart: {outward} lost from the machine that restarts, \
@@ -210,7 +210,7 @@ fn service_manager_gets_peers_and_reloads() {
     assert!(is_now, "{at} is not now");
     setup.manager.wait_for("READY=1", seconds(5));
     setup.manager.wait_for("STATUS=hush0: 1 of 2 peers up", seconds(5));
-    assert_eq!(setup.names_kept(), ALL_KEPT);
+    assert_eq!(setup.stored_names(), ALL_STORED);
     let copy = |name: &str| setup.manager.store[name][0].try_clone().unwrap();
     let ports =
         ["udp4", "udp6"].map(|name| UdpSocket::from(copy(name)).local_addr().unwrap().port());
@@ -267,7 +267,7 @@ fn every_reload_ends_and_a_refused_one_changes_nothing() {
 
 /// The file may have changed while the service was stopped.
 #[test]
-fn kept_descriptors_are_replaced_after_a_change_of_the_file() {
+fn stored_descriptors_are_replaced_after_a_change_of_the_file() {
     let lab = Lab::new(2);
     let mut setup = Setup::new(&lab);
     let mut process = setup.start();
@@ -275,7 +275,7 @@ fn kept_descriptors_are_replaced_after_a_change_of_the_file() {
     setup.write("[interface]\nname = \"hush1\"\nlisten_port = 51821", &setup.identities);
     let _process = setup.start();
     setup.manager.receive_for(millis(100));
-    assert_eq!(setup.names_kept(), ALL_KEPT);
+    assert_eq!(setup.stored_names(), ALL_STORED);
     let machine = setup.machine();
     assert!(machine.has_interface("hush1") && !machine.has_interface("hush0"));
     let sockets = machine.run("ss", &["-uln"]);

@@ -38,7 +38,7 @@ fn pass_udp(machine: &Machine) {
 
 /// Waits until a machine says that its datagrams to machine2 take these ways.
 #[track_caller]
-fn wait_for_way(tunnel: &Tunnel<'_>, peer: &str, to: bool, from: bool) {
+fn wait_for_transport(tunnel: &Tunnel<'_>, peer: &str, to: bool, from: bool) {
     wait_for(&format!("TCP to {peer}: {to}, from it: {from}"), seconds(30), || {
         let peer = tunnel.peer(peer);
         (peer.up && peer.tcp == Tcp { to, from }).then_some(())
@@ -57,14 +57,14 @@ fn cluster_lives_where_only_tcp_passes() {
         let time = alertmanager.wait_for_members(&all, seconds(30));
         println!("all members after {time:.1?}");
     }
-    wait_for_way(&tunnels[0], "machine2", true, true);
+    wait_for_transport(&tunnels[0], "machine2", true, true);
     let text = tunnels[0].hushwire("status", &[]).stdout;
     let text = String::from_utf8_lossy(&text);
     assert!(text.contains("transport   TCP, because no UDP passes\n"), "{text}");
 
     let text = tunnels[0].said("doctor");
-    let cure = "open UDP port 51820 there and UDP port 51820 here, also in the firewalls between";
-    assert!(text.contains(cure), "{text}");
+    let fix = "open UDP port 51820 there and UDP port 51820 here, also in the firewalls between";
+    assert!(text.contains(fix), "{text}");
 
     let large = "in clear ".repeat(40_000 / 9);
     let silence = alertmanagers[0].silence(&large);
@@ -79,7 +79,7 @@ fn cluster_lives_where_only_tcp_passes() {
         tunnels[at].wait_until_attached();
         for peer in ["machine1", "machine2", "machine3"] {
             if peer != format!("machine{}", at + 1) {
-                wait_for_way(&tunnels[at], peer, true, true);
+                wait_for_transport(&tunnels[at], peer, true, true);
             }
         }
     }
@@ -99,18 +99,18 @@ fn udp_dies_and_comes_back_and_no_member_is_lost() {
     for alertmanager in &alertmanagers {
         alertmanager.wait_until_ready(&members(2, Family::V4));
     }
-    wait_for_way(&tunnels[0], "machine2", false, false);
+    wait_for_transport(&tunnels[0], "machine2", false, false);
     for (to, from) in [(true, false), (false, true), (true, true)] {
         let dropping = [(to, lab.machine(2)), (from, lab.machine(1))];
         let dropping = dropping.into_iter().filter(|(is_dropping, _)| *is_dropping);
         let dropping: Vec<_> = dropping.map(|(_, machine)| machine).collect();
         dropping.iter().for_each(|machine| drop_udp(machine));
-        wait_for_way(&tunnels[0], "machine2", to, from);
+        wait_for_transport(&tunnels[0], "machine2", to, from);
         std::thread::sleep(seconds(10));
         let silence = alertmanagers[0].silence("while UDP is dead");
         alertmanagers[1].wait_for_silence(&silence, seconds(20));
         dropping.iter().for_each(|machine| pass_udp(machine));
-        wait_for_way(&tunnels[0], "machine2", false, false);
+        wait_for_transport(&tunnels[0], "machine2", false, false);
     }
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
 }
@@ -124,7 +124,7 @@ fn udp_carries_packets_after_wg_has_set_an_endpoint() {
     identities[0].extra = format!("endpoint = \"{}:51820\"", underlay(1, Family::V4));
     let tunnels = Tunnel::start_all(&lab, &identities);
     (1..=2).for_each(|number| drop_udp(lab.machine(number)));
-    wait_for_way(&tunnels[0], "machine2", true, true);
+    wait_for_transport(&tunnels[0], "machine2", true, true);
     let peer = identities[1].public_key().to_string();
     lab.machine(1).run("wg", &["set", "hush0", "peer", &peer, "endpoint", "192.0.2.2:51821"]);
     (1..=2).for_each(|number| pass_udp(lab.machine(number)));
@@ -135,7 +135,7 @@ fn udp_carries_packets_after_wg_has_set_an_endpoint() {
 fn doctor_names_the_tcp_port_that_could_replace_udp() {
     let lab = Lab::new(2);
     let tunnels = Tunnel::start_all(&lab, &identities(2));
-    wait_for_way(&tunnels[0], "machine2", false, false);
+    wait_for_transport(&tunnels[0], "machine2", false, false);
     let cut =
         "table inet cut { chain in { type filter hook input priority 0; iifname eth0 drop; }; }";
     lab.machine(2).run("nft", &[cut]);
@@ -194,7 +194,7 @@ fn connections_of_strangers_are_closed_and_limited() {
     let lab = Lab::new(3);
     let mut tunnels = Tunnel::start_all(&lab, &identities(2));
     (1..=2).for_each(|number| drop_udp(lab.machine(number)));
-    wait_for_way(&tunnels[0], "machine2", true, true);
+    wait_for_transport(&tunnels[0], "machine2", true, true);
 
     let port: SocketAddr = "192.0.2.1:443".parse().expect("an address");
     let connect = || lab.machine(3).connect(port, seconds(20)).expect("a connection");
@@ -213,7 +213,7 @@ fn connections_of_strangers_are_closed_and_limited() {
     tunnels[1].kill();
     tunnels[1].restart();
     tunnels[1].wait_until_attached();
-    wait_for_way(&tunnels[0], "machine2", true, true);
+    wait_for_transport(&tunnels[0], "machine2", true, true);
     wait_for("the connections of strangers to end", seconds(30), || {
         strangers.retain(is_open);
         strangers.is_empty().then_some(())

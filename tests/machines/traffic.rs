@@ -25,17 +25,17 @@ pub(crate) struct End<'a> {
 #[derive(Clone, Copy)]
 struct Stream {
     bytes: usize,
-    most: usize,
+    max_write_len: usize,
 }
 
 /// Concurrent streams, each in both directions. Their lengths are not multiples of a segment, so that FIN arrives in
 /// the middle of one.
 const STREAMS: [Stream; 5] = [
-    Stream { bytes: 400_009, most: 65_536 },
-    Stream { bytes: 150_001, most: 3000 },
-    Stream { bytes: 60_013, most: 200 },
-    Stream { bytes: 701, most: 1 },
-    Stream { bytes: 17, most: 17 },
+    Stream { bytes: 400_009, max_write_len: 65_536 },
+    Stream { bytes: 150_001, max_write_len: 3000 },
+    Stream { bytes: 60_013, max_write_len: 200 },
+    Stream { bytes: 701, max_write_len: 1 },
+    Stream { bytes: 17, max_write_len: 17 },
 ];
 
 /// The receiver's port for datagrams without a checksum.
@@ -72,8 +72,8 @@ fn streams(one: End<'_>, other: End<'_>, random: &mut Rng) {
             scope.spawn(move || {
                 let [there, back] = &contents;
                 std::thread::scope(|scope| {
-                    scope.spawn(|| write(&near, there, stream.most, seed));
-                    scope.spawn(|| write(&far, back, stream.most, seed));
+                    scope.spawn(|| write(&near, there, stream.max_write_len, seed));
+                    scope.spawn(|| write(&far, back, stream.max_write_len, seed));
                     scope.spawn(|| read(&far, there));
                     scope.spawn(|| read(&near, back));
                 });
@@ -82,13 +82,13 @@ fn streams(one: End<'_>, other: End<'_>, random: &mut Rng) {
     });
 }
 
-fn write(mut stream: &TcpStream, content: &[u8], most: usize, seed: u64) {
+fn write(mut stream: &TcpStream, content: &[u8], max_write_len: usize, seed: u64) {
     // Send small writes as small packets.
-    stream.set_nodelay(most < 1000).expect("an option of TCP");
+    stream.set_nodelay(max_write_len < 1000).expect("an option of TCP");
     let mut random = Rng::with_seed(seed);
     let mut rest = content;
     while !rest.is_empty() {
-        let (now, later) = rest.split_at(random.usize(1..=most).min(rest.len()));
+        let (now, later) = rest.split_at(random.usize(1..=max_write_len).min(rest.len()));
         stream.write_all(now).expect("cannot write");
         rest = later;
     }

@@ -51,8 +51,8 @@ fn overlay_addresses_come_before_the_routes_of_any_vpn() {
         }
         // All other addresses are left to the VPN.
         for address in ["10.99.0.3", "10.5.5.5", "fd99::3"] {
-            let way = machine.ip(&format!("-o route get {address}"));
-            assert!(way.contains("dev vpn0"), "{name}: {way}");
+            let route = machine.ip(&format!("-o route get {address}"));
+            assert!(route.contains("dev vpn0"), "{name}: {route}");
         }
         for_both(machine, down);
     }
@@ -120,8 +120,8 @@ fn overlay_comes_first_in_another_namespace_too() {
     let file = shared_file("[interface]\nnetns = \"/run/netns/am\"", &identities);
     let mut tunnel = Tunnel::start(machine, &identities[0], &file);
     tunnel.wait_until_attached();
-    let way = machine.ip("-n am -o route get 10.99.0.2");
-    assert!(way.contains("dev hush0"), "{way}");
+    let route = machine.ip("-n am -o route get 10.99.0.2");
+    assert!(route.contains("dev hush0"), "{route}");
     tunnel.terminate();
     assert_eq!(machine.ip("-n am rule"), before);
 }

@@ -15,7 +15,7 @@ pub(crate) fn connect(wg1: &Device<'_>, wg2: &Device<'_>, local: &str) {
 }
 
 /// Overlay addresses, with true for those that the left machine pings.
-const WAYS: [(bool, &str); 4] =
+const DIRECTIONS: [(bool, &str); 4] =
     [(true, "10.99.0.2"), (true, "fd00:99::2"), (false, "10.99.0.1"), (false, "fd00:99::1")];
 
 /// Echo requests of a flood.
@@ -36,7 +36,7 @@ fn flood_of_pings_loses_none() {
     let [wg1, wg2] = topology.devices();
     for underlay in ["127.0.0.1", "[::1]"] {
         connect(&wg1, &wg2, underlay);
-        for (from_left, to) in WAYS {
+        for (from_left, to) in DIRECTIONS {
             let from = if from_left { &topology.left } else { &topology.right };
             ping(from, to);
             // Two packets that fit into the tunnel, and one that must be fragmented.

@@ -142,8 +142,8 @@ fn group_has_at_most_64_packets_and_65535_bytes() {
         }
         for (more, expected) in [(0, vec![48]), (1, vec![47, 1])] {
             let mut inner = Inner::tcp(v6, 0);
-            let most = 65_535 - inner.headers();
-            inner.payload.resize(most, 7);
+            let max_len = 65_535 - inner.headers();
+            inner.payload.resize(max_len, 7);
             let mut packets = inner.cut(1380);
             let last = packets.pop().unwrap();
             inner.sequence = inner.sequence.wrapping_add(packets.len() as u32 * 1380);

@@ -50,23 +50,24 @@ impl Manager {
     pub(crate) fn start(&mut self, machine: &Machine, config: &str) -> Process {
         // Read the last messages of an earlier process.
         while self.receive_one(millis(1)) {}
-        let kept = self.store.iter().flat_map(|(name, fds)| fds.iter().map(move |fd| (name, fd)));
-        let mut kept: Vec<_> = kept.map(|(name, fd)| (name.as_str(), fd)).collect();
+        let stored = self.store.iter().flat_map(|(name, fds)| fds.iter().map(move |fd| (name, fd)));
+        let mut stored: Vec<_> = stored.map(|(name, fd)| (name.as_str(), fd)).collect();
         let is_file = |fd: &OwnedFd| {
             let file = File::from(fd.try_clone().expect("a copy"));
             file.metadata().is_ok_and(|found| found.is_file())
         };
         // The shell opens the file as the last descriptor.
-        kept.sort_by_key(|(_, fd)| is_file(fd));
-        let files = kept.iter().filter(|(_, fd)| is_file(fd)).count();
-        assert!(files == 0 || (files, kept.len()) == (1, 4), "the shell cannot pass {kept:?}");
-        let file = kept.get(3).map(|(_, fd)| fd.as_raw_fd());
+        stored.sort_by_key(|(_, fd)| is_file(fd));
+        let files = stored.iter().filter(|(_, fd)| is_file(fd)).count();
+        assert!(files == 0 || (files, stored.len()) == (1, 4), "the shell cannot pass {stored:?}");
+        let file = stored.get(3).map(|(_, fd)| fd.as_raw_fd());
         let file = file.map(|number| format!("/proc/{}/fd/{number}", std::process::id()));
-        let mut streams = kept.iter().take(3).map(|(_, fd)| fd.try_clone().expect("a copy").into());
+        let mut streams =
+            stored.iter().take(3).map(|(_, fd)| fd.try_clone().expect("a copy").into());
         let mut stream = || streams.next().unwrap_or_else(Stdio::null);
-        let names: Vec<_> = kept.iter().map(|(name, _)| *name).collect();
+        let names: Vec<_> = stored.iter().map(|(name, _)| *name).collect();
         let mut command = machine.command("sh");
-        let (count, log) = (kept.len().to_string(), self.directory.path().join("log"));
+        let (count, log) = (stored.len().to_string(), self.directory.path().join("log"));
         command.args(["-c", START, HUSHWIRE, config, &count, &names.join(":")]).arg(&log);
         command.arg(file.as_deref().unwrap_or("/dev/null"));
         command.env("NOTIFY_SOCKET", self.directory.path().join("notify"));

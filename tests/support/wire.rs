@@ -251,7 +251,7 @@ impl Wire {
     }
 
     /// Sends a packet in each direction. Returns true if both arrived exactly once.
-    pub fn both_ways(&mut self) -> bool {
+    pub fn both_directions(&mut self) -> bool {
         let (there, back) = (
             udp(&self.a.overlay, &self.b.overlay, b"there"),
             udp(&self.b.overlay, &self.a.overlay, b"back"),

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 
-use hushwire::overlay::{Overlay, Place, Reconciler, State};
+use hushwire::overlay::{NetnsTarget, Overlay, Reconciler, State};
 use hushwire::sys::fd_passing;
 use hushwire::sys::udp::{Paths, Udp};
 
@@ -31,7 +31,7 @@ fn removed_overlays_leave_no_descriptor() {
         };
         let before = open_descriptors();
         for _ in 0..50 {
-            let mut reconciler = Reconciler::new(overlay.clone(), Place::Own, None);
+            let mut reconciler = Reconciler::new(overlay.clone(), NetnsTarget::Own, None);
             assert!(matches!(reconciler.apply(), State::Up));
             reconciler.remove();
             let _udp = Udp::bind(0, 0).unwrap();

@@ -236,17 +236,17 @@ fn adopted_sockets_keep_port_and_queue() {
         let before = Udp::bind(0, 0).unwrap();
         let port = before.port();
         peer("192.0.2.2:0").send_to(b"waits", ("192.0.2.1", port)).unwrap();
-        let kept = copies(&before);
+        let stored = copies(&before);
         drop(before);
         assert!(Udp::bind(port, 0).is_err(), "the descriptors must keep the port");
-        let udp = Udp::adopt(kept, port, 7).unwrap();
+        let udp = Udp::adopt(stored, port, 7).unwrap();
         assert_eq!(receive(&udp, Family::V4).1, b"waits");
         assert_eq!(udp.port(), port);
 
         // A missing socket of the other family is opened.
-        let kept = copies(&udp).pop().unwrap();
+        let stored = copies(&udp).pop().unwrap();
         drop(udp);
-        let udp = Udp::adopt(vec![kept], port, 0).unwrap();
+        let udp = Udp::adopt(vec![stored], port, 0).unwrap();
         assert!(udp.fd(Family::V4).is_some() && udp.fd(Family::V6).is_some());
         let mut twice = copies(&udp);
         twice.push(twice[0].try_clone().unwrap());
@@ -257,14 +257,14 @@ fn adopted_sockets_keep_port_and_queue() {
 }
 
 #[test]
-fn bind_error_names_the_cure() {
+fn bind_error_names_the_fix() {
     in_namespace(|| {
         let taken = Udp::bind(51820, 0).unwrap();
         let error = Udp::bind(51820, 0).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let error = error.to_string();
-        let cure = "(`ss -ulpn 'sport = :51820'` shows it), or change the port in this machine's endpoint on all machines";
-        assert!(error.contains("UDP port 51820 on IPv4") && error.contains(cure), "{error}");
+        let fix = "(`ss -ulpn 'sport = :51820'` shows it), or change the port in this machine's endpoint on all machines";
+        assert!(error.contains("UDP port 51820 on IPv4") && error.contains(fix), "{error}");
         drop(taken);
         drop_capabilities();
         let error = Udp::bind(53, 0).unwrap_err();

@@ -28,8 +28,8 @@ fn loss_of_20_percent_causes_no_gap_of_3_s() {
     // An hour has 30 rekeys. Each takes one initiation, or two if both ends begin, and more if an initiation or its
     // response is lost.
     println!("{worst_hour} initiations in the worst hour; {:?}", net.drops());
-    let most = 2.0 * 30.0 / (1.0 - LOSS).powi(2) * 1.25;
-    assert!((worst_hour as f64) < most, "{worst_hour} of {most}: {}", net.report());
+    let limit = 2.0 * 30.0 / (1.0 - LOSS).powi(2) * 1.25;
+    assert!((worst_hour as f64) < limit, "{worst_hour} of {limit}: {}", net.report());
     // Only duplicates are dropped.
     let expected = ["replayed", "replayed_handshake", "under_load", "unknown_index"];
     let other: Vec<_> = net.drops().into_iter().filter(|(r, _)| !expected.contains(r)).collect();

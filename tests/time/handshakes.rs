@@ -48,7 +48,7 @@ fn simultaneous_initiations_converge_and_lose_no_packet() {
 #[test]
 fn lost_handshake_message_delays_packets_by_a_second() {
     // The confirmation is an empty packet, and any later packet of the initiator replaces it.
-    for (a, lost, sender, most) in [
+    for (a, lost, sender, limit) in [
         (true, "initiation", true, 1100),
         (false, "response", true, 1100),
         (true, "keepalive", true, 100),
@@ -62,7 +62,7 @@ fn lost_handshake_message_delays_packets_by_a_second() {
         net.send(sender);
         let flow = usize::from(!sender);
         let took = net.run_until(seconds(10), |net| net.flows[flow].delivered == 1);
-        assert!(took.is_some_and(|took| took < millis(most)), "{lost}: {took:?} {}", net.report());
+        assert!(took.is_some_and(|took| took < millis(limit)), "{lost}: {took:?} {}", net.report());
     }
 }
 

@@ -403,8 +403,8 @@ impl Net {
         };
         let mut arrives = Vec::new();
         for _ in 0..copies {
-            let (least, most) = self.path.delay;
-            let mut delay = Duration::from_micros(self.rng.u64(least * 1000..=most * 1000));
+            let (min, max) = self.path.delay;
+            let mut delay = Duration::from_micros(self.rng.u64(min * 1000..=max * 1000));
             if self.rng.f64() < self.path.held {
                 delay += millis(self.rng.u64(0..=500));
             }

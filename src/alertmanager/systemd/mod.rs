@@ -265,7 +265,7 @@ impl Service {
 }
 
 fn read_text(path: &Path) -> Option<String> {
-    let bytes = file::read(Some(path).filter(|path| path.is_file())?, file::MOST).ok()?;
+    let bytes = file::read(Some(path).filter(|path| path.is_file())?, file::MAX_LEN).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 

@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use super::{Environment, Failure, read_or_kept, remark};
+use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::{debian, edit};
 use crate::cli::AlertmanagerFlags;
@@ -19,7 +19,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     let read = |text: &str| config::parse(text, path, &environment.config);
-    let (config, _) = read_or_kept(path, environment, read)?;
+    let (config, _) = read_or_last_known_good(path, environment, read)?;
     let (mut flags, remarks) = cluster_flags(&config);
     for text in remarks {
         remark(text);

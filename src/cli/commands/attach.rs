@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::{Environment, Failure, enable_command, read_or_kept, remark, running_with};
+use super::{Environment, Failure, enable_command, read_or_last_known_good, remark, running_with};
 use crate::alertmanager::attach::{self, Applied, Restart};
 use crate::alertmanager::debian;
 use crate::alertmanager::systemd::record::{self, Mode};
@@ -19,8 +19,9 @@ pub(super) fn attach(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let (service, path) = (load(&arguments.unit)?, arguments.file.path());
-    let (config, additions) =
-        read_or_kept(path, environment, |text| config::parse_with_additions(text, path))?;
+    let (config, additions) = read_or_last_known_good(path, environment, |text| {
+        config::parse_with_additions(text, path)
+    })?;
     let outside = attach::members_outside(&service, &config);
     if !arguments.force && arguments.migrate.is_none() && !outside.is_empty() {
         return Err(Failure::failed(format_args!(

@@ -19,7 +19,7 @@ use crate::doctor::drift::Drift;
 use crate::doctor::{conflicts, missing_forwarding};
 use crate::health::status::Status;
 use crate::overlay;
-use crate::process::{Kept, Removed, rights_elsewhere};
+use crate::process::{LastKnownGood, Removed, netns_capabilities};
 use crate::sys::file;
 use crate::text::wrap;
 
@@ -38,11 +38,12 @@ pub(super) fn run(
         let loaded = parse(&text, arguments.path(), environment)?;
         Ok((loaded, config::parse_with_additions(&text, arguments.path())?))
     });
-    let kept = Kept::of(arguments.path(), environment.state_directory.as_deref());
-    if loaded.is_err() && kept.read().is_some() {
+    let last_known_good =
+        LastKnownGood::of(arguments.path(), environment.state_directory.as_deref());
+    if loaded.is_err() && last_known_good.read().is_some() {
         remark(format_args!(
             "hushwire: with these errors, a start uses the last configuration that worked, {}",
-            kept.path().display()
+            last_known_good.path().display()
         ));
     }
     let ((config, keys), (for_all, additions)) = loaded?;
@@ -70,9 +71,9 @@ pub(super) fn run(
     text += &summary(&config, &keys, &strict);
     let drift = running.and_then(|it| Drift::detect(&it, environment.state_directory.as_deref()));
     text.extend(drift.map(|it| row("not loaded", it.warning())));
-    let removed = Removed::listed(&kept);
+    let removed = Removed::listed(&last_known_good);
     if !removed.is_empty() {
-        let path = Removed::path_beside(&kept);
+        let path = Removed::path_beside(&last_known_good);
         text += &row("closed", format_args!("{}, see {}", list(&removed), path.display()));
     }
     Ok(out.write_all(text.as_bytes())?)
@@ -148,7 +149,7 @@ fn missing_privilege(config: &Config, place: &Path, running: Option<&Status>) ->
         Some(status) => status.parent.as_ref().map(|parent| parent.capabilities.clone()),
         None => Unit::find(place).and_then(|unit| unit.capabilities()),
     };
-    rights_elsewhere(config, &given?).err().map(|error| error.to_string())
+    netns_capabilities(config, &given?).err().map(|error| error.to_string())
 }
 
 /// Returns the path at which the service will read a configuration: for one from standard input, the default path.

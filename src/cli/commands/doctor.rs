@@ -8,7 +8,7 @@ use crate::cli;
 use crate::config::{self, Keys};
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
 use crate::doctor::{Facts, Finding, Outcome, Pod, conflicts, drift, run_checks};
-use crate::process::Kept;
+use crate::process::LastKnownGood;
 use crate::text::wrap;
 
 pub(super) fn run(
@@ -59,7 +59,7 @@ fn collect(
     let running = status.as_ref().ok().and_then(|status| status.configuration.as_ref());
     let path = running.map_or(arguments.running.file.path(), |running| &running.path);
     let state_directory = environment.state_directory.as_deref();
-    let last_good = Kept::of(path, state_directory);
+    let last_good = LastKnownGood::of(path, state_directory);
     let parse = |text: String| config::parse(&text, path, &environment.config).ok();
     let (file, errors) = match check::load(path, environment) {
         Ok(loaded) => (Some(loaded), None),

@@ -8,7 +8,7 @@ use crate::alertmanager::flags::Flags;
 use crate::alertmanager::launcher::{Launcher, shell_line};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::additions::Exec;
-use crate::process::Kept;
+use crate::process::LastKnownGood;
 use crate::sys::file;
 
 pub(super) fn run(
@@ -23,7 +23,8 @@ pub(super) fn run(
         None => vec![environment.state_directory.as_deref(), None],
         given => vec![given],
     };
-    let published = |directory| Membership::path_beside(Kept::of(config, directory).path());
+    let published =
+        |directory| Membership::path_beside(LastKnownGood::of(config, directory).path());
     let launcher = Launcher {
         program: program.clone(),
         flags: Flags::parse(flags),

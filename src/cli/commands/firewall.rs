@@ -8,17 +8,17 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{Environment, Failure, read_or_kept, remark};
+use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::strict;
 use crate::cli;
 use crate::config::{self, values};
 use crate::container::engine;
 use crate::control::uapi;
 use crate::overlay::{self, Confined};
-use crate::process::{Kept, Removed, closed_without_hushwire, declared_for_all};
+use crate::process::{LastKnownGood, Removed, blocked_while_stopped, declared_for_all};
 
 /// How often to look for the table of a running hushwire, which installs it again if another program has deleted it.
-const REPAIR_LOOKS: u32 = 50;
+const REPAIR_POLLS: u32 = 50;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn run(
@@ -38,13 +38,13 @@ pub(super) fn run(
             if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
         return Ok(writeln!(out, "removed: {what}")?);
     }
-    let kept = Kept::of(path, environment.state_directory.as_deref());
-    let (config, additions) = read_or_kept(path, environment, read)
-        .inspect_err(|_| close_addresses_in_faulty_file(path, &kept))?;
+    let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
+    let (config, additions) = read_or_last_known_good(path, environment, read)
+        .inspect_err(|_| block_addresses_in_invalid_file(path, &last_known_good))?;
     let mut overlay = declared_for_all(&config);
-    overlay.closed = closed_without_hushwire(&config, &kept);
+    overlay.closed = blocked_while_stopped(&config, &last_known_good);
     let table = overlay::table_name(&overlay.interface);
-    if is_kept(&overlay.interface) {
+    if is_managed(&overlay.interface) {
         return Ok(writeln!(out, "kept by the running hushwire: table inet {table}")?);
     }
     // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
@@ -56,11 +56,11 @@ pub(super) fn run(
 }
 
 /// Returns true if a running hushwire keeps the table, which is more precise than one for all machines.
-fn is_kept(interface: &str) -> bool {
+fn is_managed(interface: &str) -> bool {
     if !is_running(interface) {
         return false;
     }
-    for _ in 0..REPAIR_LOOKS {
+    for _ in 0..REPAIR_POLLS {
         if matches!(overlay::has_firewall(interface), Ok(true)) {
             // A hushwire that has ended in the meantime leaves a deleted table to this command.
             return is_running(interface);
@@ -77,13 +77,15 @@ fn is_running(interface: &str) -> bool {
 
 /// Drops packets to every address that a file with errors names, and to those of removed machines, because Alertmanager
 /// may run without hushwire.
-fn close_addresses_in_faulty_file(path: &Path, kept: &Kept) {
+fn block_addresses_in_invalid_file(path: &Path, last_known_good: &LastKnownGood) {
     let text = config::read(path).unwrap_or_default();
     let text = config::plain(&text);
     let networks = text.split('"').filter_map(|word| values::allowed_ip(word.trim()).ok());
     // Leave networks out: with a wrong prefix length, the table would cut the machine off.
     let addresses = networks.filter(|network| network.prefix_len() == network.max_prefix_len());
-    if let Err(error) = overlay::close_addresses(addresses.chain(Removed::listed(kept)).collect()) {
+    if let Err(error) =
+        overlay::close_addresses(addresses.chain(Removed::listed(last_known_good)).collect())
+    {
         remark(format_args!("hushwire: {error}"));
     }
 }

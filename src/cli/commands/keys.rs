@@ -85,7 +85,7 @@ fn warn_if_others_may_read() {
 
 /// Reads a private key in base64, and returns its public key. Only white space and NUL may follow, as for `wg`.
 fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
-    let text = file::read_stream(input, file::MOST)
+    let text = file::read_stream(input, file::MAX_LEN)
         .map_err(|error| Failure::failed(format_args!("cannot read standard input: {error}")))?;
     let text = config::decode_key(text);
     let no_key = || Failure::failed("Key is not the correct length or format");

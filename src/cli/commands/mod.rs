@@ -35,7 +35,7 @@ use crate::config::{self, Errors};
 use crate::control::uapi::{self, ClientError, fetch_status};
 use crate::doctor::Pod;
 use crate::health::status::Status;
-use crate::process::{self, Kept, ServiceEnvironment};
+use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::text::wrap;
 
 pub use device::{DeviceEnvironment, run as run_device};
@@ -220,7 +220,7 @@ fn interface_name(running: &Running) -> Result<String, Failure> {
 /// Reads a configuration. If it has errors, reads the last one that worked.
 ///
 /// A new error in the file must not keep the firewall or Alertmanager from starting at boot.
-fn read_or_kept<T>(
+fn read_or_last_known_good<T>(
     path: &Path,
     environment: &Environment,
     read: impl Fn(&str) -> Result<T, Errors>,
@@ -229,12 +229,14 @@ fn read_or_kept<T>(
         Ok(config) => return Ok(config),
         Err(errors) => errors,
     };
-    let kept = Kept::of(path, environment.state_directory.as_deref());
-    let Some(Ok(config)) = kept.read().map(|text| read(&text)) else { return Err(errors) };
+    let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
+    let Some(Ok(config)) = last_known_good.read().map(|text| read(&text)) else {
+        return Err(errors);
+    };
     remark(format_args!("{errors}"));
     remark(format_args!(
         "hushwire: the last configuration that worked is used, {}",
-        kept.path().display()
+        last_known_good.path().display()
     ));
     Ok(config)
 }

@@ -3,7 +3,9 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::{Environment, Failure, alertmanager_flags, read_or_kept, remark, service_hooks};
+use super::{
+    Environment, Failure, alertmanager_flags, read_or_last_known_good, remark, service_hooks,
+};
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, systemctl};
 use crate::alertmanager::uninstall::{self, Plan};
@@ -132,7 +134,9 @@ fn start_containers() -> io::Result<()> {
 /// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
-    match read_or_kept(path, environment, |text| config::parse(text, path, &environment.config)) {
+    match read_or_last_known_good(path, environment, |text| {
+        config::parse(text, path, &environment.config)
+    }) {
         Ok((config, _)) => alertmanager_flags::cluster_flags(&config).0,
         Err(errors) => {
             remark(errors);

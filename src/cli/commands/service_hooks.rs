@@ -22,7 +22,7 @@ pub(super) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
     let user = fs::metadata(SERVICE_DIRECTORY)?.uid();
     for (name, source) in Unit::load(unit).iter().flat_map(Unit::credentials) {
         // The service reports a missing key, with the fix.
-        let Ok(key) = file::read(&source, file::MOST) else { continue };
+        let Ok(key) = file::read(&source, file::MAX_LEN) else { continue };
         file::create_readable_directory(&copies)?;
         let path = copies.join(name.file_name().unwrap_or_default());
         let mut copy = File::options().write(true).create_new(true).mode(0o400).open(path)?;

@@ -66,8 +66,8 @@ impl Unit {
         let Some(copies) = all.find(|copies| copies.exists()) else { return false };
         let is_new = |(name, source): &(PathBuf, PathBuf)| {
             // A file that was deleted changes nothing until the next start.
-            let key = file::read(source, file::MOST);
-            key.is_ok_and(|key| file::read(&copies.join(name), file::MOST).ok() != Some(key))
+            let key = file::read(source, file::MAX_LEN);
+            key.is_ok_and(|key| file::read(&copies.join(name), file::MAX_LEN).ok() != Some(key))
         };
         self.credentials().iter().any(is_new)
     }

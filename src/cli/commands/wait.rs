@@ -6,7 +6,7 @@ use std::io::Write;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::{Environment, Failure, interface_name, read_or_kept, remark, unanswered};
+use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::Wait;
 use crate::cli::additions::WaitOptions;
@@ -97,7 +97,7 @@ fn convergence(
         let (_, additions) = config::parse_with_additions(text, &running.path)?;
         Ok((config, additions.strict != Strict::Off))
     };
-    let (config, is_strict) = read_or_kept(&running.path, environment, parse)?;
+    let (config, is_strict) = read_or_last_known_good(&running.path, environment, parse)?;
     Ok(Convergence::new(
         config,
         is_strict,

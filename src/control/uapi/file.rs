@@ -46,7 +46,7 @@ impl std::fmt::Display for BindError {
             BindError::System(path, error) => {
                 write!(f, "cannot listen on {}: {error}", path.display())?;
                 match error.kind() {
-                    io::ErrorKind::PermissionDenied => write!(f, "; {}", cure_of_denial(path)),
+                    io::ErrorKind::PermissionDenied => write!(f, "; {}", fix_for_denial(path)),
                     _ => Ok(()),
                 }
             }
@@ -55,7 +55,7 @@ impl std::fmt::Display for BindError {
 }
 
 /// Returns what to do if this user may not make a file. hushwire has given up root's right to ignore modes.
-fn cure_of_denial(path: &Path) -> String {
+fn fix_for_denial(path: &Path) -> String {
     let (directory, user) = (path.parent().unwrap_or(path), geteuid());
     match fs::metadata(directory).map(|found| found.uid()) {
         Ok(owner) if owner == user.as_raw() => format!("run `chmod u+rwx {}`", directory.display()),

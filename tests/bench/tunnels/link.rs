@@ -107,7 +107,7 @@ impl<'g> Tunnel<'g> {
         let before = self.interface_bytes();
         let result = run();
         let lost = self.interface_bytes().zip(before).map(|(after, before)| {
-            let [received, sent] = [0, 1].map(|way| (after[way] - before[way]) as f64);
+            let [received, sent] = [0, 1].map(|direction| (after[direction] - before[direction]) as f64);
             100.0 * (1.0 - received / sent).max(0.0)
         });
         (result, lost)
@@ -125,7 +125,7 @@ impl<'g> Tunnel<'g> {
                 numbers.map(|number| number.parse().expect("a number")).collect();
             [numbers[0], numbers[8]]
         });
-        Some([0, 1].map(|way| bytes.iter().map(|end| end[way]).sum()))
+        Some([0, 1].map(|direction| bytes.iter().map(|end| end[direction]).sum()))
     }
 
     /// Kills the right end with SIGKILL, and starts it again at once.

@@ -49,7 +49,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Directory for samples and picture, below the root.
 const OUTPUT: &str = "target/bench";
 /// Directory for `--readme`, below the root.
-const KEPT: &str = "tests/bench";
+const RESULTS_DIRECTORY: &str = "tests/bench";
 
 fn main() -> ExitCode {
     let arguments = match Arguments::read(std::env::args().skip(1)) {
@@ -68,10 +68,10 @@ fn main() -> ExitCode {
     show_in(&output, &results);
     println!("\nsamples and picture: {OUTPUT}/measured.json, measured.svg");
     if arguments.readme {
-        let kept = Path::new(ROOT).join(KEPT);
-        picture::draw(&kept.join("measured.svg"), &results);
-        table::into_readme(&kept.join("README.md"), &results);
-        println!("table and picture are also in {KEPT}/");
+        let stored = Path::new(ROOT).join(RESULTS_DIRECTORY);
+        picture::draw(&stored.join("measured.svg"), &results);
+        table::into_readme(&stored.join("README.md"), &results);
+        println!("table and picture are also in {RESULTS_DIRECTORY}/");
     }
     for failure in &results.failures {
         eprintln!("failed: {failure}");

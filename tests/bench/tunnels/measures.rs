@@ -10,7 +10,7 @@ use crate::implementation::Implementation;
 use crate::link::{Link, Tunnel};
 use crate::support::process::{Process, finish};
 use crate::support::{Scratch, millis, seconds};
-use crate::traffic::{self, EchoClient, SetOnDrop, Target, Transfer, Way, ping, with_echo};
+use crate::traffic::{self, EchoClient, SetOnDrop, Target, Transfer, Direction, ping, with_echo};
 
 /// Metrics and values of one run.
 pub(crate) type Samples = Vec<(&'static str, f64)>;
@@ -136,12 +136,12 @@ const MODERATE: u32 = 20_000;
 
 fn tcp(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     let names = ["tcp_gbps", "tcp_cpu_s_per_gb", "tcp_resent_per_gb", "tcp_lost_percent"];
-    transfers(link, implementation, &[Way::LeftToRight, Way::RightToLeft], 1, pace, names)
+    transfers(link, implementation, &[Direction::LeftToRight, Direction::RightToLeft], 1, pace, names)
 }
 
 fn tcp4(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     let names = ["tcp4_gbps", "tcp4_cpu_s_per_gb", "tcp4_resent_per_gb", "tcp4_lost_percent"];
-    transfers(link, implementation, &[Way::LeftToRight], 4, pace, names)
+    transfers(link, implementation, &[Direction::LeftToRight], 4, pace, names)
 }
 
 /// Transfers data by TCP, one way after the other. The names are those of speed, processor time, and segments sent again
@@ -149,19 +149,19 @@ fn tcp4(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
 fn transfers(
     link: &Link,
     implementation: Implementation,
-    ways: &[Way],
+    directions: &[Direction],
     streams: u32,
     pace: &Pace,
     names: [&'static str; 4],
 ) -> Samples {
     let tunnel = up(link, implementation);
-    let transfer = |way: &Way| traffic::tcp(&tunnel, *way, streams, pace.load_seconds);
-    let run = || ways.iter().map(transfer).collect::<Vec<_>>();
+    let transfer = |direction: &Direction| traffic::tcp(&tunnel, *direction, streams, pace.load_seconds);
+    let run = || directions.iter().map(transfer).collect::<Vec<_>>();
     let ((transfers, used), lost) = tunnel.lost(|| tunnel.processor_time(run));
     let sum = |of: fn(&Transfer) -> f64| transfers.iter().map(of).sum::<f64>();
     let gigabytes = sum(|transfer| transfer.gigabytes);
     let values = [
-        Some(sum(|transfer| transfer.gigabits_per_second) / ways.len() as f64),
+        Some(sum(|transfer| transfer.gigabits_per_second) / directions.len() as f64),
         used.map(|used| used.as_secs_f64() / gigabytes),
         Some(sum(|transfer| transfer.resent) / gigabytes),
         lost,
@@ -192,7 +192,7 @@ fn pings(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     // The pings take 2 ms each, and the transfer must last longer.
     let load_seconds = pace.pings as u64 / 500 + 2;
     let busy = thread::scope(|scope| {
-        let load = scope.spawn(|| traffic::tcp(&tunnel, Way::LeftToRight, 1, load_seconds));
+        let load = scope.spawn(|| traffic::tcp(&tunnel, Direction::LeftToRight, 1, load_seconds));
         // Wait until TCP slow start is over.
         thread::sleep(millis(800));
         let busy = ping(&link.left, &to, pace.pings);
@@ -261,7 +261,7 @@ fn idle(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     let ends = [(&link.left, right.as_str()), (&link.right, left.as_str())];
     let (_, used) = tunnel.processor_time(|| traffic::gossip(ends, pace.idle));
     let used = used.unwrap_or_default().as_secs_f64() * 1000.0 / 2.0;
-    traffic::tcp(&tunnel, Way::LeftToRight, 4, pace.load_seconds);
+    traffic::tcp(&tunnel, Direction::LeftToRight, 4, pace.load_seconds);
     vec![
         ("idle_cpu_ms", used * 10.0 / pace.idle.as_secs_f64()),
         ("rss_mib", resident),

@@ -24,7 +24,7 @@ const SETTLE: Duration = millis(200);
 
 /// The direction of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     LeftToRight,
     RightToLeft,
 }
@@ -38,11 +38,11 @@ pub(crate) struct Transfer {
 }
 
 /// Transfers data by TCP for some seconds.
-pub(crate) fn tcp(tunnel: &Tunnel<'_>, way: Way, streams: u32, seconds: u64) -> Transfer {
+pub(crate) fn tcp(tunnel: &Tunnel<'_>, direction: Direction, streams: u32, seconds: u64) -> Transfer {
     let [time, streams] = [seconds.to_string(), streams.to_string()];
     let mut options = vec!["--time", &time, "--parallel", &streams];
     options.extend(["--congestion", CONGESTION_CONTROL]);
-    if way == Way::RightToLeft {
+    if direction == Direction::RightToLeft {
         options.push("--reverse");
     }
     let link = tunnel.link;

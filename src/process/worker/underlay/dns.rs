@@ -213,7 +213,7 @@ impl Lookup {
                 return Err(io::Error::other("the process could not be started"));
             };
             let output = Receiver::from_owned_fd(output)?;
-            output.take(resolver::MOST).read_to_end(&mut bytes).await
+            output.take(resolver::MAX_OUTPUT_LEN).read_to_end(&mut bytes).await
         };
         // Addresses that have arrived by then count.
         if let Ok(Err(error)) = timeout(resolver::LIMIT, read).await {
