@@ -247,7 +247,7 @@ fn settle_time(program: Option<&Program>) -> Duration {
 fn is_timeout(result: &Result<Alive, Error>) -> bool {
     match result {
         Err(Error::Connect(error) | Error::Truncated(error)) => error.kind() == ErrorKind::TimedOut,
-        _ => matches!(result, Err(Error::Timeout)),
+        _ => matches!(result, Err(Error::Timeout(_))),
     }
 }
 
@@ -259,7 +259,10 @@ fn describe(member: &Member, error: &Error, label: Option<&str>, timeout: Durati
         }
         Error::Connect(error) if error.kind() == ErrorKind::TimedOut => "does not answer".into(),
         Error::Connect(error) => format!("cannot be reached: {error}"),
-        Error::Timeout => format!("accepts the connection, but sends nothing within {seconds} s"),
+        Error::Timeout(waited) => {
+            let seconds = waited.as_secs_f64().round();
+            format!("accepts the connection, but sends nothing within {seconds} s")
+        }
         Error::Truncated(error) if error.kind() == ErrorKind::TimedOut => {
             format!("is still sending its state after {seconds} s")
         }

@@ -12,13 +12,15 @@ mod wire;
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{panic, thread};
 
 pub use state::{Alive, Entry, Kind, read_state};
 
 use crate::sys::timed_stream::TimedStream;
 
+/// memberlist rejects a label at once. A later close means that it has hit its own deadline of 10 s.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A TLS record with an empty ClientHello, which a TLS server rejects with an alert.
 const TLS_PROBE: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
@@ -38,10 +40,10 @@ pub struct Member {
 pub(crate) enum Error {
     /// The connection could not be established.
     Connect(io::Error),
-    /// It closed the connection without a response, as memberlist does for another cluster label.
+    /// It closed the connection at once without a response, as memberlist does for another cluster label.
     Closed,
-    /// It accepted the connection, and sent nothing in time.
-    Timeout,
+    /// It accepted the connection, and sent nothing for this long.
+    Timeout(Duration),
     /// It sent nothing, and responded to a TLS record.
     Tls,
     /// The response began, but did not end. `TimedOut` if it was still arriving.
@@ -73,7 +75,7 @@ pub(crate) fn fetch_states(
     thread::scope(|scope| {
         let spawn = |(index, &Member { address, .. }): (usize, &Member)| {
             scope.spawn(move || match fetch(address, label, timeout, &mut |it| visit(index, it)) {
-                Err(Error::Closed | Error::Timeout) if speaks_tls(address) => Err(Error::Tls),
+                Err(Error::Closed | Error::Timeout(_)) if speaks_tls(address) => Err(Error::Tls),
                 result => result,
             })
         };
@@ -83,6 +85,7 @@ pub(crate) fn fetch_states(
     })
 }
 
+#[expect(clippy::disallowed_methods, reason = "this function times the response")]
 fn fetch(
     address: SocketAddr,
     label: &str,
@@ -90,9 +93,13 @@ fn fetch(
     visit: &mut dyn FnMut(Entry),
 ) -> Result<Alive, Error> {
     let mut stream = BufReader::new(TimedStream::tcp(address, timeout).map_err(Error::Connect)?);
+    let connected = Instant::now();
     let sent = stream.get_mut().write_all(&state::request(label));
     match sent.and_then(|()| stream.fill_buf()) {
-        Err(error) if error.kind() == ErrorKind::TimedOut => return Err(Error::Timeout),
+        Err(error) if error.kind() == ErrorKind::TimedOut => return Err(Error::Timeout(timeout)),
+        Err(_) | Ok([]) if connected.elapsed() > REJECTION_TIMEOUT => {
+            return Err(Error::Timeout(connected.elapsed()));
+        }
         Err(_) | Ok([]) => return Err(Error::Closed),
         Ok(_) => {}
     }
@@ -142,7 +149,16 @@ mod tests {
     #[test]
     fn silent_member_is_not_taken_for_tls() {
         let result = fetch_from(Duration::from_millis(500), |_, _| {});
-        assert!(matches!(result, Err(Error::Timeout)), "{result:?}");
+        assert!(matches!(result, Err(Error::Timeout(_))), "{result:?}");
+    }
+
+    #[test]
+    fn member_that_gives_up_late_is_slow_and_has_no_other_label() {
+        let result = fetch_from(Duration::from_secs(60), |client, _| {
+            thread::sleep(REJECTION_TIMEOUT + Duration::from_millis(100));
+            respond(client, b"");
+        });
+        assert!(matches!(result, Err(Error::Timeout(_))), "{result:?}");
     }
 
     #[test]
