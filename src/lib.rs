@@ -12,7 +12,7 @@
 //!
 //! # Map
 //!
-//! A module imports only those below it.
+//! A module imports only those below it; tests/architecture.rs checks that.
 //!
 //! - `main.rs`, [`cli`]: arguments, commands, their output and exit codes
 //! - [`doctor`]: active checks of the host, the peers and Alertmanager
@@ -51,13 +51,13 @@
 //! 2. `process/worker/mod.rs`, `handle_control`: passes the request on to the parent
 //! 3. `process/parent/mod.rs`, `reload`: reads the file, and starts a worker with it
 //! 4. `process/worker/mod.rs`, `start`: reads the keys, and finds its `[[peer]]` block
-//! 5. `process/parent/mod.rs`, `activate`: changes to the new configuration, or leaves all as it was
+//! 5. `process/parent/mod.rs`, `activate`: switches to the new configuration, or rolls back
 //! 6. `process/parent/sockets.rs`, `open`: keeps the sockets, or opens others
 //! 7. `overlay/reconciler.rs`, `apply`: changes interface, routes and firewall where they differ
-//! 8. `process/parent/mod.rs`, `drain`: ends the old worker, which answers the client
+//! 8. `process/parent/mod.rs`, `drain`: stops the old worker, which responds to the client
 //! 9. `process/parent/active.rs`, `hand_over`: gives the new worker its sockets
 //!
-//! A first start, a crash and an upgrade go the same way from step 3 or 4 on.
+//! A first start, a crash and an upgrade take the same path from step 3 or 4 on.
 //!
 //! # A query to the other machines
 //!
@@ -70,13 +70,18 @@
 //!
 //! # A container restart, with the network driver
 //!
-//! 1. `container/driver/server.rs`, `serve`: Docker says that the container has ended
+//! 1. `container/driver/server.rs`, `serve`: Docker says that the container has exited
 //! 2. `container/driver/handler/mod.rs`, `handle`: decides what that means
 //! 3. `process/worker/servers.rs`, `handle_docker`: asks the parent
-//! 4. `process/parent/managed_overlay.rs`, `set_container`: the interface has no place now
+//! 4. `process/parent/managed_overlay.rs`, `set_container`: no namespace needs the interface now
 //! 5. `overlay/reconciler.rs`, `apply`: removes it
-//! 6. Docker says that the container starts: again steps 1 to 5, and `apply` makes the interface in its namespace
+//! 6. Docker says that the container starts: again steps 1 to 5, and `apply` creates the interface in its namespace
 //! 7. `packets/mod.rs`, `set_tun`: packets pass, in the sessions that were there
+
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "the documentation is for contributors, who build it with --document-private-items"
+)]
 
 pub mod alertmanager;
 pub mod cli;
