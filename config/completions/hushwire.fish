@@ -86,7 +86,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'The
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'Also wait until each Alertmanager has run this long, so that Prometheus has resent its alerts [default: 130, enough for an evaluation interval of up to 2m]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers have settled, reach each other, and have the same silences'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l at -d 'Print who did not hear whom around an earlier time, and why' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l at -d 'Print the outages around an earlier time, and their causes' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l json -d 'Print JSON, for scripts'

@@ -467,11 +467,11 @@ pub struct Doctor {
     /// Print JSON, for scripts
     #[arg(long)]
     pub json: bool,
-    /// Print who did not hear whom around an earlier time, and why
+    /// Print the outages around an earlier time, and their causes
     ///
-    /// Such as 03:12, "yesterday 03:12", "2026-12-22 03:12", or a time as Alertmanager
-    /// and Prometheus print it. Without an offset, it is local time.
-    #[arg(long, value_name = "TIME", num_args = 1..=4)]
+    /// Such as 03:12, "yesterday 03:12", "2026-12-22 03:12", or a time as Alertmanager,
+    /// amtool, journalctl or Grafana print it. Without a zone, it is local time.
+    #[arg(long, value_name = "TIME", num_args = 1..=8, allow_negative_numbers = true)]
     pub at: Vec<String>,
     #[command(flatten)]
     pub running: Running,

@@ -14,8 +14,12 @@ pub use crate::{
     net::{datagram, ip, offload, tcp},
     process::resolver as resolve,
     sys::{file, log},
-    text::{time as moment, wrap},
+    text::wrap,
 };
+
+pub(crate) mod history;
+#[doc(hidden)]
+pub use history::moment;
 
 #[doc(hidden)]
 pub mod cluster {

@@ -34,9 +34,9 @@ pub use pod::Pod;
 
 // Paths of version 0.3.
 #[doc(hidden)]
-pub use crate::health::{
-    correlate::diagnose as causes,
-    history::report::{Past, PastOutage},
+pub use crate::{
+    compat::history::{Past, PastOutage},
+    health::correlate::diagnose as causes,
 };
 #[doc(hidden)]
 pub use facts::Facts as Seen;

@@ -1,10 +1,10 @@
-//! The text of questions to other machines, and of their answers.
+//! The wire format of requests to other machines, and of their reports.
 //!
-//! It is JSON. Fields that a machine does not know are ignored, and a question that it does not know gets no answer. An answer
-//! is as short as possible, because a question must have its length, and names peers by the beginning of their keys.
+//! It is JSON. A machine ignores unknown fields, and does not respond to an unknown request. A response is as short as
+//! possible, because the request is padded to its length, and names peers by a prefix of their keys.
 //!
-//! At an MTU of 1420, a report has room for 130 peers that are up, or for 35 in trouble. It leaves others out, and their
-//! state is shown as unknown.
+//! At an MTU of 1420, a report holds 130 peers that are up, or 35 in trouble. It omits the others, and their state is
+//! shown as unknown.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -19,12 +19,12 @@ use super::cluster::{PeerReport, Report};
 /// Characters of a key that tell the machines of a cluster apart.
 pub const SHORT: usize = 6;
 /// The most characters of a version.
-const VERSION: usize = 32;
+const MAX_VERSION_LEN: usize = 32;
 /// The bytes of a report without peers, and those of a peer in trouble.
-const REPORT: usize = 120;
-const PEER: usize = 34;
+const REPORT_LEN: usize = 120;
+const PEER_LEN: usize = 34;
 
-/// A question to another machine.
+/// A request to another machine.
 ///
 /// A new kind is another variant here, and another arm in `Monitor::respond`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub enum Question {
 }
 
 impl Question {
-    /// Returns none for a question that this version does not know.
+    /// Returns none for a request that this version does not know.
     pub fn read(text: &[u8]) -> Option<Self> {
         serde_json::from_slice(text).ok()
     }
@@ -47,9 +47,9 @@ impl Question {
     }
 }
 
-/// A [`Report`] on its way.
+/// A [`Report`] on the wire.
 #[derive(Serialize, Deserialize)]
-struct Brief {
+struct WireReport {
     version: String,
     configuration: u64,
     attached: bool,
@@ -62,20 +62,20 @@ struct Brief {
 
 /// Returns the bytes that the report of one of these machines needs.
 pub fn room(machines: usize) -> usize {
-    REPORT + PEER * machines
+    REPORT_LEN + PEER_LEN * machines
 }
 
-/// Returns a report of at most `room` bytes. Peers that do not fit are left out, those that are up first.
-pub fn write_report(report: &Report, room: usize) -> Option<Vec<u8>> {
+/// Returns a report of at most `max_len` bytes. Peers that do not fit are left out, those that are up first.
+pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
     let short = |peer: &PeerReport| peer.public_key.chars().take(SHORT).collect::<String>();
-    let is_well = |peer: &&PeerReport| peer.down_for.is_none() && peer.trouble.is_none();
+    let is_healthy = |peer: &&PeerReport| peer.down_for.is_none() && peer.trouble.is_none();
     let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
-    let (up, others): (Vec<_>, Vec<_>) = report.peers.iter().partition(is_well);
+    let (up, others): (Vec<_>, Vec<_>) = report.peers.iter().partition(is_healthy);
     let others = others.into_iter().map(|peer| {
         let trouble = serde_json::to_value(peer.trouble).unwrap_or_default();
         (short(peer), peer.down_for.map(tenths), trouble)
     });
-    let mut brief = Brief {
+    let mut wire = WireReport {
         version: report.version.clone(),
         configuration: report.configuration,
         attached: report.attached,
@@ -84,44 +84,44 @@ pub fn write_report(report: &Report, room: usize) -> Option<Vec<u8>> {
         others: others.collect(),
     };
     loop {
-        let text = serde_json::to_vec(&brief).ok()?;
-        if text.len() <= room {
+        let text = serde_json::to_vec(&wire).ok()?;
+        if text.len() <= max_len {
             return Some(text);
         }
-        if brief.up.pop().is_none() {
-            brief.others.pop()?;
+        if wire.up.pop().is_none() {
+            wire.others.pop()?;
         }
     }
 }
 
 /// Reads a report. `machines` are all public keys in base64: its peers have their order, and others are left out.
 pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
-    let brief: Brief = serde_json::from_slice(text).ok()?;
+    let wire: WireReport = serde_json::from_slice(text).ok()?;
     // The text is shown on a terminal.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
     let is_time = |(_, seconds, _): &(String, Option<f64>, Value)| {
         seconds.is_none_or(|seconds| (0.0..=1e10).contains(&seconds))
     };
-    if brief.version.len() > VERSION
-        || !brief.version.chars().all(is_plain)
-        || !brief.others.iter().all(is_time)
+    if wire.version.len() > MAX_VERSION_LEN
+        || !wire.version.chars().all(is_plain)
+        || !wire.others.iter().all(is_time)
     {
         return None;
     }
     let peer = |key: &String| {
         let is_it = |short: &String| Some(short.as_str()) == key.get(..SHORT);
-        let (down_for, trouble) = match brief.others.iter().find(|(short, ..)| is_it(short)) {
+        let (down_for, trouble) = match wire.others.iter().find(|(short, ..)| is_it(short)) {
             Some((_, down_for, trouble)) => (*down_for, known(trouble)),
-            None => (None, brief.up.iter().any(is_it).then_some(None)?),
+            None => (None, wire.up.iter().any(is_it).then_some(None)?),
         };
         Some(PeerReport { public_key: key.clone(), down_for, trouble })
     };
     Some(Report {
         peers: machines.iter().filter_map(peer).collect(),
-        gossip_port: known(&brief.gossip_port).unwrap_or_default(),
-        version: brief.version,
-        configuration: brief.configuration,
-        attached: brief.attached,
+        gossip_port: known(&wire.gossip_port).unwrap_or_default(),
+        version: wire.version,
+        configuration: wire.configuration,
+        attached: wire.attached,
     })
 }
 
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn report_in_one_packet_has_130_peers_or_35_in_trouble() {
-        // IPv6 headers and those of a question take 82 bytes.
+        // IPv6 headers and those of a request take 82 bytes.
         let room = 1420 - 82;
         for (count, trouble) in [(130, None), (35, Some(Trouble::FirewallThere))] {
             let report = report((0..count).map(|n| peer(n, None, trouble)).collect());

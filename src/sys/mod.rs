@@ -31,11 +31,10 @@ pub mod tcp;
 pub(crate) mod timed_stream;
 pub mod tun;
 pub mod udp;
-pub mod zone;
 
 // Paths of version 0.3.
 #[doc(hidden)]
-pub use {crate::net::vnet, fd_passing as rights};
+pub use {crate::compat::history::zone, crate::net::vnet, fd_passing as rights};
 
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt;

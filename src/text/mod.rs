@@ -1,4 +1,4 @@
 //! Text for people: line wrapping, durations and timestamps.
 
-pub mod time;
+pub(crate) mod time;
 pub mod wrap;

@@ -4,7 +4,7 @@
 use hushwire::tunnel::PrivateKey;
 
 use crate::doctor::{all_healthy, diagnosed, failures, healthy, restart_with};
-use crate::past;
+use crate::history;
 use crate::support::lab::{Family, Lab};
 use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
@@ -122,13 +122,10 @@ fn machine_with_the_second_of_its_keys_is_known_as_before() {
     lab.switch.run("nft", &["delete table netdev cut"]);
     all_healthy(&tunnels);
     for tunnel in &tunnels {
-        let (_, text) = past::ask(tunnel, past::now());
-        let outages: Vec<_> = text.lines().filter(|line| line.contains("did not hear")).collect();
+        let (_, text) = history::ask(tunnel, history::now());
+        let outages: Vec<_> = text.lines().filter(|line| line.starts_with("outage ")).collect();
         let [outage] = outages[..] else { panic!("{text}") };
-        assert!(
-            outage.starts_with("machine1 and machine2 did not hear each other from "),
-            "{text}"
-        );
+        assert!(outage.starts_with("outage between machine1 and machine2 from "), "{text}");
     }
 }
 

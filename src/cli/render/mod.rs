@@ -2,3 +2,4 @@
 
 pub(super) mod legacy_fields;
 pub(super) mod matrix;
+pub(super) mod outages;

@@ -1,264 +1,378 @@
-//! The record of earlier outages: which peer was not heard, when and why, and when hushwire did not run.
+//! The outage log of this machine: when gossip with a peer failed and why, and when hushwire did not run.
 //!
-//! A peer that comes and goes for weeks must not displace last night: beyond [`SINGLE`] outages within [`SPAN`], the last
-//! entry counts the next ones.
+//! It records what was observed, with exact times: another reason starts another outage, and nothing is recorded for a
+//! time in which hushwire did not run. A thread does all file I/O, because a disk that hangs must not stop gossip.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
+use std::io;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 
 use tracing::debug;
 
-use super::outages::{KILLED, Outage, Record, STOPPED};
-use super::slots::{self, LIFE, PLACES, REPLACED, RUNNING};
-use crate::tunnel::PublicKey;
+use super::entry::{Entry, MAX_ENTRIES};
+use super::outages::{KILLED, Outage, PAUSED, Record, STOPPED};
+use super::slots::{self, HEARTBEAT_SLOT, Heartbeat, RunState, SINCE_SLOT};
+use crate::tunnel::{PublicKey, Trouble};
 
-/// The shortest outage that counts, in seconds. Alertmanager does not notice it.
-const SHORTEST: u64 = 3;
-/// Interval of signs of life in the file, in seconds.
-const LIFE_INTERVAL: u64 = 60;
-const SINGLE: usize = 3;
-const SPAN: u64 = 1800;
-/// The place with the time at which the record begins.
-const SINCE: usize = 0;
-const FIRST: usize = 2;
-/// The most entries.
-const MOST: usize = PLACES - FIRST;
-/// The longest name in the file. A longer one is cut.
-const NAME_MAX: usize = 100;
+// All times are in seconds.
 
-/// A peer that is not heard.
+/// The shortest outage that is recorded. Alertmanager does not notice a shorter one.
+pub(super) const MIN_OUTAGE: u64 = 3;
+/// Interval of heartbeats in the file. The last one dates a crash.
+const HEARTBEAT_INTERVAL: u64 = 2;
+/// A longer time between two samples means that the machine was paused.
+const PAUSE_THRESHOLD: u64 = 5;
+/// The time that the tunnel may need to find out why a peer is silent.
+const DIAGNOSIS_DELAY: u64 = 10;
+/// The time for NTP to correct a clock that is behind the log after a boot.
+const CLOCK_SYNC_TIMEOUT: u64 = 300;
+/// A peer with this many entries within [`FLAP_WINDOW`] is flapping. Its next outages share an entry, so that they do
+/// not evict those of last night.
+const FLAP_THRESHOLD: usize = 3;
+const FLAP_WINDOW: u64 = 1800;
+
+/// The state of the peers at one moment.
+pub(crate) struct Sample {
+    /// The Unix time.
+    pub(crate) now: u64,
+    /// The time since [`OutageLog::start`], on a monotonic clock.
+    pub(crate) uptime: u64,
+    pub(crate) faults: Vec<Fault>,
+}
+
+/// A peer with which gossip fails.
 #[derive(Clone, Debug)]
-pub(crate) struct Lost {
-    pub(crate) key: PublicKey,
+pub(crate) struct Fault {
+    pub(crate) peer: PublicKey,
     pub(crate) name: Option<String>,
-    /// None if the tunnel to it is up, but no gossip passes.
+    /// The Unix time at which it began; `None` if a probe has found it, and its start is unknown.
     pub(crate) since: Option<u64>,
     pub(crate) reason: &'static str,
 }
 
-/// An entry whose outage goes on.
-#[derive(Debug)]
-struct Open {
-    number: u64,
-    /// The present reason, and its beginning.
-    reason: String,
-    since: u64,
-    /// For how long the reason of the entry has held.
-    longest: u64,
+pub(crate) struct OutageLog {
+    /// `None` until the thread has read the file.
+    entries: Arc<Mutex<Option<Entries>>>,
+    wake_writer: SyncSender<()>,
 }
 
-pub(crate) struct Book {
-    file: File,
-    since: u64,
-    /// The entries with their numbers, the oldest first.
-    entries: VecDeque<(u64, Outage)>,
-    open: BTreeMap<PublicKey, Open>,
-    /// Entries that are not in the file yet, because the disk is full.
-    unwritten: BTreeSet<u64>,
-    /// The last sign of life in the file.
-    life: u64,
-    /// True if an entry has changed since somebody has set this to false.
-    pub(crate) has_changed: bool,
-}
+impl OutageLog {
+    /// Starts the thread that reads the file, and then keeps it up to date. `now` is the Unix time.
+    pub(crate) fn start(file: File, now: u64) -> io::Result<Self> {
+        let (wake_writer, wakeups) = sync_channel(1);
+        let entries = Arc::new(Mutex::new(None));
+        let shared = entries.clone();
+        thread::Builder::new().name("outages".to_owned()).spawn(move || {
+            let loaded = Entries::load(slots::read(&file), now);
+            *lock(&shared) = Some(loaded);
+            flush(&shared, &file);
+            wakeups.iter().for_each(|()| flush(&shared, &file));
+        })?;
+        Ok(Self { entries, wake_writer })
+    }
 
-impl Book {
-    /// Reads the file. Adds the time in which hushwire did not run.
-    pub(crate) fn open(file: File, now: u64) -> Self {
-        let (mut since, mut life, mut entries) = (None, None, Vec::new());
-        for (place, text) in slots::read(&file) {
-            match place {
-                SINCE => since = text.parse().ok(),
-                LIFE => life = parse_life(&text),
-                _ => entries.extend(parse(&text).filter(|(number, _)| place_of(*number) == place)),
+    /// Starts and ends outages. Must be called about once a second.
+    pub(crate) fn record(&self, sample: &Sample) {
+        if let Some(entries) = lock(&self.entries).as_mut() {
+            entries.record(sample);
+            if !entries.dirty.is_empty() {
+                // If the channel is full, the writer wakes up anyway.
+                let _ = self.wake_writer.try_send(());
             }
         }
-        entries.sort_by_key(|(number, _)| *number);
-        let oldest = entries.first().map_or(now, |(_, outage)| outage.from);
-        let (open, unwritten) = (BTreeMap::new(), BTreeSet::new());
-        let entries = entries.into();
-        let mut book = Self {
-            file,
-            since: since.unwrap_or(oldest),
-            entries,
-            open,
-            unwritten,
-            life: now,
-            has_changed: true,
-        };
-        if since.is_none() {
-            book.write(SINCE, &book.since.to_string());
+    }
+
+    /// Returns the outages between two Unix times; `None` while the log is not recording yet.
+    pub(crate) fn between(&self, from: u64, to: u64) -> Option<Record> {
+        lock(&self.entries).as_ref()?.between(from, to)
+    }
+}
+
+fn lock(entries: &Mutex<Option<Entries>>) -> MutexGuard<'_, Option<Entries>> {
+    entries.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Writes the changed slots, without holding the lock. Those that fail, as on a full disk, are retried with the next heartbeat.
+fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
+    let changes = lock(entries).as_mut().map(Entries::take_changes).unwrap_or_default();
+    for (slot, text) in changes {
+        if let Err(error) = slots::write(file, slot, &text) {
+            debug!(%error, "cannot write the outage log");
+            lock(entries).iter_mut().for_each(|entries| entries.failed.push(slot));
         }
-        book.find_open(now);
-        if let Some((reason, last)) = life
-            && now >= last + SHORTEST
+    }
+}
+
+/// The content of the log, in memory.
+#[derive(Default)]
+struct Entries {
+    /// The log is complete from this time on.
+    since: u64,
+    /// The oldest first.
+    entries: VecDeque<Entry>,
+    /// The number of the entry with the ongoing outage of each peer.
+    ongoing: BTreeMap<PublicKey, u64>,
+    /// The last heartbeat of the previous worker, until the clock allows comparing with it.
+    previous: Option<Heartbeat>,
+    heartbeat: u64,
+    /// The Unix time and the uptime of the last sample.
+    last_sample: (u64, u64),
+    /// The time since which the clock has run without a step.
+    steady_since: u64,
+    /// Slots that differ from the file.
+    dirty: BTreeSet<usize>,
+    /// Slots that could not be written.
+    failed: Vec<usize>,
+}
+
+impl Entries {
+    fn load(slots: Vec<(usize, String)>, now: u64) -> Self {
+        let (mut since, mut previous, mut entries) = (None, None, Vec::new());
+        for (slot, text) in slots {
+            match slot {
+                SINCE_SLOT => since = text.parse().ok(),
+                HEARTBEAT_SLOT => previous = Heartbeat::parse(&text),
+                _ => entries.extend(Entry::parse(&text).filter(|entry| entry.slot() == slot)),
+            }
+        }
+        entries.sort_by_key(|entry| entry.number);
+        let mut since = since.or(entries.first().map(|it| it.summary.from)).unwrap_or(now);
+        // A missing number is an entry that was evicted, damaged or never written.
+        let mut expected = 0;
+        for entry in &entries {
+            if std::mem::replace(&mut expected, entry.number.saturating_add(1)) != entry.number {
+                since = since.max(entry.summary.from);
+            }
+        }
+        let (entries, dirty) = (entries.into(), [SINCE_SLOT].into());
+        let mut log = Self { since, entries, previous, dirty, ..Self::default() };
+        log.find_ongoing();
+        if previous.is_none_or(|previous| previous.at <= now) {
+            log.resume(now, 0);
+        }
+        log
+    }
+
+    /// Finds the outages that the previous worker has left open.
+    fn find_ongoing(&mut self) {
+        let open = self.entries.iter().filter(|entry| entry.summary.to.is_none());
+        let open: Vec<_> = open.map(|entry| (entry.number, entry.summary.peer)).collect();
+        for (number, peer) in open {
+            let ended = peer.map_or(Some(number), |peer| self.ongoing.insert(peer, number));
+            // Its end was never written, so only its start is known.
+            ended.into_iter().for_each(|number| self.end(number, 0));
+        }
+    }
+
+    /// Records the time between the previous worker and this one.
+    fn resume(&mut self, now: u64, uptime: u64) {
+        let start = now.saturating_sub(uptime);
+        (self.last_sample, self.steady_since) = ((now, uptime), now);
+        match self.previous.take() {
+            None => self.end_all(0),
+            Some(Heartbeat { at, .. }) if at > now => self.step_back(now, at - start),
+            Some(Heartbeat { state, at }) => {
+                let (min_gap, reason) = match state {
+                    RunState::Stopped => (MIN_OUTAGE, STOPPED),
+                    RunState::Running => (MIN_OUTAGE, KILLED),
+                    RunState::Replaced => (PAUSE_THRESHOLD, KILLED),
+                };
+                // An entry can be newer than the heartbeat, and proves as well that hushwire ran.
+                let times = self.entries.iter().map(|it| it.summary.to.unwrap_or(it.summary.from));
+                let at = times.filter(|time| *time <= start).fold(at, u64::max);
+                if start >= at.saturating_add(min_gap) {
+                    self.add_downtime(at, start, reason);
+                }
+            }
+        }
+        self.beat(now);
+    }
+
+    fn record(&mut self, sample: &Sample) {
+        let Sample { now, uptime, ref faults } = *sample;
+        if let Some(previous) = self.previous {
+            // A machine without a hardware clock boots in the past.
+            if now < previous.at && uptime < CLOCK_SYNC_TIMEOUT {
+                return;
+            }
+            self.resume(now, uptime);
+        }
+        let (last, last_uptime) = std::mem::replace(&mut self.last_sample, (now, uptime));
+        if now > last + PAUSE_THRESHOLD {
+            self.add_downtime(last, now, PAUSED);
+            self.steady_since = now;
+        } else if now + 1 < last {
+            self.step_back(now, last - now + uptime.saturating_sub(last_uptime));
+        }
+        let ended = self.ongoing.keys().filter(|peer| faults.iter().all(|it| it.peer != **peer));
+        for peer in ended.copied().collect::<Vec<_>>() {
+            self.ongoing.remove(&peer).into_iter().for_each(|number| self.end(number, now));
+        }
+        faults.iter().for_each(|fault| self.record_fault(fault, now));
+        if now.abs_diff(self.heartbeat) >= HEARTBEAT_INTERVAL {
+            self.beat(now);
+        }
+    }
+
+    fn record_fault(&mut self, fault: &Fault, now: u64) {
+        // A new worker also finds every peer down for a moment, which changes nothing.
+        if fault.since.is_some_and(|since| now < since + MIN_OUTAGE) {
+            return;
+        }
+        let mut from = fault.since.unwrap_or(now);
+        if let Some(&number) = self.ongoing.get(&fault.peer)
+            && let Some(ongoing) = self.entry(number).and_then(|entry| entry.outages().pop())
         {
-            book.add_pause(last, now, reason);
-        }
-        book.show_life(now);
-        book
-    }
-
-    /// Finds the entries that a former worker has not ended: the last one of each peer.
-    fn find_open(&mut self, now: u64) {
-        let mut later = BTreeMap::new();
-        for (number, outage) in self.entries.iter_mut().rev() {
-            let Some(peer) = outage.peer else { continue };
-            let next = later.insert(peer, outage.from);
-            if outage.to.is_none() && next.is_some() {
-                outage.to = next;
-            } else if outage.to.is_none() {
-                let (reason, since) = (outage.reason.clone(), outage.from);
-                let longest = now.saturating_sub(since);
-                self.open.insert(peer, Open { number: *number, reason, since, longest });
+            if ongoing.reason == fault.reason && ongoing.times == 1 {
+                return;
             }
+            // The same silence, whose cause has been identified meanwhile.
+            if ongoing.reason == Trouble::Silent.label()
+                && fault.since.is_some_and(|since| since <= ongoing.from + 1)
+                && now <= ongoing.from + DIAGNOSIS_DELAY
+            {
+                return self.edit_last(number, |it| fault.reason.clone_into(&mut it.reason));
+            }
+            if from <= ongoing.from {
+                from = now;
+            }
+            self.end(number, from);
         }
+        let (peer, name, reason) = (Some(fault.peer), fault.name.clone(), fault.reason.to_owned());
+        let earlier = self.entries.iter().rfind(|entry| entry.summary.peer == peer);
+        let from = from.max(earlier.and_then(|it| it.summary.to).unwrap_or_default()).min(now);
+        let number = self.add(Outage { peer, name, from, to: None, times: 1, reason });
+        self.ongoing.insert(fault.peer, number);
     }
 
-    /// Adds a time in which hushwire did not run.
-    pub(crate) fn add_pause(&mut self, from: u64, to: u64, reason: &str) {
+    /// Records a time in which hushwire did not run. What happened to ongoing outages meanwhile is unknown.
+    fn add_downtime(&mut self, from: u64, to: u64, reason: &str) {
+        self.end_all(from);
         let reason = reason.to_owned();
         self.add(Outage { peer: None, name: None, from, to: Some(to), times: 1, reason });
     }
 
-    /// Compares the record with the peers that are not heard at this moment.
-    pub(crate) fn look(&mut self, now: u64, lost: &[Lost]) {
-        let is_lost = |key: &PublicKey| lost.iter().any(|it| it.key == *key);
-        let ended = self.open.iter().filter(|(key, _)| !is_lost(key));
-        let ended: Vec<_> = ended.map(|(key, open)| (*key, open.number)).collect();
-        for (key, number) in ended {
-            self.open.remove(&key);
-            self.change(number, |outage| outage.to = Some(now.max(outage.from)));
+    /// Corrects the times that were recorded by a clock that was `step` ahead.
+    fn step_back(&mut self, now: u64, step: u64) {
+        let wrong_from = self.steady_since.min(now + 1);
+        let correct = |time: u64| if time >= wrong_from { time.saturating_sub(step) } else { time };
+        for number in self.entries.iter().map(|entry| entry.number).collect::<Vec<_>>() {
+            self.edit(number, |outages| {
+                for outage in outages {
+                    outage.from = correct(outage.from);
+                    outage.to = outage.to.map(|to| correct(to).max(outage.from));
+                }
+            });
         }
-        for Lost { key, name, since, reason } in lost {
-            if let Some(open) = self.open.get_mut(key) {
-                if open.reason != *reason {
-                    (open.reason, open.since) = ((*reason).to_owned(), now);
+        (self.since, self.steady_since) = (correct(self.since), now);
+        self.dirty.insert(SINCE_SLOT);
+    }
+
+    /// Adds an outage, and returns the number of its entry.
+    fn add(&mut self, outage: Outage) -> u64 {
+        let same_peer = self.entries.iter().rev().filter(|it| it.summary.peer == outage.peer);
+        let recent = same_peer.take_while(|it| outage.from < it.summary.from + FLAP_WINDOW);
+        let recent: Vec<_> = recent.take(FLAP_THRESHOLD).collect();
+        let flapping = recent.first().filter(|_| recent.len() == FLAP_THRESHOLD);
+        if let Some(entry) = flapping.and_then(|last| last.with(&outage)) {
+            let number = entry.number;
+            self.replace(entry);
+            return number;
+        }
+        self.make_room();
+        self.push(&[outage])
+    }
+
+    /// Evicts the oldest entry of a full log. Ongoing outages move to the end instead.
+    fn make_room(&mut self) {
+        for _ in 0..MAX_ENTRIES {
+            let next = self.entries.back().map_or(0, |entry| entry.number + 1);
+            let is_due = |oldest: &&Entry| oldest.number + MAX_ENTRIES as u64 <= next;
+            let Some(oldest) = self.entries.front().filter(is_due).cloned() else { return };
+            self.entries.pop_front();
+            match (oldest.summary.to, oldest.summary.peer) {
+                (None, Some(peer)) => {
+                    let number = self.push(&oldest.outages());
+                    self.ongoing.insert(peer, number);
                 }
-                let held = now.saturating_sub(open.since);
-                if held < open.longest {
-                    continue;
+                (end, _) => {
+                    self.since = self.since.max(end.unwrap_or_default());
+                    self.dirty.insert(SINCE_SLOT);
                 }
-                open.longest = held;
-                let number = open.number;
-                self.change(number, |outage| (*reason).clone_into(&mut outage.reason));
-            } else if since.is_none_or(|since| now >= since + SHORTEST) {
-                let (peer, name, from) = (Some(*key), name.clone(), since.unwrap_or(now));
-                let reason = (*reason).to_owned();
-                let outage =
-                    Outage { peer, name, from, to: None, times: 1, reason: reason.clone() };
-                let number = self.add(outage);
-                self.open.insert(*key, Open { number, reason, since: from, longest: 0 });
             }
         }
-        if now.abs_diff(self.life) >= LIFE_INTERVAL {
-            self.show_life(now);
-            let unwritten = std::mem::take(&mut self.unwritten);
-            unwritten.into_iter().for_each(|number| self.change_file(number));
-        }
     }
 
-    /// Returns all outages.
-    pub(crate) fn record(&self) -> Record {
-        let outages = self.entries.iter().map(|(_, outage)| outage.clone()).collect();
-        let oldest = self.entries.front().filter(|_| self.entries.len() >= MOST);
-        let since = oldest.map_or(self.since, |(_, outage)| outage.from.max(self.since));
-        Record { since, outages, more: 0 }
-    }
-
-    /// Adds an outage, or counts it in the last entry. Returns the number of the entry.
-    fn add(&mut self, outage: Outage) -> u64 {
-        let same = self.entries.iter().rev().filter(|(_, it)| it.peer == outage.peer);
-        let same: Vec<_> = same.take(SINGLE).map(|(number, it)| (*number, it.from)).collect();
-        if let ([(last, _), ..], Some((_, first))) = (&same[..], same.get(SINGLE - 1))
-            && outage.from < first + SPAN
-        {
-            self.change(*last, |entry| {
-                entry.to = outage.to;
-                entry.times = entry.times.saturating_add(1);
-            });
-            return *last;
+    fn push(&mut self, outages: &[Outage]) -> u64 {
+        let number = self.entries.back().map_or(0, |entry| entry.number + 1);
+        if let Some(entry) = Entry::pack(number, outages) {
+            self.dirty.insert(entry.slot());
+            self.entries.push_back(entry);
         }
-        let number = self.entries.back().map_or(0, |(number, _)| number + 1);
-        self.entries.push_back((number, outage));
-        if self.entries.len() > MOST {
-            self.entries.pop_front();
-            // `look` adds an outage again that goes on.
-            let oldest = self.entries.front().map_or(0, |(number, _)| *number);
-            self.open.retain(|_, open| open.number >= oldest);
-        }
-        self.change_file(number);
         number
     }
 
-    /// Changes an entry, also in the file if it differs then.
-    fn change(&mut self, number: u64, change: impl FnOnce(&mut Outage)) {
-        let found = self.entries.binary_search_by_key(&number, |(number, _)| *number);
-        let Some((_, outage)) = found.ok().and_then(|index| self.entries.get_mut(index)) else {
-            return;
-        };
-        let before = outage.clone();
-        change(outage);
-        if *outage != before {
-            self.change_file(number);
+    fn end_all(&mut self, to: u64) {
+        std::mem::take(&mut self.ongoing).into_values().for_each(|number| self.end(number, to));
+    }
+
+    /// Ends the last outage of an entry. It lasted for a second at least.
+    fn end(&mut self, number: u64, to: u64) {
+        self.edit_last(number, |outage| outage.to = Some(to.max(outage.from + 1)));
+    }
+
+    fn edit_last(&mut self, number: u64, edit: impl FnOnce(&mut Outage)) {
+        self.edit(number, |outages| outages.last_mut().map_or((), edit));
+    }
+
+    fn edit(&mut self, number: u64, edit: impl FnOnce(&mut [Outage])) {
+        let mut outages = self.entry(number).map(Entry::outages).unwrap_or_default();
+        edit(&mut outages);
+        Entry::pack(number, &outages).into_iter().for_each(|entry| self.replace(entry));
+    }
+
+    fn replace(&mut self, entry: Entry) {
+        let index = self.entries.binary_search_by_key(&entry.number, |it| it.number);
+        let stored = index.ok().and_then(|index| self.entries.get_mut(index));
+        if let Some(stored) = stored.filter(|stored| **stored != entry) {
+            self.dirty.insert(entry.slot());
+            *stored = entry;
         }
     }
 
-    fn change_file(&mut self, number: u64) {
-        self.has_changed = true;
-        let found = self.entries.binary_search_by_key(&number, |(number, _)| *number);
-        let Some((_, outage)) = found.ok().and_then(|index| self.entries.get(index)) else {
-            return;
-        };
-        if !self.write(place_of(number), &render(number, outage)) {
-            self.unwritten.insert(number);
+    fn entry(&self, number: u64) -> Option<&Entry> {
+        self.entries.get(self.entries.binary_search_by_key(&number, |it| it.number).ok()?)
+    }
+
+    fn beat(&mut self, now: u64) {
+        self.heartbeat = now;
+        self.dirty.extend(self.failed.drain(..).chain([HEARTBEAT_SLOT]));
+    }
+
+    /// Returns the new text of each changed slot.
+    fn take_changes(&mut self) -> Vec<(usize, String)> {
+        let dirty = std::mem::take(&mut self.dirty);
+        let entries = self.entries.iter().filter(|entry| dirty.contains(&entry.slot()));
+        let heartbeat = Heartbeat { state: RunState::Running, at: self.heartbeat };
+        let header = [(SINCE_SLOT, self.since.to_string()), (HEARTBEAT_SLOT, heartbeat.text())];
+        let header = header.into_iter().filter(|(slot, _)| dirty.contains(slot));
+        header.chain(entries.map(|entry| (entry.slot(), entry.text()))).collect()
+    }
+
+    fn between(&self, from: u64, to: u64) -> Option<Record> {
+        if self.previous.is_some() {
+            return None;
         }
+        let entries = self.entries.iter().filter(|entry| entry.summary.overlaps(from, to));
+        // A step of the clock can leave an empty one.
+        let is_wanted = |it: &Outage| it.overlaps(from, to) && it.to != Some(it.from);
+        let mut outages: Vec<_> = entries.flat_map(Entry::outages).filter(is_wanted).collect();
+        outages.sort_by_key(|outage| outage.from);
+        Some(Record { since: self.since, outages, more: 0 })
     }
-
-    fn show_life(&mut self, now: u64) {
-        self.life = now;
-        self.write(LIFE, &format!("{RUNNING} {now}"));
-    }
-
-    /// Writes a line. Returns false after an error.
-    fn write(&self, place: usize, text: &str) -> bool {
-        let written = slots::write(&self.file, place, text);
-        written.inspect_err(|error| debug!(%error, "cannot write the record of outages")).is_ok()
-    }
-}
-
-fn place_of(number: u64) -> usize {
-    FIRST + (number % MOST as u64) as usize
-}
-
-fn render(number: u64, outage: &Outage) -> String {
-    let Outage { peer, name, from, to, times, reason } = outage;
-    let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    let (to, peer) = (or_none(to.map(|to| to.to_string())), or_none(peer.map(|it| it.to_string())));
-    let name = name.as_ref().map(|name| name.chars().take(NAME_MAX).collect());
-    format!("{number} {from} {to} {times} {reason} {peer} {}", or_none(name))
-}
-
-fn parse(text: &str) -> Option<(u64, Outage)> {
-    let mut words = text.split(' ');
-    let mut next = || words.next();
-    let number = next()?.parse().ok()?;
-    let from = next()?.parse().ok()?;
-    let to = Some(next()?).filter(|to| *to != "-").map(str::parse).transpose().ok()?;
-    let (times, reason) = (next()?.parse().ok()?, next()?.to_owned());
-    let peer = Some(next()?).filter(|peer| *peer != "-").map(str::parse).transpose().ok()?;
-    let name = Some(next()?).filter(|name| *name != "-").map(str::to_owned);
-    Some((number, Outage { peer, name, from, to, times, reason }))
-}
-
-/// Returns the last sign of life, and why hushwire has not run since. `None` if this worker replaces another one.
-fn parse_life(text: &str) -> Option<(&'static str, u64)> {
-    let (life, at) = text.split_once(' ')?;
-    let reason = match life {
-        REPLACED => return None,
-        RUNNING => KILLED,
-        _ => STOPPED,
-    };
-    Some((reason, at.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -268,111 +382,239 @@ mod tests {
     use super::*;
     use crate::tunnel::KEY_LEN;
 
-    fn lost(number: u8, since: u64) -> Lost {
-        let key = PublicKey::from_bytes([number; KEY_LEN]);
-        Lost { key, name: Some(format!("machine{number}")), since: Some(since), reason: "silent" }
+    /// A worker in virtual time, with a real file.
+    struct Worker {
+        file: File,
+        entries: Mutex<Option<Entries>>,
+        now: u64,
+        uptime: u64,
     }
 
-    fn book() -> Book {
-        Book::open(tempfile::tempfile().unwrap(), 1000)
+    impl Worker {
+        fn new() -> Self {
+            Self::open(tempfile::tempfile().unwrap(), 1000)
+        }
+
+        fn open(file: File, now: u64) -> Self {
+            let entries = Mutex::new(Some(Entries::load(slots::read(&file), now)));
+            flush(&entries, &file);
+            Self { file, entries, now, uptime: 0 }
+        }
+
+        /// Returns the next worker. Without a state, this one is killed.
+        fn restart(&self, state: Option<RunState>, now: u64) -> Self {
+            if let Some(state) = state {
+                Heartbeat { state, at: self.now }.write(&self.file).unwrap();
+            }
+            Self::open(self.file.try_clone().unwrap(), now)
+        }
+
+        /// Records the same faults each second, up to and including `until`.
+        fn run(&mut self, until: u64, faults: &[Fault]) {
+            while self.now < until {
+                (self.now, self.uptime) = (self.now + 1, self.uptime + 1);
+                let sample = Sample { now: self.now, uptime: self.uptime, faults: faults.to_vec() };
+                lock(&self.entries).as_mut().unwrap().record(&sample);
+            }
+            flush(&self.entries, &self.file);
+        }
+
+        fn between(&self, from: u64, to: u64) -> Record {
+            lock(&self.entries).as_ref().unwrap().between(from, to).unwrap()
+        }
+
+        fn since(&self) -> u64 {
+            self.between(0, 0).since
+        }
+
+        /// Returns the reason and the times of each outage.
+        fn outages(&self) -> Vec<String> {
+            let to = |to: Option<u64>| to.map_or(String::new(), |to| to.to_string());
+            let line = |it: &Outage| format!("{} {}-{}", it.reason, it.from, to(it.to));
+            self.between(0, u64::MAX).outages.iter().map(line).collect()
+        }
     }
 
-    /// Opens the file again, as another worker does.
-    fn again(book: &Book, now: u64) -> Book {
-        Book::open(book.file.try_clone().unwrap(), now)
+    fn fault(peer: u8, since: Option<u64>, reason: &'static str) -> Fault {
+        let name = Some(format!("machine{peer}"));
+        Fault { peer: PublicKey::from_bytes([peer; KEY_LEN]), name, since, reason }
     }
 
-    /// Returns the first letter of the subject, the begin and the end of each outage.
-    fn outages(book: &Book) -> Vec<String> {
-        let to = |to: Option<u64>| to.map_or(String::new(), |to| to.to_string());
-        let all = book.record().outages.into_iter();
-        let line =
-            |it: Outage| format!("{} {}-{}", it.name.unwrap_or(it.reason), it.from, to(it.to));
-        all.map(line).collect()
+    fn silent(peer: u8, since: u64) -> Fault {
+        fault(peer, Some(since), "silent")
     }
 
     #[test]
-    fn outage_goes_on_over_another_worker_and_a_restart() {
-        let mut book = book();
-        book.look(1002, &[lost(1, 1000)]);
-        book.look(1003, &[lost(1, 1000), lost(2, 1000)]);
-        slots::write(&book.file, LIFE, "replaced 1004").unwrap();
-        let mut book = again(&book, 1010);
+    fn outage_continues_over_a_reload_but_not_over_downtime() {
+        let mut worker = Worker::new();
+        worker.run(1004, &[silent(1, 1000), silent(2, 1000)]);
+        let mut worker = worker.restart(Some(RunState::Replaced), 1005);
         // The new worker has no session yet.
-        book.look(1011, &[lost(1, 1010), lost(2, 1010), lost(3, 1010)]);
-        book.look(1012, &[lost(2, 1010)]);
-        assert_eq!(outages(&book), ["machine1 1000-1012", "machine2 1000-"]);
-        slots::write(&book.file, LIFE, "stopped 1050").unwrap();
-        let mut book = again(&book, 1070);
-        book.look(1071, &[]);
-        let expected = ["machine1 1000-1012", "machine2 1000-1071", "stopped 1050-1070"];
-        assert_eq!(outages(&book), expected);
-        assert_eq!(outages(&again(&book, 1072)), expected);
-        assert_eq!(outages(&again(&book, 1100))[3], "killed 1072-1100");
-        assert_eq!(again(&book, 1101).record().since, 1000);
+        worker.run(1006, &[silent(1, 1005), silent(2, 1005), silent(3, 1005)]);
+        worker.run(1050, &[silent(2, 1005)]);
+        assert_eq!(worker.outages(), ["silent 1000-1007", "silent 1000-"]);
+        let mut worker = worker.restart(Some(RunState::Stopped), 1070);
+        worker.run(1080, &[silent(2, 1070)]);
+        let expected =
+            ["silent 1000-1007", "silent 1000-1050", "stopped 1050-1070", "silent 1070-"];
+        assert_eq!(worker.outages(), expected);
+        assert_eq!(worker.since(), 1000);
     }
 
     #[test]
-    fn damaged_line_costs_one_outage() {
-        let mut book = book();
-        for number in 1..=3 {
-            book.look(1001, &[lost(number, 998)]);
-            book.look(1002, &[]);
+    fn crash_is_dated_by_a_recent_heartbeat_and_ends_the_ongoing_reason() {
+        let mut worker = Worker::new();
+        worker.run(1047, &[fault(1, None, "firewall_in")]);
+        let mut worker = worker.restart(None, 1600);
+        worker.run(1610, &[]);
+        assert_eq!(worker.outages(), ["firewall_in 1001-1046", "killed 1046-1600"]);
+    }
+
+    #[test]
+    fn another_reason_starts_another_outage() {
+        let mut worker = Worker::new();
+        worker.run(1064, &[fault(1, None, "firewall_there")]);
+        // The peer was last heard at 1060.
+        worker.run(1080, &[silent(1, 1060)]);
+        worker.run(1090, &[fault(1, Some(1060), "no_route")]);
+        let expected = ["firewall_there 1001-1060", "silent 1060-1081", "no_route 1081-"];
+        assert_eq!(worker.outages(), expected);
+    }
+
+    #[test]
+    fn early_diagnosis_explains_the_silence_but_a_later_firewall_does_not() {
+        let mut worker = Worker::new();
+        worker.run(1005, &[silent(1, 1000), silent(2, 1000)]);
+        worker.run(1020, &[fault(1, Some(1000), "preshared_key"), fault(2, None, "firewall_in")]);
+        let expected = ["preshared_key 1000-", "silent 1000-1006", "firewall_in 1006-"];
+        assert_eq!(worker.outages(), expected);
+    }
+
+    #[test]
+    fn repeated_outages_keep_the_quiet_time_between_them() {
+        let mut worker = Worker::new();
+        let starts = [1010, 1030, 1050, 1070, 1620];
+        for start in starts {
+            worker.run(start, &[]);
+            worker.run(start + 9, &[silent(1, start)]);
         }
+        worker.run(1640, &[]);
+        let worker = worker.restart(None, 1641);
+        assert_eq!(worker.outages(), starts.map(|start| format!("silent {start}-{}", start + 10)));
+        assert_eq!(worker.between(1090, 1610).outages, []);
+        assert_eq!(slots::read(&worker.file).len(), 2 + FLAP_THRESHOLD);
+    }
+
+    #[test]
+    fn flapping_peers_do_not_evict_last_night() {
+        let mut worker = Worker::new();
+        worker.run(1024, &[silent(1, 1000)]);
+        for start in (1080..1080 + 86_400).step_by(120) {
+            worker.run(start, &[]);
+            worker.run(start + 9, &(2..10).map(|peer| silent(peer, start)).collect::<Vec<_>>());
+        }
+        assert_eq!((worker.outages()[0].as_str(), worker.since()), ("silent 1000-1025", 1000));
+        let at_noon = worker.between(43_200, 43_300).outages;
+        assert_eq!(at_noon.len(), 8);
+        assert!(at_noon.iter().all(|it| (it.from, it.to) == (43_200, Some(43_210))), "{at_noon:?}");
+    }
+
+    #[test]
+    fn full_log_keeps_ongoing_outages_and_claims_nothing_about_evicted_ones() {
+        let mut worker = Worker::new();
+        worker.run(1010, &[silent(1, 1000)]);
+        for hour in 1..=MAX_ENTRIES as u64 + 1 {
+            let (from, reason) = (hour * 3600, STOPPED.to_owned());
+            let outage =
+                Outage { peer: None, name: None, from, to: Some(from + 60), times: 1, reason };
+            lock(&worker.entries).as_mut().unwrap().add(outage);
+        }
+        assert_eq!(worker.since(), 2 * 3600 + 60);
+        worker.run(1011, &[silent(1, 1000)]);
+        let worker = worker.restart(Some(RunState::Replaced), 1012);
+        let outages = worker.outages();
+        assert_eq!((outages.len(), outages[0].as_str()), (MAX_ENTRIES, "silent 1000-"));
+        assert!(worker.since() >= 2 * 3600 + 60);
+        assert!(worker.file.metadata().unwrap().len() <= 512 << 10);
+    }
+
+    #[test]
+    fn damaged_line_costs_one_outage_and_the_claim_to_be_complete() {
+        let mut worker = Worker::new();
+        for (peer, start) in [(1, 1000), (2, 1010), (3, 1020)] {
+            worker.run(start + 9, &[silent(peer, start)]);
+        }
+        worker.run(1030, &[]);
         let (at, mut line) = (256 * 3, [0; 256]);
-        book.file.read_exact_at(&mut line, at).unwrap();
+        worker.file.read_exact_at(&mut line, at).unwrap();
         for length in [1, 5, 40, 100, 250] {
-            book.file.write_all_at(&vec![b'7'; length], at).unwrap();
-            assert_eq!(outages(&again(&book, 1002)), ["machine1 998-1002", "machine3 998-1002"]);
-            // A part of the next line.
-            book.file.write_all_at(&line, at).unwrap();
-            assert_eq!(outages(&again(&book, 1002)).len(), 3);
+            worker.file.write_all_at(&vec![b'7'; length], at).unwrap();
+            let damaged = worker.restart(None, 1030);
+            assert_eq!(damaged.outages(), ["silent 1000-1010", "silent 1020-1030"]);
+            assert_eq!(damaged.since(), 1020);
+            worker.file.write_all_at(&line, at).unwrap();
+            assert_eq!(worker.restart(None, 1030).outages().len(), 3);
         }
-        book.file.set_len(at + 100).unwrap();
-        assert_eq!(outages(&again(&book, 1002)), ["machine1 998-1002"]);
-        book.file.write_all_at(&[0xff; 2000], 0).unwrap();
-        let mut book = again(&book, 2000);
-        book.look(2001, &[lost(1, 1998)]);
-        assert_eq!(outages(&again(&book, 2002)), ["machine1 1998-"]);
+        worker.file.set_len(at + 100).unwrap();
+        assert_eq!(worker.restart(None, 1030).outages(), ["silent 1000-1010"]);
+        worker.file.write_all_at(&[0xff; 2000], 0).unwrap();
+        let mut worker = worker.restart(None, 2000);
+        worker.run(2004, &[silent(1, 2000)]);
+        assert_eq!(worker.restart(None, 2004).outages(), ["silent 2000-"]);
+        assert_eq!(worker.since(), 2000);
     }
 
     #[test]
-    fn full_disk_delays_what_is_written() {
-        let mut book = book();
-        let file = std::mem::replace(
-            &mut book.file,
-            File::options().write(true).open("/dev/full").unwrap(),
-        );
-        book.look(1010, &[lost(1, 1000)]);
-        book.look(1020, &[]);
-        assert_eq!(outages(&book), ["machine1 1000-1020"]);
-        book.file = file;
-        assert_eq!(outages(&again(&book, 1001)), [""; 0]);
-        book.look(1100, &[]);
-        assert_eq!(outages(&again(&book, 1101)), ["machine1 1000-1020"]);
+    fn full_disk_delays_the_write() {
+        let mut worker = Worker::new();
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let file = std::mem::replace(&mut worker.file, full);
+        worker.run(1019, &[silent(1, 1000)]);
+        worker.run(1030, &[]);
+        assert_eq!(worker.outages(), ["silent 1000-1020"]);
+        worker.file = file;
+        assert_eq!(slots::read(&worker.file).len(), 2);
+        worker.run(1040, &[]);
+        assert_eq!(worker.restart(None, 1041).outages(), ["silent 1000-1020"]);
     }
 
     #[test]
-    fn peers_that_come_and_go_displace_neither_last_night_nor_the_disk() {
-        let mut book = book();
-        book.look(1010, &[lost(1, 1000)]);
-        let mut now = 1020;
-        while now < 1000 + 86_400 {
-            let all: Vec<_> = (2..10).map(|number| lost(number, now)).collect();
-            book.look(now + 5, &all);
-            book.look(now + 10, &[]);
-            now += 120;
-        }
-        assert_eq!(outages(&book)[0], "machine1 1000-1025");
-        let at_noon = book.record().between(43_200, 43_320).outages;
-        assert!(at_noon.len() >= 8, "{at_noon:?}");
-        assert!(at_noon.iter().all(|it| it.to.unwrap() - it.from <= SPAN), "{at_noon:?}");
-        for day in 2..=MOST as u64 {
-            book.add_pause(day * 86_400, day * 86_400 + 60, STOPPED);
-        }
-        let book = again(&book, MOST as u64 * 86_400 + 61);
-        assert_eq!(book.entries.len(), MOST);
-        assert!(book.record().since > 1000);
-        assert!(book.file.metadata().unwrap().len() <= 512 << 10);
+    fn pause_ends_ongoing_outages() {
+        let mut worker = Worker::new();
+        worker.run(1010, &[fault(1, None, "firewall_in")]);
+        worker.now = 1099;
+        worker.run(1110, &[]);
+        assert_eq!(worker.outages(), ["firewall_in 1001-1010", "paused 1010-1100"]);
+    }
+
+    #[test]
+    fn clock_that_is_set_back_moves_the_times_that_it_recorded() {
+        let mut worker = Worker::new();
+        worker.run(1010, &[]);
+        // The clock is an hour ahead for a while.
+        worker.now += 3600;
+        worker.run(4629, &[silent(1, 4620)]);
+        worker.run(4640, &[]);
+        worker.now -= 3600;
+        worker.run(1050, &[]);
+        assert_eq!(worker.outages(), ["paused 1010-1011", "silent 1020-1030"]);
+        assert_eq!(worker.since(), 1000);
+    }
+
+    #[test]
+    fn boot_in_the_past_records_nothing_until_the_clock_is_set() {
+        let mut worker = Worker::new();
+        worker.run(1100, &[]);
+        let mut worker = worker.restart(None, 5);
+        worker.run(25, &[silent(1, 5)]);
+        assert_eq!(lock(&worker.entries).as_ref().unwrap().between(0, 25), None);
+        worker.now = 1520;
+        worker.run(1529, &[]);
+        assert_eq!(worker.outages(), ["killed 1100-1500"]);
+
+        // This time, the clock was ahead before the boot.
+        let mut worker = worker.restart(None, 600);
+        worker.run(600 + CLOCK_SYNC_TIMEOUT + 10, &[silent(1, 900)]);
+        assert_eq!(worker.outages(), ["killed 171-571", "silent 900-"]);
     }
 }

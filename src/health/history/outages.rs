@@ -1,6 +1,6 @@
 //! Earlier outages, as each machine has recorded them, for `hushwire doctor --at`.
 //!
-//! All times are Unix times in seconds. On the way to a peer, whose clock may differ, they are seconds before the present.
+//! All times are Unix times in seconds. On the wire they are seconds before the present, because clocks differ.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 use crate::health::wire::SHORT;
 use crate::tunnel::PublicKey;
 
-/// hushwire was ended, and started again later.
+/// hushwire was stopped, and started again later.
 pub const STOPPED: &str = "stopped";
-/// hushwire was killed, or its machine has failed. The outage begins with its last sign of life.
+/// hushwire was killed, or its machine has failed. The outage begins with its last heartbeat.
 pub const KILLED: &str = "killed";
 /// The whole machine has paused, or its clock was set ahead.
 pub const PAUSED: &str = "paused";
 
-/// A time in which a machine did not hear a peer, or in which its hushwire did not run.
+/// A time in which a machine could not gossip with a peer, or in which its hushwire did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// None if hushwire itself did not run.
@@ -28,9 +28,9 @@ pub struct Outage {
     pub from: u64,
     /// None if it has not ended.
     pub to: Option<u64>,
-    /// The number of outages in this time. A peer that comes and goes has one entry for many.
+    /// The number of outages in this time. Only version 0.3 records several as one, without their times.
     pub times: u32,
-    /// The label of a [`Trouble`](crate::tunnel::Trouble), or one of the constants above.
+    /// The label of a [`Trouble`](crate::tunnel::Trouble), of another cause, or one of the constants above.
     pub reason: String,
 }
 
@@ -44,11 +44,11 @@ impl Outage {
 /// The record of one machine about some time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The record has no earlier outages.
+    /// The record is complete from this time on.
     pub since: u64,
     /// The oldest first.
     pub outages: Vec<Outage>,
-    /// The number of outages that did not fit into the answer of a peer.
+    /// The number of outages that did not fit into the response of a peer.
     #[serde(default)]
     pub more: usize,
 }
@@ -71,60 +71,65 @@ pub struct MachineRecord {
 }
 
 /// The most characters of a reason.
-const REASON: usize = 24;
-/// The bytes of the shortest outage on its way.
-const SHORTEST: usize = r#"["",0,0,1,""],"#.len();
+const MAX_REASON_LEN: usize = 24;
+/// The bytes of the shortest outage on the wire.
+const MIN_OUTAGE_LEN: usize = r#"["",0,0,1,""],"#.len();
 
-/// A [`Record`] on its way to a peer.
+/// A [`Record`] on the wire.
 #[derive(Serialize, Deserialize)]
-struct Brief {
-    /// The times of the question.
+struct WireRecord {
+    /// The times of the request.
     asked: (u64, u64),
     since: u64,
-    /// For each outage the beginning of the peer's key, its times, their number and the reason.
+    /// For each outage the prefix of the peer's key, its times, their number and the reason.
     outages: Vec<(String, u64, Option<u64>, u32, String)>,
     more: usize,
 }
 
-/// Returns a record of at most `room` bytes. The last outages that do not fit are only counted.
-pub fn write_record(record: &Record, asked: (u64, u64), now: u64, room: usize) -> Option<Vec<u8>> {
+/// Returns a record of at most `max_len` bytes. The last outages that do not fit are only counted.
+pub fn write_record(
+    record: &Record,
+    asked: (u64, u64),
+    now: u64,
+    max_len: usize,
+) -> Option<Vec<u8>> {
     let ago = |time: u64| now.saturating_sub(time);
     let outages = record.outages.iter().map(|it| {
         let peer = it.peer.map(|key| key.to_string().chars().take(SHORT).collect());
         (peer.unwrap_or_default(), ago(it.from), it.to.map(ago), it.times, it.reason.clone())
     });
     let (outages, since) = (outages.collect(), ago(record.since));
-    let mut brief = Brief { asked, since, outages, more: 0 };
+    let mut wire = WireRecord { asked, since, outages, more: 0 };
     // Each try takes as long as there are outages, and a peer can ask for thousands.
-    brief.more = brief.outages.drain(brief.outages.len().min(room / SHORTEST)..).count();
+    wire.more = wire.outages.drain(wire.outages.len().min(max_len / MIN_OUTAGE_LEN)..).count();
     loop {
-        let text = serde_json::to_vec(&brief).ok()?;
-        if text.len() <= room {
+        let text = serde_json::to_vec(&wire).ok()?;
+        if text.len() <= max_len {
             return Some(text);
         }
-        brief.outages.pop()?;
-        brief.more += 1;
+        wire.outages.pop()?;
+        wire.more += 1;
     }
 }
 
 /// Reads the record of a peer, and the times for which it was asked. Outages of machines that are not among the given ones
 /// are left out.
 pub fn read_record(text: &[u8], machines: &[PublicKey], now: u64) -> Option<((u64, u64), Record)> {
-    let brief: Brief = serde_json::from_slice(text).ok()?;
+    let wire: WireRecord = serde_json::from_slice(text).ok()?;
     let at = |ago| now.saturating_sub(ago);
     let outage = |(short, from, to, times, reason): (String, u64, Option<u64>, u32, String)| {
         let is_it = |key: &&PublicKey| key.to_string().get(..SHORT) == Some(&short);
         let peer = machines.iter().find(is_it).copied();
         // The text is shown on a terminal.
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
-        let is_valid = reason.len() <= REASON && reason.bytes().all(is_plain);
+        let is_valid = reason.len() <= MAX_REASON_LEN && reason.bytes().all(is_plain);
         let is_valid = is_valid && to.is_none_or(|to| to <= from);
         let (from, to) = (at(from), to.map(at));
         let outage = Outage { peer, name: None, from, to, times, reason };
         (is_valid && (peer.is_some() || short.is_empty())).then_some(outage)
     };
-    let outages = brief.outages.into_iter().filter_map(outage).collect();
-    Some((brief.asked, Record { since: at(brief.since), outages, more: brief.more }))
+    let outages = wire.outages.into_iter().filter_map(outage).collect();
+    Some((wire.asked, Record { since: at(wire.since), outages, more: wire.more }))
 }
 
 #[cfg(test)]
@@ -151,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn record_survives_the_way_to_a_machine_with_another_clock() {
+    fn record_is_converted_to_the_clock_of_the_receiver() {
         let text = write_record(&record(12), (500, 0), NOW, 1000).unwrap();
         assert_eq!(read_record(&text, &keys(), NOW), Some(((500, 0), record(12))));
         let (_, later) = read_record(&text, &keys(), NOW + 60).unwrap();

@@ -1,220 +1,398 @@
-//! What was wrong around an earlier time: joins the records of both ends of each connection.
+//! Joins the outage logs of all machines into one report about a time window.
+//!
+//! Where logs disagree about a time, the cause of the higher rank is reported. No cause is extended to a time for which
+//! nobody recorded it, and a time that no log covers is never reported as healthy.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::Serialize;
 
-use super::outages::{KILLED, MachineRecord, Outage, PAUSED, STOPPED};
-use crate::health::cause::{Cause, Context, Observation};
+use super::outage_log::MIN_OUTAGE;
+use super::outages::{KILLED, MachineRecord, Outage, Record, STOPPED};
+use crate::health::cause::{Cause, Context, Observation, Rank};
 use crate::tunnel::PublicKey;
 
-/// The longest time between the ends of one outage, as both machines see it, in seconds.
-const SAME: u64 = 10;
+// All times are Unix times or durations, in seconds.
 
-/// The state of the network between two Unix times.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Past {
-    /// The first time that some machine knows about.
-    pub from: u64,
-    pub to: u64,
-    /// False after an outage, and if nobody knows whether there was one.
-    pub whole: bool,
-    pub outages: Vec<PastOutage>,
-    /// Machines that have not answered.
-    pub missing: Vec<String>,
-    /// Machines that have recorded more outages than they could tell, and how many.
-    pub more: BTreeMap<String, usize>,
-    /// Machines whose record begins after `from`, and when.
-    pub begins: BTreeMap<String, u64>,
+/// How far the start or the end of one outage can differ between two logs.
+const MAX_SKEW: u64 = 10;
+/// How long hushwire can have run after the last heartbeat on its disk. Version 0.3 writes one a minute.
+const MAX_HEARTBEAT_AGE: u64 = 120;
+/// The end of an outage that is ongoing.
+const ONGOING: u64 = u64::MAX;
+
+/// The time that a report is about.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Window {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    /// The time in question. If no log reaches back to it, the report cannot be healthy.
+    pub(crate) at: u64,
+    /// True if `to` is the present.
+    pub(crate) is_current: bool,
 }
 
-/// A time in which two machines did not hear each other, or in which one did not run hushwire.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct PastOutage {
-    pub machines: Vec<String>,
-    pub from: u64,
-    /// None if it has not ended.
-    pub to: Option<u64>,
-    /// The number of outages in this time.
-    pub times: u32,
-    pub reason: String,
+/// The outages in a [`Window`]. `doctor --at --json` prints it, so the names of the fields are an interface.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct OutageReport {
+    /// The start of the window, or the later time from which the logs cover all tunnels.
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    /// False if there was an outage, or if that is unknown.
+    #[serde(rename = "whole")]
+    pub(crate) is_healthy: bool,
+    pub(crate) outages: Vec<ReportedOutage>,
+    /// Series of outages that began before the window and ended after it, and whose single times are unknown.
+    pub(crate) undated: Vec<ReportedOutage>,
+    /// Machines that have not responded.
+    pub(crate) missing: Vec<String>,
+    /// Machines that have recorded more outages than fit into their response, and how many.
+    pub(crate) more: BTreeMap<String, usize>,
+    /// Machines whose log begins after the start of the window, and when.
+    pub(crate) begins: BTreeMap<String, u64>,
 }
 
-/// An outage as one machine or both have recorded it.
-struct Joined<'a> {
-    from: u64,
-    to: Option<u64>,
-    times: u32,
-    /// The machine that has recorded it, the other one, and the reason.
-    views: Vec<(PublicKey, PublicKey, &'a str)>,
+/// An outage of one machine, or of the tunnel between two.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ReportedOutage {
+    pub(crate) machines: Vec<String>,
+    pub(crate) from: u64,
+    /// True if `from` is only the last sign of life before a crash.
+    pub(crate) may_start_later: bool,
+    /// `None` if it is ongoing.
+    pub(crate) to: Option<u64>,
+    /// The number of outages in this time. Only version 0.3 records several as one.
+    pub(crate) times: u32,
+    /// The label of the [`Cause`]; `None` if it is unknown.
+    pub(crate) cause: Option<&'static str>,
+    pub(crate) reason: String,
 }
 
-impl Past {
-    /// Joins the records of all machines, that of this one first.
-    pub fn join(records: &[MachineRecord], from: u64, to: u64) -> Self {
-        let label = |key: &PublicKey| label(records, key);
-        let covers = |it: &&MachineRecord| it.record.as_ref().is_some_and(|it| it.since <= to);
-        let all = || records.iter().flat_map(outages);
-        let pauses = all().filter(|(_, outage)| outage.peer.is_none());
-        // Another machine that ran all the time would have noticed an outage.
-        let is_watched = |key: PublicKey, pause: &Outage| {
-            let others = records.iter().filter(|it| it.public_key != key);
-            let mut others = others.filter(|it| {
-                let knows = it.record.as_ref().is_some_and(|it| it.since <= pause.from);
-                let own = outages(it).filter(|(_, outage)| outage.peer.is_none());
-                knows && !own.map(|it| it.1).any(|it| it.overlaps(pause.from, end(pause)))
-            });
-            others.next().is_some()
+impl OutageReport {
+    /// Fetches the logs of all machines, and joins them. `fetch` returns their outages between two times.
+    pub(crate) fn collect<E>(
+        window: Window,
+        fetch: impl Fn(u64, u64) -> Result<Vec<MachineRecord>, E>,
+    ) -> Result<Self, E> {
+        // An outage just outside the window can explain one inside.
+        let range = window.from.saturating_sub(MAX_SKEW)..window.to + MAX_SKEW;
+        let logs = fetch(range.start, range.end)?;
+        // The peers know when a machine crashed, which can be far outside the window.
+        let crashes = logs.iter().flat_map(outages).filter(|it| it.reason == KILLED);
+        let wider = crashes.fold(range.clone(), |range, crash| {
+            let latest = span(crash).end.min(crash.from + MAX_HEARTBEAT_AGE);
+            range.start.min(crash.from)..range.end.max(latest)
+        });
+        let complete = |logs: &[MachineRecord]| {
+            logs.iter().filter(|it| it.record.as_ref().is_some_and(|it| it.more == 0)).count()
         };
-        let pauses = pauses.filter_map(|(key, pause)| {
-            // The last sign of life was up to a minute before. Others know better.
-            let is_about = |(_, outage): &(_, &Outage)| outage.peer == Some(key);
-            let lost = all().filter(is_about).filter(|(_, it)| it.overlaps(pause.from, end(pause)));
-            match lost.map(|(_, outage)| outage.from.max(pause.from)).min() {
-                _ if pause.reason != KILLED => Some((key, pause, pause.from)),
-                None if is_watched(key, pause) => None,
-                lost => Some((key, pause, lost.unwrap_or(pause.from))),
-            }
+        if wider != range
+            && let Ok(more_logs) = fetch(wider.start, wider.end)
+            && complete(&more_logs) >= complete(&logs)
+        {
+            return Ok(Self::join(&more_logs, wider, window));
+        }
+        Ok(Self::join(&logs, range, window))
+    }
+
+    /// Joins logs that have all outages within `fetched`.
+    pub(crate) fn join(logs: &[MachineRecord], fetched: Range<u64>, window: Window) -> Self {
+        let logs = Logs { logs, fetched };
+        let whole_machine = logs.machine_outages();
+        let mut claims = logs.tunnel_outages(&whole_machine);
+        claims.extend(whole_machine);
+        claims.retain(|it| it.span.start <= window.to && it.span.end >= window.from);
+        let (mut outages, undated): (Vec<_>, Vec<_>) = logs.series(window).partition(|it| {
+            let has_ended = it.to.map_or(window.is_current, |to| to <= window.to);
+            it.from >= window.from || has_ended
         });
-        let pauses: Vec<_> = pauses.collect();
-        let is_paused = |joined: &Joined<'_>| {
-            let [(one, other, _), ..] = &joined.views[..] else { return false };
-            pauses.iter().any(|(key, pause, from)| {
-                (key == one || key == other)
-                    && joined.from + SAME >= *from
-                    && joined.to.is_some_and(|to| to <= end(pause) + SAME)
-            })
-        };
-        let pairs = join_ends(all()).into_iter().filter(|joined| !is_paused(joined));
-        let pairs = pairs.map(|joined| PastOutage {
-            machines: joined.views.first().map_or_else(Vec::new, |(one, other, _)| {
-                // The same sentence on every machine.
-                let mut both = vec![label(one), label(other)];
-                both.sort();
-                both
-            }),
-            from: joined.from,
-            to: joined.to,
-            times: joined.times,
-            reason: why(&joined.views, label),
-        });
-        let alone = pauses.iter().map(|(key, pause, from)| PastOutage {
-            machines: vec![label(key)],
-            from: *from,
-            to: pause.to,
-            times: pause.times,
-            reason: match pause.reason.as_str() {
-                STOPPED => "it was stopped",
-                PAUSED => "the machine was paused, or its clock was set ahead",
-                _ => "it was killed, or the machine failed",
-            }
-            .to_owned(),
-        });
-        let mut outages: Vec<_> = alone.chain(pairs).collect();
-        outages.retain(|outage| outage.from <= to && outage.to.is_none_or(|end| end >= from));
-        outages.sort_by_key(|outage| outage.from);
-        let unknown = records.iter().filter(|it| !covers(it)).count();
-        let missing = records.iter().filter(|it| it.record.is_none());
-        let more = records.iter().filter_map(|it| Some((it, it.record.as_ref()?.more)));
-        let more = more.filter(|(_, more)| *more > 0);
-        let begins = records.iter().filter_map(|it| Some((it, it.record.as_ref()?.since)));
-        let begins: Vec<_> = begins.filter(|(_, since)| *since > from).collect();
-        // Nobody knows about the time before all records.
-        let known = records.iter().filter(|it| it.record.is_some()).count();
-        let first = begins.iter().map(|(_, since)| *since).min().filter(|_| begins.len() == known);
+        outages.extend(claims.into_iter().map(Claim::into_outage));
+        outages.sort_by(|one, other| (one.from, &one.machines).cmp(&(other.from, &other.machines)));
+        let covered_from = logs.covered_from().filter(|from| *from <= window.to);
+        let answered = || logs.logs.iter().filter_map(|it| Some((label(it), it.record.as_ref()?)));
+        let more = answered().map(|(name, record)| (name, record.more));
+        let begins = answered().map(|(name, record)| (name, record.since));
         Self {
-            from: first.unwrap_or(from).min(to),
-            to,
-            // Its peers know all about one machine.
-            whole: outages.is_empty() && unknown < records.len().min(2),
+            from: covered_from.unwrap_or_default().max(window.from),
+            to: window.to,
+            is_healthy: outages.is_empty() && covered_from.is_some_and(|from| from <= window.at),
             outages,
-            missing: missing.map(|it| label(&it.public_key)).collect(),
-            more: more.map(|(it, more)| (label(&it.public_key), more)).collect(),
-            begins: begins.into_iter().map(|(it, since)| (label(&it.public_key), since)).collect(),
+            undated,
+            missing: logs.logs.iter().filter(|it| it.record.is_none()).map(label).collect(),
+            more: more.filter(|(_, more)| *more > 0).collect(),
+            begins: begins.filter(|(_, since)| *since > window.from).collect(),
         }
     }
 }
 
-/// Returns the outages that a machine has recorded, each with the key of the machine.
-fn outages(machine: &MachineRecord) -> impl Iterator<Item = (PublicKey, &Outage)> {
-    let outages = machine.record.iter().flat_map(|record| &record.outages);
-    outages.map(|outage| (machine.public_key, outage))
+/// What one log says about a span of time.
+#[derive(Clone, Debug)]
+struct Claim {
+    /// One machine, or both ends of a tunnel in alphabetical order.
+    machines: Vec<String>,
+    span: Range<u64>,
+    may_start_later: bool,
+    /// `None` for the reason of a later version.
+    cause: Option<Cause>,
+    message: String,
 }
 
-fn end(outage: &Outage) -> u64 {
-    outage.to.unwrap_or(u64::MAX - SAME)
-}
-
-/// Joins what both machines of a pair have recorded of the same outage.
-fn join_ends<'a>(all: impl Iterator<Item = (PublicKey, &'a Outage)>) -> Vec<Joined<'a>> {
-    let mut pairs: BTreeMap<[PublicKey; 2], Vec<(PublicKey, &Outage)>> = BTreeMap::new();
-    for (key, outage) in all {
-        let Some(peer) = outage.peer else { continue };
-        pairs.entry([key.min(peer), key.max(peer)]).or_default().push((key, outage));
+impl Claim {
+    /// Returns what `observer` has recorded about `peer`, or about itself.
+    fn new(observer: &str, peer: Option<&str>, outage: &Outage) -> Self {
+        let observation = Observation::from_label(&outage.reason);
+        let cause = observation.as_ref().map(|it| it.cause);
+        // The log has a missing interface once for each peer.
+        let peer = peer.filter(|_| cause != Some(Cause::NoInterface));
+        let mut machines: Vec<_> = peer.into_iter().chain([observer]).map(str::to_owned).collect();
+        machines.sort();
+        let message = match observation {
+            Some(observation) => observation.message(observer, peer.unwrap_or_default()),
+            None => format!("{observer} reports \"{}\"", outage.reason.replace('_', " ")),
+        };
+        Self { machines, span: span(outage), may_start_later: false, cause, message }
     }
-    let mut joined: Vec<Joined<'_>> = Vec::new();
-    for (pair, mut outages) in pairs {
-        outages.sort_by_key(|(_, outage)| outage.from);
-        let first = joined.len();
-        for (key, outage) in outages {
-            let [one, other] = pair;
-            let view = (key, if key == one { other } else { one }, outage.reason.as_str());
-            match joined.get_mut(first..).and_then(<[_]>::last_mut) {
-                Some(last) if last.to.is_none_or(|to| outage.from <= to + SAME) => {
-                    last.to = last.to.zip(outage.to).map(|(one, other)| one.max(other));
-                    last.times = last.times.max(outage.times);
-                    last.views.push(view);
+
+    fn rank(&self) -> Rank {
+        self.cause.map_or(Rank::Identified, Cause::rank)
+    }
+
+    fn into_outage(self) -> ReportedOutage {
+        ReportedOutage {
+            machines: self.machines,
+            from: self.span.start,
+            may_start_later: self.may_start_later,
+            to: Some(self.span.end).filter(|end| *end != ONGOING),
+            times: 1,
+            cause: self.cause.map(Cause::label),
+            reason: self.message,
+        }
+    }
+}
+
+/// The logs of all machines. A machine is identified by its name, which survives a key rotation.
+struct Logs<'a> {
+    logs: &'a [MachineRecord],
+    fetched: Range<u64>,
+}
+
+impl Logs<'_> {
+    /// Returns the times in which a machine had no interface, or did not run hushwire.
+    fn machine_outages(&self) -> Vec<Claim> {
+        let claims = self.claims().filter(|(_, _, claim)| claim.machines.len() == 1);
+        let claims = claims.filter_map(|(log, outage, claim)| {
+            let is_inferred = outage.peer.is_none() && outage.reason != STOPPED;
+            if is_inferred { self.corroborate(log, claim) } else { Some(claim) }
+        });
+        coalesce(claims.collect())
+    }
+
+    /// Shortens a gap in a machine's log to the time in which no peer heard it; `None` if nothing is left.
+    ///
+    /// The gap of a crash starts at the last heartbeat on disk, and a step of the clock leaves one too.
+    fn corroborate(&self, log: &MachineRecord, mut gap: Claim) -> Option<Claim> {
+        let name = label(log);
+        let (mut last_heard, mut lost_at) = (None, Vec::new());
+        for witness in self.logs.iter().filter(|it| it.public_key != log.public_key) {
+            let Some(record) = exact_record(witness) else { continue };
+            let start = gap.span.start.max(record.since).max(self.fetched.start);
+            let watched = start..gap.span.end.min(self.fetched.end);
+            let mut unheard = Vec::new();
+            for outage in &record.outages {
+                let rank = Observation::from_label(&outage.reason).map(|it| it.cause.rank());
+                let is_tunnel_up = matches!(rank, Some(Rank::Symptom | Rank::Located));
+                match outage.peer {
+                    Some(peer) if is_tunnel_up || self.name(&peer) != name => continue,
+                    Some(_) => lost_at.push(outage.from),
+                    None => {}
                 }
-                _ => joined.push(Joined {
-                    from: outage.from,
-                    to: outage.to,
-                    times: outage.times,
-                    views: vec![view],
-                }),
+                unheard.push(span(outage));
+            }
+            // A log has no outage that is shorter than this.
+            let heard = subtract(watched, &unheard).into_iter();
+            let heard = heard.filter(|it| it.start == gap.span.start || length(it) > MIN_OUTAGE);
+            last_heard = heard.map(|it| it.end).chain(last_heard).max();
+        }
+        gap.span.start = last_heard.unwrap_or(gap.span.start);
+        let is_witnessed = lost_at.iter().any(|at| at.abs_diff(gap.span.start) <= MIN_OUTAGE);
+        gap.may_start_later = gap.cause == Some(Cause::Killed) && !is_witnessed;
+        (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched.end).then_some(gap)
+    }
+
+    /// Returns the outages of each tunnel that no outage of a whole machine explains.
+    fn tunnel_outages(&self, whole_machine: &[Claim]) -> Vec<Claim> {
+        let mut tunnels: BTreeMap<Vec<String>, Vec<Claim>> = BTreeMap::new();
+        for (_, _, claim) in self.claims().filter(|(_, _, claim)| claim.machines.len() == 2) {
+            tunnels.entry(claim.machines.clone()).or_default().push(claim);
+        }
+        let resolved = tunnels.into_iter().flat_map(|(ends, claims)| {
+            let of_an_end = |it: &&Claim| it.machines.iter().all(|name| ends.contains(name));
+            let explained = whole_machine.iter().filter(of_an_end).map(|it| it.span.clone());
+            resolve(coalesce(claims), &explained.collect::<Vec<_>>())
+        });
+        resolved.collect()
+    }
+
+    /// Returns each outage with exact times, with its log.
+    fn claims(&self) -> impl Iterator<Item = (&MachineRecord, &Outage, Claim)> {
+        let all = self.logs.iter().flat_map(|log| outages(log).map(move |outage| (log, outage)));
+        all.filter(|(_, outage)| outage.times <= 1).map(|(log, outage)| {
+            let peer = outage.peer.map(|key| self.name(&key));
+            (log, outage, Claim::new(&label(log), peer.as_deref(), outage))
+        })
+    }
+
+    /// Returns the series in the window that version 0.3 has recorded as one entry, with only one of their reasons.
+    fn series(&self, window: Window) -> impl Iterator<Item = ReportedOutage> {
+        let mut found: Vec<ReportedOutage> = Vec::new();
+        for log in self.logs {
+            for outage in outages(log).filter(|it| it.times > 1) {
+                let peer = outage.peer.map(|key| self.name(&key));
+                let claim = Claim::new(&label(log), peer.as_deref(), outage);
+                let is_same = |it: &ReportedOutage| {
+                    it.machines == claim.machines && it.from.abs_diff(outage.from) <= MAX_SKEW
+                };
+                if outage.overlaps(window.from, window.to) && !found.iter().any(is_same) {
+                    let (times, cause) = (outage.times, None);
+                    let reason = "their exact times and causes were not recorded".to_owned();
+                    found.push(ReportedOutage { times, cause, reason, ..claim.into_outage() });
+                }
+            }
+        }
+        found.into_iter()
+    }
+
+    /// Returns the time from which each tunnel is in the log of at least one of its ends.
+    fn covered_from(&self) -> Option<u64> {
+        let since = |log| exact_record(log).map_or(ONGOING, |record| record.since);
+        let mut starts: Vec<_> = self.logs.iter().map(since).collect();
+        starts.sort_unstable();
+        // Its peers cover the machine whose log begins last.
+        starts.get(starts.len().saturating_sub(2)).copied()
+    }
+
+    /// Returns the name of a machine, which may have been removed since, or else its key.
+    fn name(&self, key: &PublicKey) -> String {
+        let present = self.logs.iter().find(|it| it.public_key == *key).map(label);
+        let mut recorded = self.logs.iter().flat_map(outages).filter(|it| it.peer == Some(*key));
+        present
+            .or_else(|| recorded.find_map(|it| it.name.clone()))
+            .unwrap_or_else(|| key.to_string())
+    }
+}
+
+/// Joins the claims of both ends of a tunnel. `explained` are the outages of either whole machine.
+fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
+    claims.extend(mutual_silences(&claims));
+    // The order does not depend on the machine that asks.
+    claims.sort_by_key(|it| (Reverse(it.rank()), it.span.start, it.message.clone()));
+    let mut outages: Vec<Claim> = Vec::new();
+    for claim in claims {
+        let taken = explained.iter().chain(outages.iter().map(|it| &it.span));
+        let taken: Vec<_> = taken.cloned().collect();
+        for rest in subtract(claim.span.clone(), &taken) {
+            // A peer notices a stopped machine at once, but may take a while to reconnect.
+            let precedes_downtime = explained.iter().any(|it| it.start == rest.end);
+            let skew = if precedes_downtime { MIN_OUTAGE } else { MAX_SKEW };
+            if rest == claim.span || length(&rest) > skew {
+                outages.push(Claim { span: rest, ..claim.clone() });
+                continue;
+            }
+            // One end noticed the same outage a little earlier, or longer.
+            let is_same = |it: &&mut Claim| {
+                let touches = it.span.start == rest.end || it.span.end == rest.start;
+                touches && !intersect(&it.span, &claim.span).is_empty()
+            };
+            if let Some(same) = outages.iter_mut().find(is_same) {
+                same.span = same.span.start.min(rest.start)..same.span.end.max(rest.end);
             }
         }
     }
-    joined
+    coalesce(outages)
 }
 
-/// Returns the name of a machine, else its public key.
-fn label(records: &[MachineRecord], key: &PublicKey) -> String {
-    let known = records.iter().filter(|it| it.public_key == *key).find_map(|it| it.name.clone());
-    let mut earlier = records.iter().flat_map(outages).map(|(_, outage)| outage);
-    let earlier = || earlier.find(|it| it.peer == Some(*key))?.name.clone();
-    known.or_else(earlier).unwrap_or_else(|| key.to_string())
+/// Returns the times in which each end of a tunnel found the other silent.
+fn mutual_silences(claims: &[Claim]) -> Vec<Claim> {
+    let silences = || claims.iter().filter(|it| it.cause == Some(Cause::Silent));
+    let pairs = silences().flat_map(|one| silences().map(move |other| (one, other)));
+    let mutual =
+        pairs.filter(|(one, other)| one.message < other.message).filter_map(|(one, other)| {
+            let [first, second] = &one.machines[..] else { return None };
+            let span = Some(intersect(&one.span, &other.span)).filter(|span| !span.is_empty())?;
+            let message = Cause::BothDirections.message(Context::between(first, second));
+            Some(Claim { span, cause: Some(Cause::BothDirections), message, ..one.clone() })
+        });
+    mutual.collect()
 }
 
-/// Returns the reason of an outage: the machine that knows more counts.
-fn why(views: &[(PublicKey, PublicKey, &str)], label: impl Fn(&PublicKey) -> String) -> String {
-    let rank = |reason| Observation::from_label(reason).map(|it| it.cause.rank());
-    let best = views.iter().max_by_key(|(_, _, reason)| rank(reason));
-    let Some((here, there, reason)) = best else { return String::new() };
-    let has_both_ends = views.iter().any(|(one, _, _)| one != here);
-    let mut ends = [label(here), label(there)];
-    match Observation::from_label(reason) {
-        Some(Observation { cause: Cause::Silent, .. }) if has_both_ends => {
-            ends.sort();
-            Cause::BothDirections.message(Context::between(&ends[0], &ends[1]))
+/// Merges equal claims that overlap or touch.
+fn coalesce(mut claims: Vec<Claim>) -> Vec<Claim> {
+    claims.sort_by_key(|it| (it.machines.clone(), it.message.clone(), it.span.start));
+    claims.dedup_by(|next, claim| {
+        let is_same = (&next.machines, &next.message) == (&claim.machines, &claim.message)
+            && next.span.start <= claim.span.end;
+        if is_same {
+            claim.span.end = claim.span.end.max(next.span.end);
         }
-        Some(observation) => observation.message(&ends[0], &ends[1]),
-        // A label of a later version.
-        None => reason.replace('_', " "),
+        is_same
+    });
+    claims
+}
+
+/// Returns the parts of a span that are in none of the others.
+fn subtract(span: Range<u64>, others: &[Range<u64>]) -> Vec<Range<u64>> {
+    let mut parts = vec![span];
+    for other in others {
+        let split =
+            |it: Range<u64>| [it.start..it.end.min(other.start), it.start.max(other.end)..it.end];
+        parts = parts.into_iter().flat_map(split).filter(|part| !part.is_empty()).collect();
     }
+    parts.retain(|part| !part.is_empty());
+    parts
+}
+
+fn intersect(one: &Range<u64>, other: &Range<u64>) -> Range<u64> {
+    one.start.max(other.start)..one.end.min(other.end)
+}
+
+fn length(span: &Range<u64>) -> u64 {
+    span.end.saturating_sub(span.start)
+}
+
+/// Returns the time of an outage. One that began and ended in the same second lasts for that second.
+fn span(outage: &Outage) -> Range<u64> {
+    outage.from..outage.to.map_or(ONGOING, |to| to.max(outage.from.saturating_add(1)))
+}
+
+/// Returns the record of a machine if it has the times of all its outages.
+fn exact_record(log: &MachineRecord) -> Option<&Record> {
+    log.record.as_ref().filter(|it| it.more == 0 && it.outages.iter().all(|it| it.times <= 1))
+}
+
+fn outages(log: &MachineRecord) -> impl Iterator<Item = &Outage> {
+    log.record.iter().flat_map(|record| &record.outages)
+}
+
+fn label(log: &MachineRecord) -> String {
+    log.name.clone().unwrap_or_else(|| log.public_key.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::history::outages::Record;
+    use crate::health::history::outages::PAUSED;
     use crate::tunnel::KEY_LEN;
+
+    const WINDOW: Window = Window { from: 1000, to: 1660, at: 1300, is_current: false };
 
     fn key(number: u8) -> PublicKey {
         PublicKey::from_bytes([number; KEY_LEN])
     }
 
-    /// Returns the record of a machine: peer (0 for hushwire itself), begin, end and reason of each outage.
-    fn machine(number: u8, outages: &[(u8, u64, u64, &str)]) -> MachineRecord {
+    /// Returns the log of a machine: peer (0 for itself), start, end (0 if ongoing) and reason of each outage.
+    fn log(number: u8, outages: &[(u8, u64, u64, &str)]) -> MachineRecord {
         let outage = |&(peer, from, to, reason): &(u8, u64, u64, &str)| Outage {
             peer: (peer > 0).then(|| key(peer)),
             name: None,
@@ -224,76 +402,170 @@ mod tests {
             reason: reason.to_owned(),
         };
         let record = Record { since: 0, outages: outages.iter().map(outage).collect(), more: 0 };
-        let name = Some(format!("machine{number}"));
-        MachineRecord { name, public_key: key(number), record: Some(record) }
+        MachineRecord {
+            name: Some(format!("m{number}")),
+            public_key: key(number),
+            record: Some(record),
+        }
     }
 
-    fn silent(number: u8) -> MachineRecord {
-        MachineRecord { record: None, ..machine(number, &[]) }
+    fn missing(number: u8) -> MachineRecord {
+        MachineRecord { record: None, ..log(number, &[]) }
     }
 
-    /// Returns each outage between 100 and 900 on a line.
-    fn join(records: &[MachineRecord]) -> Vec<String> {
-        let past = Past::join(records, 100, 900);
-        let to = |to: Option<u64>| to.map_or("now".to_owned(), |to| to.to_string());
-        let line = |it: &PastOutage| {
-            format!("{} {}-{} {}", it.machines.join("+"), it.from, to(it.to), it.reason)
+    fn with(mut log: MachineRecord, edit: impl FnOnce(&mut Record)) -> MachineRecord {
+        edit(log.record.as_mut().unwrap());
+        log
+    }
+
+    fn report(logs: &[MachineRecord]) -> OutageReport {
+        let fetch = |from, to| {
+            let cut = |log: &MachineRecord| with_record(log, |it| it.between(from, to));
+            Ok::<_, ()>(logs.iter().map(cut).collect())
         };
-        assert_eq!(past.whole, past.outages.is_empty());
-        past.outages.iter().map(line).collect()
+        OutageReport::collect(WINDOW, fetch).unwrap()
+    }
+
+    fn with_record(log: &MachineRecord, map: impl Fn(&Record) -> Record) -> MachineRecord {
+        MachineRecord { record: log.record.as_ref().map(map), ..log.clone() }
+    }
+
+    /// Returns a line for each outage, which must be the same whichever machine asks.
+    #[track_caller]
+    fn lines(logs: &[MachineRecord]) -> Vec<String> {
+        let line = |it: &ReportedOutage| {
+            let to = it.to.map_or("now".to_owned(), |to| to.to_string());
+            let mark = if it.may_start_later { "?" } else { "" };
+            format!("{} {}{mark}-{to} {}", it.machines.join("+"), it.from, it.cause.unwrap_or("?"))
+        };
+        let lines = |logs: &[_]| report(logs).outages.iter().map(line).collect::<Vec<_>>();
+        assert_eq!(lines(logs), lines(&logs.iter().rev().cloned().collect::<Vec<_>>()));
+        lines(logs)
     }
 
     #[test]
-    fn both_ends_of_an_outage_make_one_sentence_with_the_better_reason() {
-        let others = [silent(2), silent(3)];
-        let one = machine(1, &[(2, 150, 190, "silent")]);
-        let here = |other| join(&[one.clone(), other, silent(3)]);
-        let nothing = "machine1+machine2 150-190 machine2 does not answer";
-        assert_eq!(here(others[0].clone()), [nothing]);
-        let dropped = "machine1+machine2 150-192 machine2 cannot reach machine1";
-        assert_eq!(here(machine(2, &[(1, 155, 192, "deaf")])), [dropped]);
-        let both = "machine1+machine2 150-190 machine1 and machine2 cannot reach each other";
-        assert_eq!(here(machine(2, &[(1, 152, 189, "silent")])), [both]);
-        let route = "machine1+machine2 150-190 machine2 has no route to machine1";
-        assert_eq!(here(machine(2, &[(1, 152, 189, "no_route")])), [route]);
-        let two = here(machine(2, &[(1, 300, 0, "new_reason")]));
-        assert_eq!(two, [nothing, "machine1+machine2 300-now new reason"]);
-        // The answer is the same on the other machine.
-        let there = [machine(2, &[(1, 155, 192, "deaf")]), one];
-        assert_eq!(join(&there), [dropped]);
+    fn both_ends_make_one_outage_with_the_cause_of_the_higher_rank() {
+        let one = log(1, &[(2, 1150, 1190, "silent")]);
+        let joined = |other| lines(&[one.clone(), other, missing(3)]);
+        assert_eq!(joined(missing(2)), ["m1+m2 1150-1190 silent"]);
+        assert_eq!(joined(log(2, &[(1, 1155, 1192, "deaf")])), ["m1+m2 1150-1192 one_direction"]);
+        assert_eq!(
+            joined(log(2, &[(1, 1152, 1189, "silent")])),
+            ["m1+m2 1150-1190 both_directions"]
+        );
+        assert_eq!(joined(log(2, &[(1, 1152, 1189, "no_route")])), ["m1+m2 1150-1190 no_route"]);
+        let later = log(2, &[(1, 1300, 0, "new_reason")]);
+        assert_eq!(joined(later.clone()), ["m1+m2 1150-1190 silent", "m1+m2 1300-now ?"]);
+        assert_eq!(report(&[later, missing(1)]).outages[0].reason, "m2 reports \"new reason\"");
     }
 
     #[test]
-    fn machine_that_did_not_run_hushwire_explains_the_outages_of_its_peers() {
-        let lost = [(3, 150, 400, "silent")];
-        let (one, two) = (machine(1, &lost), machine(2, &lost));
-        let stopped = machine(3, &[(0, 148, 398, STOPPED)]);
-        let expected = ["machine3 148-398 it was stopped"];
-        assert_eq!(join(&[one.clone(), two.clone(), stopped]), expected);
-        // After a kill, the peers know better when it began.
-        let killed = machine(3, &[(0, 100, 398, KILLED)]);
-        let expected = ["machine3 150-398 it was killed, or the machine failed"];
-        assert_eq!(join(&[one, two, killed.clone()]), expected);
+    fn outages_in_quick_succession_keep_their_own_times_and_causes() {
+        let one = log(1, &[(2, 1100, 1160, "firewall_in"), (2, 1165, 1172, "silent")]);
+        let two = log(2, &[(1, 1104, 1162, "firewall_there"), (1, 1166, 1172, "silent")]);
+        let expected = ["m1+m2 1100-1162 firewall_in", "m1+m2 1165-1172 both_directions"];
+        assert_eq!(lines(&[one, two]), expected);
+    }
+
+    #[test]
+    fn power_cut_after_a_firewall_is_not_blamed_on_the_firewall() {
+        let one = log(1, &[(2, 1100, 1200, "firewall_there"), (2, 1200, 1402, "silent")]);
+        let expected = ["m1+m2 1100-1200 connections_unanswered", "m1+m2 1200-1402 silent"];
+        assert_eq!(lines(&[one.clone(), missing(2)]), expected);
+        // The heartbeat on its disk was half a minute old.
+        let two = log(2, &[(1, 1100, 1170, "firewall_in"), (0, 1170, 1400, KILLED)]);
+        let lines = lines(&[one, two]);
+        assert_eq!(lines[0], "m1+m2 1100-1170 firewall_in");
+        assert_eq!(lines[1..], ["m1+m2 1170-1200 connections_unanswered", "m2 1200-1400 killed"]);
+    }
+
+    #[test]
+    fn missing_interface_is_one_outage_and_explains_what_the_peers_saw() {
+        let one = log(1, &[(2, 1200, 1213, "no_interface"), (3, 1200, 1213, "no_interface")]);
+        let two = log(2, &[(1, 1205, 1216, "firewall_there")]);
+        assert_eq!(lines(&[one, two, log(3, &[])]), ["m1 1200-1213 no_interface"]);
+    }
+
+    #[test]
+    fn downtime_explains_only_its_own_time() {
+        let stopped = log(3, &[(0, 1148, 1398, STOPPED)]);
+        let peer = |number, from, to| log(number, &[(3, from, to, "silent")]);
+        let expected = ["m3 1148-1398 stopped"];
+        assert_eq!(lines(&[peer(1, 1147, 1400), peer(2, 1150, 1405), stopped.clone()]), expected);
+        let expected = ["m1+m3 1140-1148 silent", "m3 1148-1398 stopped", "m1+m3 1398-1500 silent"];
+        assert_eq!(lines(&[peer(1, 1140, 1500), stopped]), expected);
+    }
+
+    #[test]
+    fn crash_starts_when_a_peer_last_heard_the_machine() {
+        let killed = log(2, &[(0, 1100, 1398, KILLED)]);
+        let lost = (2, 1146, 1400, "silent");
+        assert_eq!(lines(&[log(1, &[lost]), killed.clone()]), ["m2 1146-1398 killed"]);
+        let earlier = log(1, &[(2, 1095, 1110, "silent"), lost]);
+        assert_eq!(lines(&[earlier, killed.clone()])[1], "m2 1146-1398 killed");
+        // Another peer had been cut off from it before.
+        let cut_off = log(3, &[(2, 900, 1400, "silent")]);
+        let expected = ["m2+m3 900-1146 silent", "m2 1146-1398 killed"];
+        assert_eq!(lines(&[log(1, &[lost]), killed.clone(), cut_off]), expected);
         // It was back before anybody noticed.
-        assert_eq!(join(&[machine(1, &[]), killed.clone()]), [""; 0]);
-        // All have lost their power, so nobody has noticed anything.
-        let both = [machine(1, &[(0, 110, 390, KILLED)]), killed];
-        let of =
-            |number, time| format!("machine{number} {time} it was killed, or the machine failed");
-        assert_eq!(join(&both), [of(3, "100-398"), of(1, "110-390")]);
+        assert_eq!(lines(&[log(1, &[]), killed]), [""; 0]);
     }
 
     #[test]
-    fn network_is_whole_only_if_somebody_knows() {
-        let is_whole = |records: &[MachineRecord]| Past::join(records, 100, 900).whole;
-        assert!(is_whole(&[machine(1, &[]), machine(2, &[]), silent(3)]));
-        assert!(!is_whole(&[machine(1, &[]), silent(2), silent(3)]));
-        let mut late = machine(1, &[]);
-        late.record.as_mut().unwrap().since = 500;
-        assert!(is_whole(std::slice::from_ref(&late)));
-        let past = Past::join(&[late.clone()], 100, 900);
-        assert_eq!((past.from, past.begins["machine1"]), (500, 500));
-        assert_eq!(Past::join(&[late.clone(), machine(2, &[])], 100, 900).from, 100);
-        assert!(!Past::join(&[late], 100, 400).whole);
+    fn crash_is_dated_alike_from_every_window() {
+        let crash =
+            |from, lost, to| [log(1, &[(2, lost, to, "silent")]), log(2, &[(0, from, to, KILLED)])];
+        assert_eq!(lines(&crash(100, 146, 5000)), ["m2 146-5000 killed"]);
+        assert_eq!(lines(&crash(1640, 1686, 5000)), [""; 0]);
+    }
+
+    #[test]
+    fn crash_of_all_machines_starts_at_an_uncertain_time() {
+        // m1 boots first, and cannot tell when m2 went down.
+        let one = log(1, &[(0, 110, 170, KILLED), (2, 171, 1400, "silent")]);
+        assert_eq!(lines(&[one, log(2, &[(0, 100, 1398, KILLED)])]), ["m2 110?-1398 killed"]);
+    }
+
+    #[test]
+    fn step_of_the_clock_is_no_outage_but_a_pause_is() {
+        let paused = log(2, &[(0, 100, 1400, PAUSED)]);
+        assert!(report(&[log(1, &[]), paused.clone()]).is_healthy);
+        let noticed = log(1, &[(2, 100, 1401, "silent")]);
+        assert_eq!(lines(&[noticed, paused]), ["m2 100-1400 paused"]);
+    }
+
+    #[test]
+    fn machine_is_recognized_by_its_name_after_a_key_rotation() {
+        let old_key = log(1, &[(9, 1150, 1200, "silent")]);
+        let one = with(old_key, |it| it.outages[0].name = Some("m2".to_owned()));
+        assert_eq!(lines(&[one, log(2, &[(0, 1150, 1199, STOPPED)])]), ["m2 1150-1199 stopped"]);
+    }
+
+    #[test]
+    fn series_of_version_0_3_claims_no_outage_in_its_middle() {
+        let series = |number, peer, from| {
+            with(log(number, &[(peer, from, 2000, "firewall_in")]), |it| it.outages[0].times = 4)
+        };
+        let unknown = report(&[series(1, 2, 500), series(2, 1, 502)]);
+        assert_eq!(
+            (unknown.is_healthy, unknown.outages.len(), unknown.undated.len()),
+            (false, 0, 1)
+        );
+        assert!(report(&[series(1, 2, 500), log(2, &[])]).is_healthy, "the other end knows");
+        assert_eq!(lines(&[series(1, 2, 1500), log(2, &[])]), ["m1+m2 1500-2000 ?"]);
+    }
+
+    #[test]
+    fn report_is_healthy_only_if_logs_cover_every_tunnel_at_the_time() {
+        let begins = |number, since| with(log(number, &[]), |it| it.since = since);
+        let verdict = |logs: &[MachineRecord]| (report(logs).is_healthy, report(logs).from);
+        assert_eq!(verdict(&[log(1, &[]), log(2, &[]), missing(3)]), (true, 1000));
+        assert_eq!(verdict(&[log(1, &[]), missing(2), missing(3)]), (false, 1000));
+        assert_eq!(verdict(&[begins(1, 1200)]), (true, 1200));
+        assert_eq!(verdict(&[begins(1, 1400), begins(2, 1400)]), (false, 1400));
+        assert_eq!(verdict(&[log(1, &[]), begins(2, 1400)]), (true, 1000));
+        assert_eq!(verdict(&[log(1, &[]), begins(2, 1200), begins(3, 1500)]), (true, 1200));
+        assert_eq!(verdict(&[log(1, &[]), begins(2, 1400), begins(3, 1500)]), (false, 1400));
+        assert_eq!(verdict(&[with(log(1, &[]), |it| it.more = 1), missing(2)]), (false, 1000));
     }
 }

@@ -1,52 +1,87 @@
-//! The file with the record of earlier outages, which outlives hushwire and the machine.
+//! The file of the outage log, which survives a restart and a reboot.
 //!
-//! Each line has a place of its own, and a checksum: whatever damages the file, a kill or a failure of the machine, can
-//! cost the lines that it hits, and no other. The number of places limits the size of the file.
+//! Each line has a fixed slot and a checksum, so a crash or a power cut can damage only the lines that it hits. The
+//! number of slots limits the size of the file.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Bytes of a place. A sector of a disk, which is written as a whole, has 512 or more.
-const PLACE: usize = 256;
-/// The number of places, which makes 512 KiB.
-pub(crate) const PLACES: usize = 2048;
-/// The place with the last sign of life of hushwire.
-pub(crate) const LIFE: usize = 1;
-/// Bytes of a place after the text: a blank, the checksum and a newline.
-const END: usize = 10;
+/// Bytes of a slot. A disk sector, which is written atomically, has 512 or more.
+const SLOT_LEN: usize = 256;
+/// Bytes of text in a slot. A blank, the checksum and a newline follow.
+pub(super) const MAX_TEXT_LEN: usize = SLOT_LEN - 10;
+/// The number of slots, which makes 512 KiB.
+pub(super) const SLOTS: usize = 2048;
+/// The slot with the time from which the log is complete.
+pub(super) const SINCE_SLOT: usize = 0;
+pub(super) const HEARTBEAT_SLOT: usize = 1;
+pub(super) const FIRST_ENTRY_SLOT: usize = 2;
 
-/// The first word of the line [`LIFE`], before its time.
-pub(crate) const RUNNING: &str = "running";
-pub(crate) const STOPPED: &str = "stopped";
-/// The parent goes on, with another worker.
-pub(crate) const REPLACED: &str = "replaced";
-
-/// Writes the text of a place.
-///
-/// # Errors
-/// The error of the file system, such as a full disk.
-pub(crate) fn write(file: &File, place: usize, text: &str) -> io::Result<()> {
-    let text: String = text.chars().filter(char::is_ascii).take(PLACE - END).collect();
-    let line = format!("{text:<width$} {:08x}\n", checksum(&text), width = PLACE - END);
-    file.write_all_at(line.as_bytes(), (place * PLACE) as u64)
+/// The last time at which hushwire is known to have run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Heartbeat {
+    pub(crate) state: RunState,
+    pub(crate) at: u64,
 }
 
-/// Returns the texts of all places that have a valid one.
-pub(crate) fn read(file: &File) -> Vec<(usize, String)> {
-    let mut bytes = vec![0; PLACE * PLACES];
+/// What hushwire was doing at its last heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RunState {
+    Running,
+    Stopped,
+    /// The parent started another worker.
+    Replaced,
+}
+
+impl Heartbeat {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (state, at) = text.split_once(' ')?;
+        let state = match state {
+            "running" => RunState::Running,
+            "replaced" => RunState::Replaced,
+            _ => RunState::Stopped,
+        };
+        Some(Self { state, at: at.parse().ok()? })
+    }
+
+    pub(super) fn text(self) -> String {
+        let state = match self.state {
+            RunState::Running => "running",
+            RunState::Stopped => "stopped",
+            RunState::Replaced => "replaced",
+        };
+        format!("{state} {}", self.at)
+    }
+
+    /// Writes the heartbeat to its slot.
+    pub(crate) fn write(self, file: &File) -> io::Result<()> {
+        write(file, HEARTBEAT_SLOT, &self.text())
+    }
+}
+
+/// Writes the text of a slot.
+pub(super) fn write(file: &File, slot: usize, text: &str) -> io::Result<()> {
+    let text: String = text.chars().filter(char::is_ascii).take(MAX_TEXT_LEN).collect();
+    let line = format!("{text:<MAX_TEXT_LEN$} {:08x}\n", checksum(&text));
+    file.write_all_at(line.as_bytes(), (slot * SLOT_LEN) as u64)
+}
+
+/// Returns the text of each slot that has a valid checksum.
+pub(super) fn read(file: &File) -> Vec<(usize, String)> {
+    let mut bytes = vec![0; SLOT_LEN * SLOTS];
     let mut length = 0;
     while let Some(rest) = bytes.get_mut(length..).filter(|rest| !rest.is_empty())
         && let Ok(count @ 1..) = file.read_at(rest, length as u64)
     {
         length += count;
     }
-    let places = bytes.chunks(PLACE).enumerate();
-    places.filter_map(|(place, bytes)| Some((place, text(bytes)?.to_owned()))).collect()
+    let slots = bytes.chunks(SLOT_LEN).enumerate();
+    slots.filter_map(|(slot, bytes)| Some((slot, text(bytes)?.to_owned()))).collect()
 }
 
-fn text(place: &[u8]) -> Option<&str> {
-    let (text, sum) = str::from_utf8(place).ok()?.trim_end().rsplit_once(' ')?;
+fn text(slot: &[u8]) -> Option<&str> {
+    let (text, sum) = str::from_utf8(slot).ok()?.trim_end().rsplit_once(' ')?;
     let text = text.trim_end();
     (u32::from_str_radix(sum, 16) == Ok(checksum(text))).then_some(text)
 }

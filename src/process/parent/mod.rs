@@ -244,6 +244,7 @@ impl Parent {
             active.overlay().reconciler().remove_rules();
             info!(interface = active.config().interface.name, "overlay down");
         }
+        self.active.iter_mut().for_each(|active| drop(active.set_worker(None)));
         self.history.end();
         Ok(())
     }

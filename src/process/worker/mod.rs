@@ -6,7 +6,6 @@
 mod handover;
 mod monitor;
 mod query;
-mod recorder;
 pub(super) mod report;
 mod servers;
 mod settings;
@@ -31,10 +30,11 @@ use crate::control::uapi::{
     Call, Change, Errno, PeerChange, ReloadOutcome, Reply, Request, render_get, with_label,
 };
 use crate::health::fallback;
+use crate::health::history::outage_log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::packets::{self, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
-use crate::process::clock::Clock;
+use crate::process::clock::{Clock, unix_time};
 use crate::process::error::Error;
 use crate::process::orphaned_netns::NetnsWatcher;
 use crate::process::{Signals, block_on, new_device};
@@ -45,7 +45,6 @@ use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Candidate, Device, Event, Origin, PublicKey};
 use handover::Handover;
 use monitor::Monitor;
-use recorder::Recorder;
 use servers::{Incoming, Servers};
 use settings::Settings;
 use underlay::{EndpointCache, Underlay, read_memfd};
@@ -135,7 +134,8 @@ impl Worker {
         let udp = Arc::new(udp);
         let paths = [take_socket(Socket::Path), take_socket(Socket::Path)];
         let paths = Paths::from_sockets(paths.into_iter().flatten().collect());
-        let outage_log = take_socket(Socket::Record).map(|file| Recorder::start(file.into()));
+        let outage_log = take_socket(Socket::Record)
+            .map(|file| OutageLog::start(file.into(), unix_time() as u64));
         let outage_log = outage_log.transpose().map_err(lost)?;
 
         let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into());
@@ -308,7 +308,9 @@ impl Worker {
             }
             Event::Unanswered { peer } => self.underlay.resolve_again(&peer),
             Event::Question { from, number, room, text } => {
-                if let Some(text) = self.monitor.respond(&self.state, &text, room).await {
+                if let Some(text) =
+                    self.monitor.respond(&self.config, &self.state, &text, room).await
+                {
                     let send = move |device: &mut Device, now| {
                         device.send_response(now, &from, number, &text)
                     };

@@ -6,18 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Instant, UNIX_EPOCH};
 
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
-use super::recorder::Recorder;
 use crate::config::Config;
-use crate::health::cause::Observation;
+use crate::health::cause::{Cause, Observation};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
-use crate::health::history::outage_log::Lost;
+use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
 use crate::health::wire::{self, Question};
 use crate::packets::{Ended, Handle, egress_probe};
@@ -36,22 +34,25 @@ pub(super) struct Monitor {
     health: BTreeMap<PublicKey, Health>,
     /// False while the machine has no route to any peer.
     has_route: bool,
+    /// `None` while the interface is up, with its address.
+    interface_down_since: Option<Instant>,
     /// Unknown keys about which a warning was logged.
     unknown_keys: BTreeSet<PublicKey>,
     /// `None` if there is no file for it.
-    outage_log: Option<Recorder>,
+    outage_log: Option<OutageLog>,
     queries: QueryRunner,
     /// The last view of the cluster, and when it expires. `status` and `doctor` often run one after the other.
     cluster: Arc<Mutex<Option<(Instant, Cluster)>>>,
 }
 
 impl Monitor {
-    pub(super) fn new(packets: Arc<Handle>, outage_log: Option<Recorder>) -> Self {
+    pub(super) fn new(packets: Arc<Handle>, outage_log: Option<OutageLog>) -> Self {
         Self {
             queries: QueryRunner::new(packets.clone()),
             packets,
             health: BTreeMap::new(),
             has_route: true,
+            interface_down_since: None,
             unknown_keys: BTreeSet::new(),
             outage_log,
             cluster: Arc::default(),
@@ -85,7 +86,7 @@ impl Monitor {
         for (key, now) in health {
             self.log_change(&config.peer_label(&key), before.get(&key), now);
         }
-        self.record_outages(config, clock);
+        self.record_outages(config, state, clock);
         Ok(())
     }
 
@@ -106,25 +107,33 @@ impl Monitor {
         }
     }
 
-    fn record_outages(&mut self, config: &Config, clock: &Clock) {
-        let wall = clock.wall();
-        let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default();
-        let lost = self.health.iter().filter_map(|(key, health)| {
-            let blocks =
-                |it: &Trouble| it.is_host_firewall() || matches!(it, Trouble::DisallowedSource(_));
-            let since = match (health.down_since, health.trouble) {
-                (Some(since), _) => Some(unix(since).as_secs()),
-                (None, Some(trouble)) if blocks(&trouble) => None,
-                _ => return None,
+    /// Passes the peers with which gossip fails to the outage log.
+    fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
+        let (now, wall) = (Clock::now(), clock.wall());
+        let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let is_missing = |own| state.missing.iter().any(|missing| missing.addr() == own);
+        let has_interface = state.attached && !config.own_address().is_some_and(is_missing);
+        let since = self.interface_down_since.unwrap_or(now);
+        self.interface_down_since = (!has_interface).then_some(since);
+        let faults = config.peers.iter().filter_map(|peer| {
+            let Health { down_since, trouble } = *self.health.get(&peer.public_key)?;
+            let is_misrouted = config.address_of(peer).is_some_and(|it| state.astray.contains(&it));
+            let (since, reason) = match trouble {
+                _ if !has_interface => (self.interface_down_since, Cause::NoInterface.label()),
+                _ if down_since.is_some() => {
+                    (down_since, trouble.unwrap_or(Trouble::Silent).label())
+                }
+                _ if is_misrouted => (None, Cause::Misrouted.label()),
+                // With a copied key, gossip still passes while the tunnel is up.
+                None | Some(Trouble::KeyInUseAt(_) | Trouble::OurKeyInUse) => return None,
+                Some(trouble) => (None, trouble.label()),
             };
-            let reason = health.trouble.unwrap_or(Trouble::Silent).label();
-            let peer = config.peers.iter().find(|peer| peer.public_key == *key);
-            Some(Lost { key: *key, name: peer.and_then(|it| it.name.clone()), since, reason })
+            let (peer, name) = (peer.public_key, peer.name.clone());
+            Some(Fault { peer, name, since: since.map(unix), reason })
         });
-        let lost = lost.collect();
-        if let Some(log) = &mut self.outage_log {
-            log.look(lost);
-        }
+        let uptime = (now - clock.started).as_secs();
+        let sample = Sample { now: unix(now), uptime, faults: faults.collect() };
+        self.outage_log.iter().for_each(|log| log.record(&sample));
     }
 
     /// Tests whether a firewall on this machine lets gossip into the tunnel.
@@ -194,8 +203,7 @@ impl Monitor {
         Ok(async move {
             // Holding the lock makes concurrent clients share one query.
             let mut cache = cache.lock().await;
-            if let Some((_, cluster)) = cache.as_ref().filter(|(until, _)| Instant::now() < *until)
-            {
+            if let Some((_, cluster)) = cache.as_ref().filter(|(until, _)| Clock::now() < *until) {
                 return Ok(cluster.clone());
             }
             let mut responses = queries.run(query).await?;
@@ -207,7 +215,7 @@ impl Monitor {
                 }
             }
             let cluster = Cluster { machines };
-            *cache = Some((Instant::now() + RELAY_PAUSE, cluster.clone()));
+            *cache = Some((Clock::now() + RELAY_PAUSE, cluster.clone()));
             Ok(cluster)
         })
     }
@@ -222,7 +230,7 @@ impl Monitor {
         let own = self.own_key(config).await?.map(|public_key| MachineRecord {
             name: config.interface.machine.clone(),
             public_key,
-            record: self.outages(from, to),
+            record: self.outages(config, from, to),
         });
         let peers = config.peers.iter().map(|peer| MachineRecord {
             name: peer.name.clone(),
@@ -230,7 +238,10 @@ impl Monitor {
             record: None,
         });
         let mut machines: Vec<_> = own.into_iter().chain(peers).collect();
-        let keys: Vec<_> = machines.iter().map(|machine| machine.public_key).collect();
+        // The log of this machine can name machines that were removed since.
+        let logged = machines.iter().flat_map(|it| &it.record).flat_map(|it| &it.outages);
+        let keys = machines.iter().map(|machine| machine.public_key);
+        let keys: Vec<_> = keys.chain(logged.filter_map(|outage| outage.peer)).collect();
         let now = unix_time() as u64;
         let range = (now.saturating_sub(from), now.saturating_sub(to));
         let query = Query {
@@ -269,6 +280,7 @@ impl Monitor {
     /// Returns the response to a peer's request; `None` for an unknown request, or if nothing fits into `max_len`.
     pub(super) async fn respond(
         &self,
+        config: &Config,
         state: &State,
         request: &[u8],
         max_len: usize,
@@ -277,14 +289,22 @@ impl Monitor {
             Question::Report => wire::write_report(&self.report(state).await.ok()?, max_len),
             Question::Outages(from, to) => {
                 let now = unix_time() as u64;
-                let record = self.outages(now.saturating_sub(from), now.saturating_sub(to))?;
+                let record =
+                    self.outages(config, now.saturating_sub(from), now.saturating_sub(to))?;
                 write_record(&record, (from, to), now, max_len)
             }
         }
     }
 
-    fn outages(&self, from: u64, to: u64) -> Option<Record> {
-        self.outage_log.as_ref()?.between(from, to)
+    /// Returns this machine's outages between two Unix times, each with the present key of its peer.
+    fn outages(&self, config: &Config, from: u64, to: u64) -> Option<Record> {
+        let mut record = self.outage_log.as_ref()?.between(from, to)?;
+        // Other machines no longer know a key that was rotated since.
+        for outage in record.outages.iter_mut().filter(|outage| outage.name.is_some()) {
+            let peer = config.peers.iter().find(|peer| peer.name == outage.name);
+            outage.peer = peer.map(|peer| peer.public_key).or(outage.peer);
+        }
+        Some(record)
     }
 
     /// Returns the key by which other machines know this one. During a key rotation, that is the first of two.

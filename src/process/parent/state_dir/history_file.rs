@@ -1,6 +1,6 @@
-//! The file with the record of earlier outages, beside the last configuration that worked.
+//! The file of the outage log, beside the last known good configuration.
 //!
-//! The worker writes it, but may not open it. The parent adds the time at which hushwire ends, and reads nothing.
+//! The worker writes it, but may not open it. The parent adds the time at which hushwire stops, and reads nothing.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,10 +11,10 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use tracing::info;
 
 use super::last_known_good::LastKnownGood;
-use crate::health::history::slots::{LIFE, REPLACED, STOPPED, write};
+use crate::health::history::slots::{Heartbeat, RunState};
 use crate::process::clock::unix_time;
 
-/// The record of one configuration file.
+/// The outage log of one configuration file.
 pub(crate) struct HistoryFile {
     path: PathBuf,
     /// `None` before the first worker.
@@ -26,7 +26,7 @@ impl HistoryFile {
         Self { path: last_known_good.path().with_extension("record"), file: None }
     }
 
-    /// Returns the file for the next worker. Where none can be made, as in a container without a volume, it is in memory,
+    /// Returns the file for the next worker. Where none can be created, as in a container without a volume, it is in memory,
     /// and lasts as long as this process.
     pub(crate) fn open(&mut self) -> Option<&File> {
         let is_first = self.file.is_none();
@@ -34,26 +34,26 @@ impl HistoryFile {
             Ok(file) => self.file = Some(file),
             Err(error) if is_first => {
                 let path = self.path.display();
-                info!(%error, "no record of outages in {path}: a restart will forget them");
+                info!(%error, "cannot keep the outage log in {path}: a restart will clear it");
                 self.file = memfd_create("record", MemfdFlags::CLOEXEC).ok().map(File::from);
             }
             Err(_) => {}
         }
         if !is_first {
-            self.write(REPLACED);
+            self.write(RunState::Replaced);
         }
         self.file.as_ref()
     }
 
-    /// Writes that hushwire ends.
+    /// Records that hushwire stops. The worker must have exited, or its next heartbeat overwrites this.
     pub(crate) fn end(&self) {
-        self.write(STOPPED);
+        self.write(RunState::Stopped);
     }
 
-    fn write(&self, life: &str) {
+    fn write(&self, state: RunState) {
         if let Some(file) = &self.file {
-            // Without it, the last sign of life of the worker counts.
-            let _ = write(file, LIFE, &format!("{life} {}", unix_time() as u64));
+            // Without it, the last heartbeat of the worker counts.
+            let _ = Heartbeat { state, at: unix_time() as u64 }.write(file);
         }
     }
 }

@@ -1,0 +1,146 @@
+//! One line of the outage log: one outage, or several with the same peer.
+//!
+//! ```text
+//! NUMBER FROM TO TIMES REASON PEER NAME [GAP+LENGTH[:REASON]]...
+//! 7 1798206729 1798206900 3 silent zo06…= machine2 0+5 100+12 50+4:no_route
+//! ```
+//!
+//! The words after the name give the exact times of several outages, in seconds from the end of the previous one.
+//! Version 0.3 neither reads nor writes them. Without them, only the first start and the last end are known.
+
+use super::outages::Outage;
+use super::slots::{FIRST_ENTRY_SLOT, MAX_TEXT_LEN, SLOTS};
+
+/// The number of entries that the file holds.
+pub(super) const MAX_ENTRIES: usize = SLOTS - FIRST_ENTRY_SLOT;
+/// The longest name in the file. A longer one is truncated.
+const MAX_NAME_LEN: usize = 100;
+/// Bytes by which a line can grow when its last outage ends, or gets another reason.
+const RESERVE: usize = 40;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    /// Counts the entries of a log, and determines the slot.
+    pub(super) number: u64,
+    /// All outages as one, from the first start to the last end.
+    pub(super) summary: Outage,
+    /// The words after the name. They stay text, because a full log has tens of thousands.
+    details: String,
+}
+
+impl Entry {
+    /// Packs consecutive outages with one peer; `None` if there are none.
+    pub(super) fn pack(number: u64, outages: &[Outage]) -> Option<Self> {
+        let (first, last) = (outages.first()?, outages.last()?);
+        if outages.len() == 1 {
+            return Some(Self { number, summary: first.clone(), details: String::new() });
+        }
+        let (mut details, mut end, mut reason) = (String::new(), first.from, &first.reason);
+        for outage in outages {
+            let from = outage.from.max(end);
+            details += &format!(" {}+", from - end);
+            if let Some(to) = outage.to {
+                end = to.max(from);
+                details += &(end - from).to_string();
+            }
+            if outage.reason != *reason {
+                reason = &outage.reason;
+                details += &format!(":{reason}");
+            }
+        }
+        let (to, times) = (last.to.map(|_| end), outages.len().try_into().ok()?);
+        Some(Self { number, summary: Outage { to, times, ..first.clone() }, details })
+    }
+
+    /// Returns the entry with one more outage; `None` if that does not fit, or the entry has no exact times.
+    pub(super) fn with(&self, outage: &Outage) -> Option<Self> {
+        let mut outages = self.outages();
+        if !outages.iter().all(|it| it.times == 1 && it.to.is_some_and(|to| to <= outage.from)) {
+            return None;
+        }
+        outages.push(outage.clone());
+        Self::pack(self.number, &outages).filter(|it| it.text().len() + RESERVE <= MAX_TEXT_LEN)
+    }
+
+    /// Returns the single outages, or the summary if their times are unknown.
+    pub(super) fn outages(&self) -> Vec<Outage> {
+        self.unpack().unwrap_or_else(|| vec![self.summary.clone()])
+    }
+
+    fn unpack(&self) -> Option<Vec<Outage>> {
+        let mut outages = Vec::new();
+        let (mut end, mut reason) = (Some(self.summary.from), self.summary.reason.as_str());
+        for word in self.details.split_whitespace() {
+            let times;
+            (times, reason) = word.split_once(':').unwrap_or((word, reason));
+            let (gap, length) = times.split_once('+')?;
+            let from = end?.checked_add(gap.parse().ok()?)?;
+            end = match length {
+                "" => None,
+                length => Some(from.checked_add(length.parse().ok()?)?),
+            };
+            let reason = reason.to_owned();
+            outages.push(Outage { from, to: end, times: 1, reason, ..self.summary.clone() });
+        }
+        let is_complete = outages.len() == self.summary.times as usize && end == self.summary.to;
+        (is_complete && !outages.is_empty()).then_some(outages)
+    }
+
+    pub(super) fn slot(&self) -> usize {
+        FIRST_ENTRY_SLOT + (self.number % MAX_ENTRIES as u64) as usize
+    }
+
+    pub(super) fn text(&self) -> String {
+        let Self { number, summary: Outage { peer, name, from, to, times, reason }, details } =
+            self;
+        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+        let to = or_dash(to.map(|to| to.to_string()));
+        let peer = or_dash(peer.map(|key| key.to_string()));
+        let name = or_dash(name.as_ref().map(|name| name.chars().take(MAX_NAME_LEN).collect()));
+        format!("{number} {from} {to} {times} {reason} {peer} {name}{details}")
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut words = text.splitn(8, ' ');
+        let mut next = || words.next();
+        let number = next()?.parse().ok()?;
+        let from = next()?.parse().ok()?;
+        let to = Some(next()?).filter(|to| *to != "-").map(str::parse).transpose().ok()?;
+        let (times, reason) = (next()?.parse().ok()?, next()?.to_owned());
+        let peer = Some(next()?).filter(|peer| *peer != "-").map(str::parse).transpose().ok()?;
+        let name = Some(next()?).filter(|name| *name != "-").map(str::to_owned);
+        let details = next().map(|details| format!(" {details}")).unwrap_or_default();
+        Some(Self { number, summary: Outage { peer, name, from, to, times, reason }, details })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outage(from: u64, to: Option<u64>, reason: &str) -> Outage {
+        Outage { peer: None, name: None, from, to, times: 1, reason: reason.to_owned() }
+    }
+
+    #[test]
+    fn packed_outages_keep_their_times_and_reasons_behind_the_fields_of_0_3() {
+        let outages = [
+            outage(100, Some(105), "silent"),
+            outage(205, Some(217), "no_route"),
+            outage(267, None, "no_route"),
+        ];
+        let text = Entry::pack(7, &outages).unwrap().text();
+        assert_eq!(text, "7 100 - 3 silent - - 0+5 100+12:no_route 50+");
+        assert_eq!(Entry::parse(&text).unwrap().outages(), outages);
+        assert_eq!(Entry::pack(7, &outages[..1]).unwrap().text(), "7 100 105 1 silent - -");
+    }
+
+    #[test]
+    fn entry_without_valid_details_stays_a_summary() {
+        for details in ["", " 0+5", " 0+5 x+5", " 0+ 0+5", " 0+5 18446744073709551615+5"] {
+            let entry = Entry::parse(&format!("7 100 700 2 silent - -{details}")).unwrap();
+            assert_eq!(entry.outages(), [Outage { times: 2, ..outage(100, Some(700), "silent") }]);
+            assert_eq!(entry.with(&outage(800, None, "silent")), None);
+        }
+    }
+}
