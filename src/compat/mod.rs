@@ -24,7 +24,12 @@ pub use history::moment;
 #[doc(hidden)]
 pub mod cluster {
     pub use crate::health::cluster::*;
-    pub use crate::health::wire as text;
+
+    pub mod text {
+        pub use crate::health::wire::{
+            Request as Question, SHORT, max_report_len as room, read_report, write_report,
+        };
+    }
 }
 
 impl crate::overlay::Reconciler {

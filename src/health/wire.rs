@@ -29,14 +29,14 @@ const PEER_LEN: usize = 34;
 /// A new kind is another variant here, and another arm in `Monitor::respond`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Question {
+pub enum Request {
     /// Asks for the [`Report`].
     Report,
     /// Asks for the [outages](super::history::outages) between two times, in seconds before the present.
     Outages(u64, u64),
 }
 
-impl Question {
+impl Request {
     /// Returns none for a request that this version does not know.
     pub fn read(text: &[u8]) -> Option<Self> {
         serde_json::from_slice(text).ok()
@@ -61,7 +61,7 @@ struct WireReport {
 }
 
 /// Returns the bytes that the report of one of these machines needs.
-pub fn room(machines: usize) -> usize {
+pub fn max_report_len(machines: usize) -> usize {
     REPORT_LEN + PEER_LEN * machines
 }
 
@@ -177,14 +177,14 @@ mod tests {
     fn troubled_peers_of_ten_machines_fit_and_healthy_ones_are_left_out_first() {
         let down = |n| peer(n, Some(86_400.5), Some(Trouble::FirewallThere));
         let most = report((0..9).map(|n| peer(n, None, Some(Trouble::FirewallThere))).collect());
-        let text = write_report(&most, room(10)).unwrap();
+        let text = write_report(&most, max_report_len(10)).unwrap();
         assert_eq!(read_report(&text, &machines(10)), Some(most));
         let mixed = report(vec![peer(0, None, None), down(1), peer(2, None, None)]);
         let length = write_report(&mixed, 1000).unwrap().len();
-        for (room, left) in
+        for (max_len, left) in
             [(length, vec![0, 1, 2]), (length - 1, vec![0, 1]), (length - 10, vec![1])]
         {
-            let text = write_report(&mixed, room).unwrap();
+            let text = write_report(&mixed, max_len).unwrap();
             let peers = read_report(&text, &machines(3)).unwrap().peers;
             let keys: Vec<_> = peers.into_iter().map(|peer| peer.public_key).collect();
             assert_eq!(keys, left.into_iter().map(key).collect::<Vec<_>>());
@@ -195,10 +195,10 @@ mod tests {
     #[test]
     fn report_in_one_packet_has_130_peers_or_35_in_trouble() {
         // IPv6 headers and those of a request take 82 bytes.
-        let room = 1420 - 82;
+        let max_len = 1420 - 82;
         for (count, trouble) in [(130, None), (35, Some(Trouble::FirewallThere))] {
             let report = report((0..count).map(|n| peer(n, None, trouble)).collect());
-            let text = write_report(&report, room).unwrap();
+            let text = write_report(&report, max_len).unwrap();
             assert_eq!(read_report(&text, &machines(count)), Some(report));
         }
     }
@@ -225,8 +225,8 @@ mod tests {
         ] {
             assert_eq!(read(version, seconds), None, "{version} {seconds}");
         }
-        assert_eq!(Question::read(b"\"new\""), None);
-        assert_eq!(Question::read(&Question::Report.write()), Some(Question::Report));
+        assert_eq!(Request::read(b"\"new\""), None);
+        assert_eq!(Request::read(&Request::Report.write()), Some(Request::Report));
     }
 
     #[test]

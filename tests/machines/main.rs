@@ -80,7 +80,7 @@ mod outage;
 mod pair;
 mod privileges;
 mod proxy;
-mod questions;
+mod queries;
 mod recovery;
 mod reload;
 mod rolling;

@@ -17,7 +17,7 @@ use crate::health::cause::{Cause, Observation};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
-use crate::health::wire::{self, Question};
+use crate::health::wire::{self, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
@@ -191,8 +191,8 @@ impl Monitor {
         }
         let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
         let query = Query {
-            request: Question::Report,
-            max_len: wire::room(machines.len()),
+            request: Request::Report,
+            max_len: wire::max_report_len(machines.len()),
             decode: Box::new(move |response| wire::read_report(response, &keys)),
             reaches: |report: &Report, key| {
                 let key = key.to_string();
@@ -245,7 +245,7 @@ impl Monitor {
         let now = unix_time() as u64;
         let range = (now.saturating_sub(from), now.saturating_sub(to));
         let query = Query {
-            request: Question::Outages(range.0, range.1),
+            request: Request::Outages(range.0, range.1),
             max_len: MAX_OUTAGES_LEN,
             decode: Box::new(move |response| {
                 let (requested, record) = read_record(response, &keys, unix_time() as u64)?;
@@ -285,9 +285,9 @@ impl Monitor {
         request: &[u8],
         max_len: usize,
     ) -> Option<Vec<u8>> {
-        match Question::read(request)? {
-            Question::Report => wire::write_report(&self.report(state).await.ok()?, max_len),
-            Question::Outages(from, to) => {
+        match Request::read(request)? {
+            Request::Report => wire::write_report(&self.report(state).await.ok()?, max_len),
+            Request::Outages(from, to) => {
                 let now = unix_time() as u64;
                 let record =
                     self.outages(config, now.saturating_sub(from), now.saturating_sub(to))?;

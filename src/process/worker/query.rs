@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::health::wire::Question;
+use crate::health::wire::Request;
 use crate::packets::{Ended, Handle};
 use crate::tunnel::{Device, PublicKey};
 
@@ -27,7 +27,7 @@ const MAX_QUEUED: usize = 1024;
 
 /// A request whose responses are of type `T`.
 pub(super) struct Query<T> {
-    pub(super) request: Question,
+    pub(super) request: Request,
     /// The size of the longest response, in bytes.
     pub(super) max_len: usize,
     pub(super) decode: Decoder<T>,

@@ -4,7 +4,7 @@
 //! question. A report that it reads is plain text about known machines, and is read again as it was.
 #![no_main]
 
-use hushwire::health::wire::{Question, read_report, write_report};
+use hushwire::health::wire::{Request, read_report, write_report};
 use hushwire::tunnel::{Event, PublicKey};
 use hushwire_fuzz::Script;
 use hushwire_fuzz::wire::Wire;
@@ -87,7 +87,7 @@ fn next_packet(script: &mut Script<'_>, asked: u64) -> Vec<u8> {
 }
 
 fn read(text: &[u8]) {
-    let _ = Question::read(text);
+    let _ = Request::read(text);
     let machines = [1, 2, 3].map(|number| PublicKey::from_bytes([number; 32]).to_string());
     if let Some(report) = read_report(text, &machines) {
         assert!(report.version.chars().all(|c| c.is_ascii_graphic()));

@@ -1,4 +1,4 @@
-//! `hushwire status --json --cluster` shows the same cluster on every machine, and others do not notice the questions.
+//! `hushwire status --json --cluster` shows the same cluster on every machine, and others do not notice the requests.
 //!
 //! ```text
 //!   machine1 ---- machine2     the link between these two is cut by nftables
@@ -14,7 +14,7 @@ use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::wireguard::{PeerOptions, Program, WireGuard};
 use crate::support::{seconds, wait_for};
 
-/// Questions pass without `icmp`.
+/// Requests pass without `icmp`.
 const NO_ICMP: &str = "[filter]\nallow = [\"tcp/9094\", \"udp/9094\"]\n";
 
 /// Returns the cluster as a machine shows it.
@@ -37,7 +37,7 @@ fn three_machines_with_a_dead_link_show_the_same_cluster() {
         lab.machine(machine).run("nft", &[&table]);
     }
     let keys: Vec<_> = identities.iter().map(Identity::public_key).collect();
-    // Seconds and ways differ from machine to machine.
+    // Seconds and relays differ from machine to machine.
     let common = |mut cluster: Cluster| {
         for machine in &mut cluster.machines {
             machine.through = None;
@@ -96,8 +96,8 @@ fn another_wireguard_is_unknown_and_its_machine_counts_no_packet() {
         let before = tunnel.peer("machine2").counters.tx_packets;
         let shown = cluster(&tunnel);
         assert!(shown.machines[0].report.is_some() && shown.machines[1].report.is_none());
-        assert_eq!(tunnel.peer("machine2").counters.tx_packets, before + 1, "the question");
-        wait_for("the kernel there to discard the question", seconds(20), || {
+        assert_eq!(tunnel.peer("machine2").counters.tx_packets, before + 1, "the request");
+        wait_for("the kernel there to discard the request", seconds(20), || {
             let errors = ["--ignore", "--noupdate", "IpInHdrErrors", "Ip6InHdrErrors"];
             machine.run("nstat", &errors).contains("InHdrErrors").then_some(())
         });
