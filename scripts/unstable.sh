@@ -20,6 +20,7 @@ cargo test --locked --no-run --quiet --test machines --test containers
 test=(in_namespaces cargo test --locked --offline --quiet)
 "${test[@]}" --test machines launcher:: -- --test-threads=2
 [[ ${1-} != --launcher ]] || exit 0
+"${test[@]}" --test machines evidence:: -- --ignored
 dockerd --version
 "${test[@]}" --test machines cluster:: -- --test-threads=2 --show-output
 "${test[@]}" --test containers driver:: -- --test-threads=2 --show-output

@@ -194,7 +194,7 @@ causes! {
         fix: "allow the TCP and the UDP port of Alertmanager's cluster",
     }
     DifferentFile = "different_file", Identified, "Different files", PeerBlocks {
-        message: "{machine} runs with a different configuration file than {peer}",
+        message: "{machine} runs with a different configuration file than {peer}" + ": {detail}",
         fix: "copy the right file to all machines, then run `hushwire reload` on them",
     }
     DisallowedSource = "disallowed_source", Identified, "Different files", PeerBlocks {

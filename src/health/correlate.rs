@@ -136,7 +136,8 @@ fn identify(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
 /// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the peer refutes it.
 fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis> {
     let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
-    let Observation { cause, side, detail } = here.view_of(there)?.trouble?.into();
+    let observation = Observation::from(here.view_of(there)?.trouble?);
+    let Observation { cause, side, detail } = observation.clone();
     let (at, other) = match side {
         Side::Observer => (observer, peer),
         Side::Peer => (peer, observer),
@@ -147,7 +148,8 @@ fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis
         Cause::ConnectionsUnanswered if accepts_connections(there, here) => return None,
         Cause::NoEndpoint | Cause::PresharedKey => Diagnosis::mutual(cause, at, other),
         Cause::DisallowedSource if hashes.is_some_and(|(one, other)| one != other) => {
-            different_file(cluster, at, other)
+            let evidence = observation.message(here.label(), there.label());
+            different_file(cluster, at, other).with_detail(Some(&evidence))
         }
         Cause::UnknownKey => {
             unknown_key(cluster, at, other, detail.as_ref().unwrap_or(&here.public_key))
@@ -320,7 +322,8 @@ mod tests {
                     it.machines[1].report.as_mut().unwrap().configuration = 2;
                     say(it, 2, 1, Trouble::DisallowedSource([10, 99, 0, 1].into()));
                 },
-                "machine2 runs with a different configuration file than machine1",
+                "machine2 runs with a different configuration file than machine1: machine1 sends packets to machine2 from \
+                 outside its allowed_ips: 10.99.0.1",
             ),
             (
                 // New connections of machine 1 get no answer.
@@ -329,7 +332,8 @@ mod tests {
                     say(it, 1, 2, Trouble::FirewallThere);
                     say(it, 2, 1, Trouble::DisallowedSource([10, 99, 0, 1].into()));
                 },
-                "machine2 runs with a different configuration file than machine1",
+                "machine2 runs with a different configuration file than machine1: machine1 sends packets to machine2 from \
+                 outside its allowed_ips: 10.99.0.1",
             ),
             (
                 // Machine 1 is new, and machine 2 has not got the new file.

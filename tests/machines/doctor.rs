@@ -22,7 +22,8 @@ use crate::support::{Scratch, millis, random_bytes, seconds};
 const MANUAL: &str = include_str!("../../config/man/hushwire.8");
 
 /// Members of the cluster connect again each second, and not each 10 s.
-const HURRY: [&str; 2] = ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
+const FAST_RECONNECT: [&str; 2] =
+    ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
 
 /// Returns the failures that `hushwire doctor` has printed, as "subject: cause". The text fits a terminal.
 #[track_caller]
@@ -98,9 +99,19 @@ fn reason_why_hushwire_does_not_start_is_named() {
     check(&[], "No TUN device");
 }
 
+/// Adds a rule to the host firewall of a machine, in the table `inet host`.
+pub(crate) fn filter(machine: &Machine, hook: &str, rule: &str) {
+    let chain = format!("chain {hook} {{ type filter hook {hook} priority filter; {rule}; }}");
+    machine.run("nft", &[&format!("table inet host {{ {chain}; }}")]);
+}
+
 /// Starts Alertmanager beside a tunnel.
-fn alertmanager<'lab>(lab: &'lab Lab, number: usize, flags: &[&str]) -> Alertmanager<'lab> {
-    let flags: Vec<_> = HURRY.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
+pub(crate) fn alertmanager<'lab>(
+    lab: &'lab Lab,
+    number: usize,
+    flags: &[&str],
+) -> Alertmanager<'lab> {
+    let flags: Vec<_> = FAST_RECONNECT.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
     Alertmanager::start(lab.machine(number), &flags)
 }
 
@@ -135,10 +146,10 @@ fn cause_in_alertmanager_is_named() {
     let ours = tunnels[0].alertmanager_flags();
     let ours: Vec<_> = ours.iter().map(String::as_str).collect();
 
-    let strange = lab.machine(1).listen("192.0.2.1:9094").expect("cannot listen");
+    let intruder = lab.machine(1).listen("192.0.2.1:9094").expect("cannot listen");
     let text = diagnosed(&tunnels[0], "another program", &["Alertmanager: Open port"]);
     assert!(text.contains("listens on 192.0.2.1:9094"), "{text}");
-    drop(strange);
+    drop(intruder);
 
     drop(first);
     diagnosed(&tunnels[0], "no Alertmanager", &["Alertmanager: Gossip port"]);
@@ -310,7 +321,7 @@ fn cause_on_the_path_is_named() {
 }
 
 /// Gives a machine another configuration, and restarts its hushwire.
-pub(crate) fn restart_with(tunnel: &mut Tunnel<'_>, head: &str, identities: &[Identity]) {
+fn restart_with(tunnel: &mut Tunnel<'_>, head: &str, identities: &[Identity]) {
     tunnel.terminate();
     tunnel.write_config(&shared_file(&format!("{head}\n{GOSSIP_ONLY}"), identities));
     tunnel.restart();
@@ -409,8 +420,8 @@ fn probe_that_is_too_short_for_the_distance_is_named() {
     let advice: Vec<_> = advice.map(str::to_owned).collect();
     assert!(!advice.is_empty(), "{text}");
     for (alertmanager, tunnel) in alertmanagers.iter_mut().zip(&tunnels) {
-        let hurry = HURRY.map(str::to_owned).to_vec();
-        alertmanager.restart(&[tunnel.alertmanager_flags(), hurry, advice.clone()].concat());
+        let fast = FAST_RECONNECT.map(str::to_owned).to_vec();
+        alertmanager.restart(&[tunnel.alertmanager_flags(), fast, advice.clone()].concat());
     }
     all_healthy(&tunnels);
 

@@ -24,7 +24,7 @@
 //! - [`names`]: host names as endpoints; [`endpoints`]: several of one machine
 //! - [`migration`]: an existing cluster moves to hushwire, while [`alerts`] fire; [`rolling`]: its Alertmanagers restart
 //! - [`doctor`]: each cause that `hushwire doctor` can name
-//! - [`agreement`]: each machine names the same cause, wherever it is
+//! - [`agreement`]: status, doctor and history name the same cause; [`evidence`]: no false verdicts
 //! - [`past`]: earlier outages, which it names also after a reboot
 //! - [`host_firewall`]: ufw, firewalld and nftables that deny by default, with the README's rules
 //! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container
@@ -60,6 +60,7 @@ mod crafted;
 mod cut;
 mod doctor;
 mod endpoints;
+mod evidence;
 mod fallback;
 mod history;
 mod host_firewall;

@@ -1,0 +1,215 @@
+//! `hushwire doctor` passes only what it has checked, and blames only what it has evidence for.
+
+use hushwire::tunnel::PresharedKey;
+
+use crate::doctor::{alertmanager, all_healthy, diagnosed, failures, filter};
+use crate::support::lab::{Family, Lab};
+use crate::support::machine::Machine;
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::{Scratch, random_bytes, seconds, wait_for};
+
+/// Starts hushwire on machines without an Alertmanager, and waits until all are healthy.
+fn connected(lab: &Lab, count: usize) -> (Vec<Identity>, Vec<Tunnel<'_>>) {
+    let mut identities = Identity::all(count, Family::V4, &[Family::V4]);
+    identities.iter_mut().for_each(|it| it.extra = "alertmanager = false".to_owned());
+    let tunnels = Tunnel::start_all(lab, &identities);
+    all_healthy(&tunnels);
+    (identities, tunnels)
+}
+
+#[track_caller]
+fn assert_says(text: &str, expected: &str) {
+    assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected), "{text}");
+}
+
+#[test]
+fn change_that_was_not_reloaded_is_named() {
+    let lab = Lab::new(3);
+    let (identities, tunnels) = connected(&lab, 3);
+    let tunnel = &tunnels[0];
+    tunnel.write_config(&shared_file(GOSSIP_ONLY, &identities[..2]));
+    let warning = "has changed since hushwire loaded it, and machine3 can still connect";
+    assert_says(&diagnosed(tunnel, "a revoked machine", &["this machine: Configuration"]), warning);
+    assert_says(&tunnel.said("status"), warning);
+    assert_says(&tunnel.said("check"), warning);
+
+    let head = format!("[interface]\npreshared_key_file = \"cluster.psk\"\n{GOSSIP_ONLY}");
+    let new_key = || PresharedKey::from_bytes(random_bytes()).to_base64();
+    let key = new_key();
+    for tunnel in &tunnels[..2] {
+        tunnel.write_secret("cluster.psk", &key);
+        tunnel.write_config(&shared_file(&head, &identities[..2]));
+        tunnel.hushwire("reload", &[]);
+    }
+    all_healthy(&tunnels[..1]);
+    assert!(!tunnel.said("status").contains("WARNING"));
+    tunnel.write_secret("cluster.psk", &new_key());
+    diagnosed(tunnel, "a new preshared key", &["this machine: Preshared key"]);
+}
+
+#[test]
+fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
+    let machine = Machine::new("machine");
+    let check = |lines: [&str; 2], own: usize| {
+        let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+        identities.iter_mut().zip(lines).for_each(|(it, line)| it.extra = line.to_owned());
+        let files = Tunnel::write_files(&identities[own], &shared_file(GOSSIP_ONLY, &identities));
+        let path = |name| files.path().join(name).display().to_string();
+        machine.run(HUSHWIRE, &["genpsk", "--out", &path("pair.psk")]);
+        let output = machine.attempt(HUSHWIRE, &["check", "--config", &path("hushwire.toml")]);
+        assert!(output.status.success(), "the other machine may have a file of its own");
+        String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned()
+    };
+    let key = "preshared_key_file = \"pair.psk\"";
+    for own in [0, 1] {
+        let said = check(["", key], own);
+        assert_says(&said, "in the [[peer]] block of machine2, but not in that of machine1");
+        assert!(!said.contains(": good"), "{said}");
+        assert_says(&check([key, key], own), ": good");
+        assert!(!check(["", "allow = [\"icmp\"]"], own).contains(": good"));
+    }
+}
+
+#[test]
+fn packet_loss_is_not_blamed_on_a_firewall_or_the_mtu() {
+    let lab = Lab::new(2);
+    let (tunnels, _alertmanagers) =
+        crate::doctor::healthy(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let loss = "table bridge loss { chain forward { type filter hook forward priority 0; \
+                meta l4proto udp numgen random mod 100 < 30 drop; }; }";
+    lab.switch.run("nft", &[loss]);
+    let mut count = 0;
+    wait_for("four diagnoses of the loss", seconds(90), || {
+        let output = tunnels[0].hushwire("doctor", &[]);
+        let (found, said) = (failures(&output), String::from_utf8_lossy(&output.stdout));
+        assert!(!said.contains("✗ a firewall"), "{said}");
+        let is_false =
+            |it: &String| it.ends_with("Large datagrams") || it.ends_with("Different files");
+        assert!(!found.iter().any(is_false), "{found:?}");
+        count += usize::from(found == ["machine2: Packet loss"]);
+        (count == 4).then_some(())
+    });
+}
+
+#[test]
+fn drops_of_the_local_kernel_are_not_blamed_on_the_peer() {
+    let lab = Lab::new(2);
+    let (_, tunnels) = connected(&lab, 2);
+    let machine = lab.machine(1);
+    let expect = |counter: &str| {
+        assert_says(&diagnosed(&tunnels[0], counter, &["this machine: Local drops"]), counter);
+    };
+    for (hook, rule, counter) in [
+        ("input", "udp dport 51820 counter drop", "`udp dport 51820 drop`"),
+        // The doctor's own datagrams come from another port, and pass.
+        ("output", "udp sport 51820 drop", "send_failed"),
+    ] {
+        filter(machine, hook, rule);
+        expect(counter);
+        machine.run("nft", &["delete table inet host"]);
+        all_healthy(&tunnels[..1]);
+    }
+
+    // The filter drops ARP requests as well.
+    let link = machine.ip("-brief link show eth0");
+    let address = link.split_whitespace().nth(2).expect("it has a hardware address");
+    lab.machine(2).ip(&format!("neighbor replace 192.0.2.1 lladdr {address} dev eth0"));
+    machine.ip("link add other up type veth peer name its_end");
+    machine.ip("link set its_end up");
+    machine.ip("route add 192.0.2.2 dev other");
+    machine.sysctl("net/ipv4/conf/eth0/rp_filter", "1");
+    machine.sysctl("net/ipv4/conf/all/rp_filter", "1");
+    expect("IPReversePathFilter");
+}
+
+#[test]
+fn full_receive_buffer_is_shown_on_its_machine() {
+    let lab = Lab::new(2);
+    let (_, tunnels) = connected(&lab, 2);
+    let worker = tunnels[0].worker().to_string();
+    let sender = lab.machine(2).udp("0.0.0.0:0").expect("cannot bind");
+    lab.machine(1).run("kill", &["-STOP", &worker]);
+    for _ in 0..20_000 {
+        let _ = sender.send_to(&[0; 1400], "192.0.2.1:51820");
+    }
+    // The parent may have replaced it.
+    lab.machine(1).attempt("kill", &["-CONT", &worker]);
+    for command in ["status", "doctor"] {
+        wait_for(command, seconds(20), || {
+            tunnels[0]
+                .said(command)
+                .contains("the kernel of this machine has dropped")
+                .then_some(())
+        });
+    }
+}
+
+#[test]
+fn missing_tun_device_gets_the_fix_for_its_container() {
+    let machine = Machine::new("machine");
+    let identities = Identity::all(1, Family::V4, &[Family::V4]);
+    let files = Tunnel::write_files(&identities[0], &shared_file(GOSSIP_ONLY, &identities));
+    let config = files.path().join("hushwire.toml").display().to_string();
+    machine.run("sh", &["-ec", "mount -t tmpfs nothing /dev/net; mkdir /run/systemd"]);
+    for (manager, fix) in [("lxc", "lxc.mount.entry"), ("docker", "docker run --device")] {
+        machine.run("sh", &["-c", &format!("echo {manager} >/run/systemd/container")]);
+        for command in ["doctor", "up"] {
+            let output = machine.attempt(HUSHWIRE, &[command, "--config", &config]);
+            let said =
+                String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            assert_says(&said, fix);
+            assert_eq!(said.contains("docker"), manager == "docker", "{said}");
+        }
+    }
+}
+
+/// Starts two Alertmanagers with further flags, and expects what the doctor on each machine says of the missing member.
+fn expect_apart(cases: &[([&str; 2], [&str; 2])]) {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    for (flags, expected) in cases {
+        let _alertmanagers = [0, 1].map(|index: usize| {
+            let mut all = tunnels[index].alertmanager_flags();
+            match flags[index] {
+                "" => {}
+                NO_PEERS => all.retain(|it| !it.starts_with("--cluster.peer=")),
+                flag => all.push(flag.to_owned()),
+            }
+            alertmanager(&lab, index + 1, &all.iter().map(String::as_str).collect::<Vec<_>>())
+        });
+        for (tunnel, expected) in tunnels.iter().zip(expected) {
+            assert_says(&diagnosed(tunnel, expected, &["Alertmanager: Missing member"]), expected);
+        }
+    }
+}
+
+const NO_PEERS: &str = "no --cluster.peer";
+
+#[test]
+fn member_that_tls_or_a_missing_flag_keeps_apart_is_named() {
+    let files = Scratch::new("tls");
+    let script = "cd \"$0\"; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=member \
+        -keyout key -out certificate
+        echo \"{tls_server_config: {cert_file: $0/certificate, key_file: $0/key}, tls_client_config: {}}\" >tls.yml";
+    let directory = files.path().display().to_string();
+    Machine::new("authority").run("sh", &["-ec", script, &directory]);
+    let tls = &format!("--cluster.tls-config={directory}/tls.yml");
+    expect_apart(&[
+        (
+            ["", tls],
+            ["only the Alertmanager of machine2 gossips", "only the Alertmanager of this machine"],
+        ),
+        ([NO_PEERS; 2], ["no --cluster.peer=10.99.0.2:9094", "no --cluster.peer=10.99.0.1:9094"]),
+    ]);
+}
+
+#[test]
+#[ignore = "needs Alertmanager 0.30 or later: scripts/unstable.sh runs it"]
+fn member_that_a_label_or_its_name_keeps_apart_is_named() {
+    let (east, west) = ("--cluster.label=east", "--cluster.label=west");
+    expect_apart(&[
+        ([east, west], ["label: \"east\" here, which it refuses", "label: \"west\" here"]),
+        ([east, ""], ["\"east\" here, and none there", "different cluster label: none here"]),
+        (["--cluster.peer-name=one"; 2], ["same peer name as this machine: \"one\""; 2]),
+    ]);
+}
