@@ -140,7 +140,7 @@ fn render(status: &Status, warnings: &[String]) -> String {
         text.push('\n');
         text += &render_peer(peer, status.time);
     }
-    text.push('\n');
+    text += "\nthis machine\n";
     if let Some(netns) = &interface.netns {
         text += &row("namespace", "", &[netns]);
     }
@@ -422,6 +422,7 @@ gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=  10.99.0.2/32
   handshake   none yet
   traffic     0 B received, 0 B sent
 
+this machine
   public key  gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=
   filter      tcp/9094 icmp
   refused     12 from peers, 0 to peers
@@ -479,6 +480,7 @@ a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name
   dropped     1000000 malformed_packet, 1000000 no_endpoint, 1000000 no_peer,
               1000000 routing_loop, 1000000 staged_overflow
 
+this machine
   namespace   /run/netns/alertmanager
   public key  gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=
   rights      parent CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_SYS_PTRACE
