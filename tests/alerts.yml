@@ -53,10 +53,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, pair: machine1 and machine2 }
             exp_annotations:
-              summary: Two machines exchange no gossip.
+              summary: The tunnel between two machines is down.
               description: >-
-                No packets pass between machine1 and machine2. m1:9586 reports the trouble deaf. Their Alertmanagers are
-                connected only if a third one is.
+                No packets pass between machine1 and machine2. m1:9586 reports the cause "deaf". Unless a third member
+                relays their gossip, expect duplicate notifications.
               runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
       - { alertname: HushwirePeerDown, eval_time: 10m30s }
     promql_expr_test:

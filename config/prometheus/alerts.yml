@@ -1,7 +1,7 @@
-# Alerts about hushwire, for `rule_files` of Prometheus. Its job for hushwire must have the name "hushwire".
+# Prometheus alerting rules for hushwire, for `rule_files`. The scrape job must be named "hushwire".
 #
-# All are warnings: they name the cause, and Alertmanager's own rules page if the cluster falls apart. README.md beside
-# this file has the cure of each.
+# All are warnings, because they report causes: Alertmanager's own rules page if the cluster is partitioned. README.md in
+# this directory has the runbooks.
 groups:
   - name: hushwire
     rules:
@@ -11,14 +11,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Prometheus cannot scrape a hushwire.
+          summary: Prometheus cannot scrape hushwire.
           description: >-
-            hushwire on {{ $labels.instance }} has not answered most scrapes for 5 minutes. If it does not run, the
-            Alertmanager there is alone.
+            hushwire on {{ $labels.instance }} has failed most scrapes for 5 minutes. If it is down, the
+            Alertmanager there is isolated and sends duplicate notifications.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredown
 
       - alert: HushwireOverlayNotAttached
-        # Without max_over_time, a failed scrape would reset the alert. This holds for the others as well.
+        # Without max_over_time, a failed scrape would reset the alert. The same applies below.
         expr: max_over_time(hushwire_overlay_attached[2m]) == 0
         for: 3m
         labels:
@@ -26,7 +26,8 @@ groups:
         annotations:
           summary: A machine has no overlay interface.
           description: >-
-            hushwire runs on {{ $labels.instance }}, but its interface is not ready. The Alertmanager there is alone.
+            hushwire is running on {{ $labels.instance }}, but its interface is not ready. The Alertmanager there is
+            isolated and sends duplicate notifications.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwireoverlaynotattached
 
       - alert: HushwirePeerDown
@@ -46,12 +47,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Two machines exchange no gossip.
+          summary: The tunnel between two machines is down.
           description: >-
             No packets pass between {{ $labels.pair }}.
             {{- range printf "hushwire_peer_trouble == 1 and on (job, instance, peer) hushwire_pair_up{pair=%q}" $labels.pair | query }}
-            {{ .Labels.instance }} reports the trouble {{ .Labels.trouble }}.{{ end }}
-            Their Alertmanagers are connected only if a third one is.
+            {{ .Labels.instance }} reports the cause "{{ .Labels.trouble }}".{{ end }}
+            Unless a third member relays their gossip, expect duplicate notifications.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
 
       - alert: HushwirePeerTrouble
@@ -62,9 +63,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A peer works, but something is wrong with it.
+          summary: The tunnel to a peer is up but degraded.
           description: >-
-            {{ $labels.instance }} reports the trouble {{ $labels.trouble }} about {{ $labels.peer }}.
+            {{ $labels.instance }} reports the problem "{{ $labels.trouble }}" for {{ $labels.peer }}.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeertrouble
 
       - alert: HushwireTcpFallbackDown
@@ -82,7 +83,7 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiretcpfallbackdown
 
       - alert: HushwireDatagramsLost
-        # The second condition spares large transfers, which lose some datagrams on every busy link.
+        # The second condition excludes large transfers, which lose some datagrams on every busy link.
         expr: |
           rate(hushwire_peer_lost_datagrams_total[5m]) > 0.1
           and rate(hushwire_peer_lost_datagrams_total[5m]) > 0.05 * rate(hushwire_peer_received_packets_total[5m])
@@ -90,9 +91,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The network loses gossip.
+          summary: The path between two machines has packet loss.
           description: >-
-            {{ $value | humanize }} datagrams a second are lost on the way from {{ $labels.peer }} to
+            {{ $value | humanize }} datagrams per second are lost from {{ $labels.peer }} to
             {{ $labels.instance }}.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
 
@@ -112,8 +113,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: hushwire has refused its configuration file.
-          description: hushwire on {{ $labels.instance }} runs with an older configuration than its file has.
+          summary: hushwire has rejected its configuration file.
+          description: hushwire on {{ $labels.instance }} is still running with its last good configuration.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirefailedreload
 
       - alert: HushwireCrashlooping
@@ -122,7 +123,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: hushwire starts again and again.
+          summary: hushwire is restarting frequently.
           description: hushwire on {{ $labels.instance }} has started {{ $value }} times in the last 15 minutes.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirecrashlooping
 
@@ -132,9 +133,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The firewall of an overlay refuses packets.
+          summary: The overlay's port filter is rejecting packets.
           description: >-
-            {{ $value | humanize }} {{ $labels.direction }} packets a second on {{ $labels.instance }} are not allowed by
+            {{ $value | humanize }} {{ $labels.direction }} packets per second on {{ $labels.instance }} are not allowed by
             [filter].
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
 
