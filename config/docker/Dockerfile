@@ -1,7 +1,7 @@
-# An image with hushwire as a single static program, and its licences. `scripts/image.sh` builds it.
+# An image with hushwire as a single static binary, and its licences. `scripts/image.sh` builds it.
 #
 # A container needs NET_ADMIN, /dev/net/tun, and the configuration and the key in /etc/hushwire. With a read-only root, add
-# a tmpfs at /var/run. With a volume at /var/lib/hushwire, hushwire keeps the last configuration that worked. Examples are
+# a tmpfs at /var/run. With a volume at /var/lib/hushwire, hushwire keeps the last good configuration. Examples are
 # in config/docker and config/pod.
 FROM scratch
 COPY hushwire copyright /

@@ -1,10 +1,10 @@
-# Alertmanager on a network that hushwire serves as Docker's network driver: the way to recommend.
+# Alertmanager in its own network namespace, connected to the overlay by hushwire's Docker network driver.
 #
-# hushwire runs on the machine as the network driver, see README.md. On every start, the container has its overlay
+# hushwire runs on the host as the network driver, see README.md. On every start, the container has its overlay
 # address before its first process runs, without a sysctl and with stock flags.
 #
 #   docker network create -d hushwire --ipam-driver hushwire gossip   # once
-#   docker compose -f network-driver.yml up --detach   # OVERLAY and PEER: by the environment or .env
+#   docker compose -f network-driver.yml up --detach   # set OVERLAY and PEER in the environment or .env
 services:
   alertmanager:
     image: prom/alertmanager
