@@ -222,7 +222,7 @@ host_firewalls() {
 host_firewall() {
   local name=$1
   shift
-  grep "^| $name |" README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$BOOT/rules"
+  grep "^| $name |" config/systemd/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$BOOT/rules"
   on sh -e <"$BOOT/rules" >/dev/null || fail "$(cat "$BOOT/rules")"
   on systemctl restart prometheus-alertmanager
   is_whole_within 30

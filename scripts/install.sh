@@ -25,14 +25,15 @@ readonly FILES='
   config/completions/_hushwire                            share/zsh/site-functions/_hushwire
   config/completions/hushwire.fish                        share/fish/vendor_completions.d/hushwire.fish
   config/hushwire.toml                                    share/doc/hushwire/examples/hushwire.toml
-  config/migration/README.md                              share/doc/hushwire/migration/README.md
-  config/prometheus/README.md                             share/doc/hushwire/prometheus/README.md
-  config/prometheus/alerts.yml                            share/doc/hushwire/prometheus/alerts.yml
-  config/prometheus/dashboard.json                        share/doc/hushwire/prometheus/dashboard.json
+  README.md                                               share/doc/hushwire/README.md
+  config/systemd/README.md                                share/doc/hushwire/systemd/README.md
   config/systemd/hushwire.service.d/container.conf        share/doc/hushwire/examples/hushwire.service.d/container.conf
   config/systemd/hushwire.service.d/docker-plugin.conf    share/doc/hushwire/examples/hushwire.service.d/docker-plugin.conf
   config/systemd/alertmanager.service.d/overlay.conf      share/doc/hushwire/examples/alertmanager.service.d/overlay.conf
   config/systemd/alertmanager-netns.service               share/doc/hushwire/examples/alertmanager-netns.service'
+
+# Directories in config/ that are installed below share/doc/hushwire: each has a page, and the examples that it links to.
+readonly TOPICS=(ansible docker kubernetes migration operations pod prometheus protocol security troubleshooting)
 
 # sed commands that turn a unit into its template.
 readonly INSTANCE='s#/hushwire\.toml#/%i.toml#g; s/private\.key/%i.key/g; s/hushwire-firewall\.service/hushwire-firewall@%i.service/g
@@ -85,6 +86,7 @@ collect_files() {
   while read -r file to; do
     [[ -z $file ]] || install -D -m 644 "$file" "$files/$to"
   done <<<"$FILES"
+  collect_pages "$files/share/doc/hushwire"
   sed -i "s#/usr/bin/hushwire#$prefix/bin/hushwire#; s#/usr/lib/hushwire#$prefix/lib/hushwire#" \
     "$units"/hushwire*.service "$units"/prometheus-alertmanager.service.d/*.conf "$files/lib/hushwire/alertmanager-args" \
     "$files"/share/doc/hushwire/examples/hushwire.service.d/*.conf
@@ -96,6 +98,20 @@ collect_files() {
   # The firewall needs no `systemctl enable`. Without a configuration, it does nothing.
   mkdir "$units/sysinit.target.wants"
   ln -s ../hushwire-firewall.service "$units/sysinit.target.wants/"
+}
+
+# collect_pages DIRECTORY: copies the topics there, and adapts the links of all pages to that layout.
+collect_pages() {
+  local file
+  # Only these types of files: a user may have put a package or a key next to an example.
+  (cd config && find -L "${TOPICS[@]}" -name molecule -prune -o -type f -regextype posix-extended \
+    -regex '.*\.(md|ya?ml|json|j2|tpl|txt|sh|pod|container)' -print) |
+    while read -r file; do
+      install -D -m 644 "config/$file" "$1/$file"
+    done
+  # config/ is not part of the installed paths, and the tests, the code and the licence are not installed there.
+  sed -i -E 's#\]\(config/#](#g; s#\]\(\.\./\.\./README#](../README#g
+    s#\[([^]]*)\]\((\.\./\.\./)?((tests/|src/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g' "$1"/README.md "$1"/*/README.md
 }
 
 install_files() {

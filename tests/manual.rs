@@ -150,6 +150,23 @@ fn installer_removes_the_files_that_it_installed() {
 }
 
 #[test]
+fn every_page_is_installed_with_working_links() {
+    let tree = Tree::new();
+    run(tree.installer("/usr", &[]));
+    let installed = tree.path().join("usr/share/doc/hushwire");
+    let topics = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/config")).unwrap();
+    let topics = topics.map(Result::unwrap).filter(|it| it.path().join("README.md").exists());
+    for folder in topics.map(|it| installed.join(it.file_name())).chain([installed.clone()]) {
+        let page = fs::read_to_string(folder.join("README.md"))
+            .unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+        for link in page.split("](").skip(1) {
+            let file = link.split([')', '#']).next().unwrap();
+            assert!(folder.join(file).exists(), "{}: broken link to {file}", folder.display());
+        }
+    }
+}
+
+#[test]
 fn units_have_a_template_for_other_configurations() {
     let tree = Tree::new();
     run(tree.installer("/opt/hushwire", &[]));

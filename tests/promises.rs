@@ -24,6 +24,7 @@ use support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 const LINES: &str = include_str!("promises/lines.txt");
 const NAMES: &str = include_str!("promises/names.txt");
 const MANUAL: &str = include_str!("../config/man/hushwire.toml.5");
+const OPERATIONS: &str = include_str!("../config/operations/README.md");
 const COMMANDS: &str = include_str!("promises/commands.txt");
 
 #[test]
@@ -82,7 +83,8 @@ fn names_of_earlier_versions_still_exist() {
 
 /// A machine with an older version refuses the whole file, so operators must know before.
 #[test]
-fn manual_names_the_versions_that_refuse_a_key() {
+fn compatibility_table_names_the_versions_that_reject_a_key() {
+    let (_, table) = OPERATIONS.split_once("\n## Compatibility\n").expect("the section");
     for section in MANUAL.split("\n.SS ").skip(1) {
         let (name, text) = section.split_once('\n').expect("a heading, then text");
         let text = text.split("\n.SH ").next().unwrap_or_default();
@@ -92,7 +94,10 @@ fn manual_names_the_versions_that_refuse_a_key() {
                 section == name && version == "0.1" && line.starts_with(&format!("{key} = "))
             };
             let is_in_all = entries(LINES).iter().any(is_known);
-            assert!(is_in_all || item.contains("refuse"), "which versions refuse {name} {key}?");
+            let has_row = table
+                .lines()
+                .any(|row| row.contains(&format!("`{name}`")) && row.contains(&format!("`{key}`")));
+            assert!(is_in_all || has_row, "which versions reject {name} {key}?");
         }
     }
 }

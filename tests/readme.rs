@@ -15,17 +15,22 @@ use hushwire::tunnel::{KEY_LEN, PublicKey};
 use tempfile::TempDir;
 
 const README: &str = include_str!("../README.md");
+const SECURITY: &str = include_str!("../config/security/README.md");
 
 /// All README files with their folders.
-const PAGES: [(&str, &str); 11] = [
+const PAGES: &[(&str, &str)] = &[
     ("", README),
     ("config/ansible", include_str!("../config/ansible/README.md")),
     ("config/docker", include_str!("../config/docker/README.md")),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
     ("config/migration", include_str!("../config/migration/README.md")),
+    ("config/operations", include_str!("../config/operations/README.md")),
     ("config/pod", include_str!("../config/pod/README.md")),
     ("config/prometheus", include_str!("../config/prometheus/README.md")),
+    ("config/protocol", include_str!("../config/protocol/README.md")),
+    ("config/security", SECURITY),
     ("config/systemd", include_str!("../config/systemd/README.md")),
+    ("config/troubleshooting", include_str!("../config/troubleshooting/README.md")),
     ("tests", include_str!("README.md")),
     ("tests/bench", include_str!("bench/README.md")),
     ("tests/notifications", include_str!("notifications/README.md")),
@@ -90,7 +95,7 @@ fn every_dependency_is_explained() {
     let (_, manifest) = include_str!("../Cargo.toml").split_once("\n[dependencies]\n").unwrap();
     let lines = manifest.lines().take_while(|line| !line.starts_with('['));
     let names: BTreeSet<_> = lines.filter_map(|line| Some(line.split_once(" = ")?.0)).collect();
-    let rows = section("Dependencies").lines().filter(|line| line.starts_with("| `"));
+    let rows = section(SECURITY, "Dependencies").lines().filter(|line| line.starts_with("| `"));
     let explained = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
     assert_eq!(names, explained);
 }
@@ -141,13 +146,14 @@ fn anchor_of(title: &str) -> String {
 }
 
 /// Returns the text below a heading of the second level.
-fn section(title: &str) -> &'static str {
-    let (_, rest) = README.split_once(&format!("\n## {title}\n")).unwrap();
+fn section<'a>(page: &'a str, title: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!("\n## {title}\n")).unwrap();
     rest.split("\n## ").next().unwrap()
 }
 
-/// Returns the code blocks in a language.
+/// Returns the code blocks in a language, including those in a numbered list.
 fn blocks(page: &str, language: &str) -> Vec<String> {
+    let page = page.replace("\n   ```", "\n```");
     let start = format!("\n```{language}\n");
     let blocks = page.split(&start).skip(1);
     blocks.map(|rest| rest.split("\n```").next().unwrap().to_owned() + "\n").collect()
@@ -177,8 +183,8 @@ fn transcript(block: &str) -> Vec<(String, String, String)> {
 }
 
 fn console_commands() -> Vec<String> {
-    let blocks = blocks(README, "console");
-    blocks.iter().flat_map(|block| transcript(block)).map(|(_, command, _)| command).collect()
+    let blocks = PAGES.iter().flat_map(|(_, page)| blocks(page, "console"));
+    blocks.flat_map(|block| transcript(&block)).map(|(_, command, _)| command).collect()
 }
 
 /// Returns the calls of hushwire in a shell line: at its start, in `$(...)`, or run by another program.
@@ -192,7 +198,7 @@ fn invocations(line: &str) -> Vec<Vec<String>> {
             || before.ends_with("$(")
             || before.ends_with("/ns/net\"")
     });
-    let ends = |c| matches!(c, ')' | '|' | '>' | '&' | ';');
+    let ends = |c| matches!(c, ')' | '|' | '<' | '>' | '&' | ';');
     starts
         .map(|at| line[at..].split(ends).next().unwrap())
         .map(|call| call.split_whitespace().map(str::to_owned).collect())

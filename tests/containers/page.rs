@@ -90,7 +90,7 @@ fn drop_in_makes_hushwire_the_driver_with_the_file_of_all_machines() {
     let mut operator = Operator::new(&machine, &Identity::all(2, Family::V4, &[Family::V4]));
     let has_driver = || machine.attempt("test", &["-S", "/run/docker/plugins/hushwire.sock"]);
     assert!(!has_driver().status.success());
-    operator.type_in(block_after("Make hushwire the driver first."));
+    operator.type_in(block_after("Enable the driver first."));
     assert!(has_driver().status.success());
 }
 
@@ -101,9 +101,9 @@ fn page_leads_to_a_member_on_the_driver() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::new(lab.machine(1), &identities);
     let _docker = docker(lab.machine(1));
-    operator.type_in(block_after("Make hushwire the driver first."));
+    operator.type_in(block_after("Enable the driver first."));
     member.sees_joining("docker run --network gossip", || {
-        operator.type_in(block_after("Then make the network once"));
+        operator.type_in(block_after("Then create the network once"));
     });
 }
 
@@ -114,7 +114,7 @@ fn running_container_is_connected_or_replaced() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::new(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block_after("Make hushwire the driver first."));
+    operator.type_in(block_after("Enable the driver first."));
     operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
 
     let nonlocal = "--sysctl net.ipv4.ip_nonlocal_bind=1";
@@ -124,7 +124,7 @@ fn running_container_is_connected_or_replaced() {
     ));
     let pid = docker.pid("alertmanager");
     member.sees_joining("docker network connect", || {
-        operator.type_in(block_after("## A container that runs already"));
+        operator.type_in(block_after("## An existing container"));
     });
     assert_eq!(docker.pid("alertmanager"), pid);
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));

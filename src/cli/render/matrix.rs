@@ -146,10 +146,8 @@ cluster       1 2 3 4
         say(&mut cluster, 2, 1, Trouble::Deaf);
         cluster.machines[1].through = Some("machine3".into());
         let text = render(&cluster);
-        assert!(
-            include_str!("../../../README.md").contains(&format!("\n…\n{text}```\n")),
-            "{text}"
-        );
+        let page = include_str!("../../../config/troubleshooting/README.md");
+        assert!(page.contains(&format!("\n…\n{text}```\n")), "{text}");
     }
 
     #[test]
