@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 
 use super::error::ValueError;
-use super::preshared::Preshared;
+use super::preshared::{self, Preshared};
 use super::section::{Section, boolean, number};
 use super::{Peer, PeerEndpoint, Protocol, Rule, endpoint, values};
 use crate::tunnel::PublicKey;
@@ -225,6 +225,20 @@ pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, liste
             let hint =
                 "give one of them an endpoint: a port that its router forwards, or an IPv6 address";
             other.section.warn(endpoint::KEY, ValueError::new(problem).hint(hint));
+        }
+    }
+}
+
+/// Reports machines with two public keys while a preshared key has two alternatives: a peer has only one standby key.
+pub(super) fn refuse_two_rotations(cluster: Option<&Preshared<PathBuf>>, blocks: &[Block<'_>]) {
+    let mut all = blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(cluster);
+    if all.any(|files| files.second.is_some()) {
+        for block in blocks.iter().filter(|block| block.public_keys.len() > 1) {
+            let error = ValueError::new(format!(
+                "two keys, while {} has two entries as well",
+                preshared::KEY
+            ));
+            block.section.error("public_key", error.hint("finish one rotation before the other"));
         }
     }
 }

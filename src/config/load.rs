@@ -11,7 +11,7 @@ use super::blocks::{self, Block};
 use super::error::{Errors, Report, ValueError};
 use super::keyfile::KeyFiles;
 use super::netns::{DOCKER_SOCKET, Netns};
-use super::preshared::{self, Preshared};
+use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
 use super::strict::Strict;
@@ -146,7 +146,7 @@ fn read_document(
         private: private.unwrap_or_else(|| DEFAULT_PRIVATE_KEY_FILE.into()),
         preshared: Preshared::read(&mut section),
     };
-    preshared::refuse_two_rotations(files.preshared.as_ref(), &blocks);
+    blocks::refuse_two_rotations(files.preshared.as_ref(), &blocks);
     let read =
         environment.and_then(|environment| files.read(&section, &blocks, report.path, environment));
     let (own, keys) = read.map_or((None, None), |(own, keys)| (own, Some(keys)));

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use super::blocks::Block;
 use super::error::ValueError;
 use super::section::{Section, string};
 use super::values;
@@ -52,16 +51,5 @@ impl Preshared<PathBuf> {
     pub(super) fn load<K>(&self, read: impl Fn(&PathBuf) -> Option<K>) -> Preshared<K> {
         let second = self.second.as_ref().map(|file| file.as_ref().and_then(&read));
         Preshared { first: self.first.as_ref().and_then(&read), second }
-    }
-}
-
-/// Reports machines with two public keys while a preshared key has two alternatives: a peer has only one standby key.
-pub(super) fn refuse_two_rotations(cluster: Option<&Preshared<PathBuf>>, blocks: &[Block<'_>]) {
-    let mut all = blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(cluster);
-    if all.any(|files| files.second.is_some()) {
-        for block in blocks.iter().filter(|block| block.public_keys.len() > 1) {
-            let error = ValueError::new(format!("two keys, while {KEY} has two entries as well"));
-            block.section.error("public_key", error.hint("finish one rotation before the other"));
-        }
     }
 }
