@@ -113,13 +113,16 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
     report.result(Some(name.unwrap_or_else(|| DEFAULT_NAME.to_owned())))
 }
 
+/// The keys in use, and their alternatives during a rotation.
+type AllKeys = (Keys, StandbyKeys);
+
 /// Reads the whole file. With an environment, reads the keys as well, and finds the block of this machine by its private
 /// key. Returns none only after an error.
 fn read_document(
     document: &DeTable<'_>,
     report: &Report<'_>,
     environment: Option<&Environment>,
-) -> Option<(Config, Additions, Option<(Keys, StandbyKeys)>)> {
+) -> Option<(Config, Additions, Option<AllKeys>)> {
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
     let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
