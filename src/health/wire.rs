@@ -176,9 +176,9 @@ mod tests {
     #[test]
     fn troubled_peers_of_ten_machines_fit_and_healthy_ones_are_left_out_first() {
         let down = |n| peer(n, Some(86_400.5), Some(Trouble::FirewallThere));
-        let most = report((0..9).map(|n| peer(n, None, Some(Trouble::FirewallThere))).collect());
-        let text = write_report(&most, max_report_len(10)).unwrap();
-        assert_eq!(read_report(&text, &machines(10)), Some(most));
+        let largest = report((0..9).map(|n| peer(n, None, Some(Trouble::FirewallThere))).collect());
+        let text = write_report(&largest, max_report_len(10)).unwrap();
+        assert_eq!(read_report(&text, &machines(10)), Some(largest));
         let mixed = report(vec![peer(0, None, None), down(1), peer(2, None, None)]);
         let length = write_report(&mixed, 1000).unwrap().len();
         for (max_len, left) in

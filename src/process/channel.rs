@@ -129,7 +129,7 @@ pub struct State {
     /// Addresses that the interface cannot have.
     pub missing: Vec<IpNet>,
     /// Overlay addresses of peers to which packets leave by another interface.
-    pub astray: Vec<IpAddr>,
+    pub misrouted: Vec<IpAddr>,
     pub mtu: u16,
     pub parent: ParentStatus,
     pub configuration: ConfigurationStatus,

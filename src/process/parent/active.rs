@@ -315,7 +315,7 @@ impl Active {
             attached: status.is_up,
             detail: status.detail.clone(),
             missing: status.missing.clone(),
-            astray: self.conflicts.misrouted().to_vec(),
+            misrouted: self.conflicts.misrouted().to_vec(),
             mtu: self.overlay.reconciler().overlay().mtu,
             parent: ParentStatus { capabilities: sandbox::capabilities(), ..parent.clone() },
             configuration: ConfigurationStatus {

@@ -66,7 +66,7 @@ impl Monitor {
         state: &State,
         clock: &Clock,
     ) -> Result<(), Ended> {
-        let State { attached, missing, astray: misrouted, .. } = state;
+        let State { attached, missing, misrouted, .. } = state;
         let (attached, missing, misrouted) = (*attached, missing.clone(), misrouted.clone());
         let poll = move |device: &mut Device, now| {
             device.probe_ingress(now, |peer, own| {
@@ -117,7 +117,8 @@ impl Monitor {
         self.interface_down_since = (!has_interface).then_some(since);
         let faults = config.peers.iter().filter_map(|peer| {
             let Health { down_since, trouble } = *self.health.get(&peer.public_key)?;
-            let is_misrouted = config.address_of(peer).is_some_and(|it| state.astray.contains(&it));
+            let is_misrouted =
+                config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
             let (since, reason) = match trouble {
                 _ if !has_interface => (self.interface_down_since, Cause::NoInterface.label()),
                 _ if down_since.is_some() => {
