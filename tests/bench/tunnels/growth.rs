@@ -10,7 +10,7 @@ use crate::support::lab::{Family, Lab};
 use crate::support::random_bytes;
 use crate::support::seconds;
 use crate::support::tunnel::Identity;
-use crate::traffic::{self, EchoClient, Target, Direction, with_echo};
+use crate::traffic::{self, Direction, EchoClient, Target, with_echo};
 
 /// A series of measurements with growing numbers or sizes.
 pub(crate) struct Curve {
@@ -150,8 +150,8 @@ fn absent(number: u32) -> Identity {
 fn flows(count: u32, pace: &Pace) -> Samples {
     let link = Link::new();
     let tunnel = Tunnel::start(&link, Implementation::Hushwire);
-    let (transfer, used) =
-        tunnel.processor_time(|| traffic::tcp(&tunnel, Direction::LeftToRight, count, pace.load_seconds));
+    let (transfer, used) = tunnel
+        .processor_time(|| traffic::tcp(&tunnel, Direction::LeftToRight, count, pace.load_seconds));
     let used = used.unwrap_or_default().as_secs_f64();
     vec![
         ("flows_gbps", transfer.gigabits_per_second),

@@ -107,7 +107,8 @@ impl<'g> Tunnel<'g> {
         let before = self.interface_bytes();
         let result = run();
         let lost = self.interface_bytes().zip(before).map(|(after, before)| {
-            let [received, sent] = [0, 1].map(|direction| (after[direction] - before[direction]) as f64);
+            let [received, sent] =
+                [0, 1].map(|direction| (after[direction] - before[direction]) as f64);
             100.0 * (1.0 - received / sent).max(0.0)
         });
         (result, lost)

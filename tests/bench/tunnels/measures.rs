@@ -10,7 +10,7 @@ use crate::implementation::Implementation;
 use crate::link::{Link, Tunnel};
 use crate::support::process::{Process, finish};
 use crate::support::{Scratch, millis, seconds};
-use crate::traffic::{self, EchoClient, SetOnDrop, Target, Transfer, Direction, ping, with_echo};
+use crate::traffic::{self, Direction, EchoClient, SetOnDrop, Target, Transfer, ping, with_echo};
 
 /// Metrics and values of one run.
 pub(crate) type Samples = Vec<(&'static str, f64)>;
@@ -136,7 +136,14 @@ const MODERATE: u32 = 20_000;
 
 fn tcp(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     let names = ["tcp_gbps", "tcp_cpu_s_per_gb", "tcp_resent_per_gb", "tcp_lost_percent"];
-    transfers(link, implementation, &[Direction::LeftToRight, Direction::RightToLeft], 1, pace, names)
+    transfers(
+        link,
+        implementation,
+        &[Direction::LeftToRight, Direction::RightToLeft],
+        1,
+        pace,
+        names,
+    )
 }
 
 fn tcp4(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
@@ -155,7 +162,8 @@ fn transfers(
     names: [&'static str; 4],
 ) -> Samples {
     let tunnel = up(link, implementation);
-    let transfer = |direction: &Direction| traffic::tcp(&tunnel, *direction, streams, pace.load_seconds);
+    let transfer =
+        |direction: &Direction| traffic::tcp(&tunnel, *direction, streams, pace.load_seconds);
     let run = || directions.iter().map(transfer).collect::<Vec<_>>();
     let ((transfers, used), lost) = tunnel.lost(|| tunnel.processor_time(run));
     let sum = |of: fn(&Transfer) -> f64| transfers.iter().map(of).sum::<f64>();

@@ -38,7 +38,12 @@ pub(crate) struct Transfer {
 }
 
 /// Transfers data by TCP for some seconds.
-pub(crate) fn tcp(tunnel: &Tunnel<'_>, direction: Direction, streams: u32, seconds: u64) -> Transfer {
+pub(crate) fn tcp(
+    tunnel: &Tunnel<'_>,
+    direction: Direction,
+    streams: u32,
+    seconds: u64,
+) -> Transfer {
     let [time, streams] = [seconds.to_string(), streams.to_string()];
     let mut options = vec!["--time", &time, "--parallel", &streams];
     options.extend(["--congestion", CONGESTION_CONTROL]);

@@ -11,7 +11,8 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|input: &[u8]| {
     let [bytewise, at_once] = [1, input.len().max(1)].map(|capacity| {
         let mut entries = Vec::new();
-        let alive = read_state(BufReader::with_capacity(capacity, input), &mut |it| entries.push(it));
+        let alive =
+            read_state(BufReader::with_capacity(capacity, input), &mut |it| entries.push(it));
         alive.ok().map(|alive| (alive, entries))
     });
     // A longer read can meet corrupt LZW codes after the end of the state, which a shorter one never reaches.
