@@ -76,7 +76,7 @@ impl Starter {
         match self.background.read_to_end(&mut message) {
             Ok(_) if message == READY => Ok(()),
             Ok(0) | Err(_) => {
-                Err("the process in the background ended without an error message; start it \
+                Err("the background process exited without an error message; start it \
                                    with -f to see why"
                     .to_owned())
             }

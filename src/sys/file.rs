@@ -104,7 +104,7 @@ impl Read for TimedReader {
         let Self(file, timeout) = self;
         let limit = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         if poll(&mut [PollFd::new(&file.as_fd(), PollFlags::IN)], limit.as_ref())? == 0 {
-            let error = "it is a pipe, and no program writes to it";
+            let error = "it is a pipe, and no process writes to it";
             return Err(io::Error::new(io::ErrorKind::TimedOut, error));
         }
         file.read(buffer)
@@ -131,7 +131,7 @@ mod tests {
         let open = || File::from(reader.try_clone().unwrap());
         let silent =
             read_stream(TimedReader(open(), Some(Duration::from_millis(1))), 9).unwrap_err();
-        assert_eq!(silent.to_string(), "it is a pipe, and no program writes to it");
+        assert_eq!(silent.to_string(), "it is a pipe, and no process writes to it");
         writer.write_all(b"text").unwrap();
         drop(writer);
         assert_eq!(*read_stream(TimedReader(open(), None), 9).unwrap(), *b"text");

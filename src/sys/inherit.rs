@@ -22,7 +22,7 @@ static TAKEN: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 ///
 /// Fails if the descriptor is not open, is a standard one, or was taken before.
 pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
-    let mut taken = TAKEN.lock().map_err(|_| io::Error::other("the list of descriptors"))?;
+    let mut taken = TAKEN.lock().map_err(|_| io::Error::other("descriptor list poisoned"))?;
     if number <= libc::STDERR_FILENO || taken.contains(&number) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,

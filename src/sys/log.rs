@@ -117,7 +117,7 @@ impl Log {
             match std::mem::take(&mut self.lost) {
                 0 => return,
                 lost => {
-                    let line = "lines of the log are missing here, because nobody read it";
+                    let line = "log lines were dropped because the log was not being read";
                     self.waiting = format!("{lost} {line}\n").into();
                 }
             }
@@ -171,7 +171,7 @@ mod tests {
                 _ => {}
             }
         }
-        expected += "3 lines of the log are missing here, because nobody read it\nlast line\n";
+        expected += "3 log lines were dropped because the log was not being read\nlast line\n";
         assert_eq!(rustix::fs::fcntl_getfl(&log.stderr).unwrap(), flags);
         let mut text = String::new();
         std::thread::scope(|scope| {

@@ -109,7 +109,7 @@ impl fmt::Display for SandboxError {
         };
         write!(
             f,
-            "cannot give up {}: {}; hushwire does not run with rights that it does not need: {fix}",
+            "cannot restrict {}: {}; hushwire refuses to run with privileges that it does not need: {fix}",
             self.right, self.error
         )
     }

@@ -32,7 +32,7 @@ pub fn listen(port: u16, fwmark: u32) -> io::Result<TcpListener> {
     listened.map_err(|error| {
         let hint = match error.raw_os_error() {
             Some(libc::EADDRINUSE) => format!(
-                "stop the program that has it (`ss -tlpn 'sport = :{port}'` shows it), or change the port in this \
+                "stop the process that uses it (`ss -tlpn 'sport = :{port}'` shows it), or change the port in this \
                  machine's endpoint on all machines"
             ),
             Some(libc::EACCES) => LOW_PORT.to_owned(),

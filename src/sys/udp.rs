@@ -34,8 +34,8 @@ const SEND_BUFFER: libc::c_int = 2 << 20;
 const PORT_ATTEMPTS: usize = 16;
 
 /// The advice for a port that needs a right.
-pub(super) const LOW_PORT: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if hushwire runs: start it as \
-     root, give its unit the right (`systemctl edit hushwire`, below [Service]: \
+pub(super) const LOW_PORT: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if hushwire is running: start \
+     it as root, grant its unit the capability (`systemctl edit hushwire`, under [Service]: \
      AmbientCapabilities=CAP_NET_BIND_SERVICE, CapabilityBoundingSet=CAP_NET_BIND_SERVICE), or use a port above 1023";
 
 /// Number of underlay sockets: one for IPv4, one for IPv6.
@@ -226,7 +226,7 @@ fn open(family: Family, port: u16, fwmark: u32) -> io::Result<Option<OwnedFd>> {
     let explain = |error: io::Error| {
         let hint = match error.raw_os_error() {
             Some(libc::EADDRINUSE) => format!(
-                "; stop the process that has it (`ss -ulpn 'sport = :{port}'` shows it), or change the \
+                "; stop the process that uses it (`ss -ulpn 'sport = :{port}'` shows it), or change the \
                  port in this machine's endpoint on all machines, and in listen_port if that is set"
             ),
             Some(libc::EPERM) if fwmark != 0 => "; a fwmark needs CAP_NET_ADMIN".to_owned(),
