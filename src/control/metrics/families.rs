@@ -102,12 +102,12 @@ fn add_machine(status: &Status, out: &mut Families) {
     );
     out.add_one(
         "hushwire_overlay_corrections_total",
-        "Number of corrections of the overlay after another program had changed it.",
+        "Number of corrections of the overlay after another process changed it.",
         parent.corrections as f64,
     );
     out.add_one(
         "hushwire_worker_restarts_total",
-        "Number of workers that had ended or did not answer, and were replaced.",
+        "Number of workers that were replaced because they exited or stopped responding.",
         parent.worker_restarts as f64,
     );
     out.add_one(
@@ -206,7 +206,7 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
     );
     add(
         "hushwire_peer_by_tcp",
-        "Whether datagrams take a TCP connection in one direction at least, because UDP is dropped.",
+        "Whether the TCP fallback is in use in at least one direction, because UDP is dropped.",
         |peer| f64::from(peer.tcp.reason().is_some()),
     );
     out.add(

@@ -66,7 +66,7 @@ pub fn listen(address: SocketAddr, present: Option<&StdListener>) -> io::Result<
             let port = address.port();
             let hint = match error.raw_os_error() {
                 Some(libc::EADDRINUSE) => format!(
-                    "; stop the process that has the port (`ss -ltnp 'sport = :{port}'` shows it), or set another one"
+                    "; stop the process that uses the port (`ss -ltnp 'sport = :{port}'` shows it), or set another one"
                 ),
                 Some(libc::EADDRNOTAVAIL) => {
                     format!("; all machines have this file, so write \":{port}\" for every address")
@@ -136,7 +136,7 @@ async fn answer(request: &Request<Incoming>, calls: &mpsc::Sender<Call>) -> Resp
         "/" => response(StatusCode::OK, "text/html; charset=utf-8", PAGE.to_owned()),
         "/-/healthy" => text(StatusCode::OK, "hushwire is healthy"),
         path @ ("/metrics" | "/-/ready") => match status(calls).await {
-            None => text(StatusCode::SERVICE_UNAVAILABLE, "hushwire is ending"),
+            None => text(StatusCode::SERVICE_UNAVAILABLE, "hushwire is shutting down"),
             Some(status) if path == "/metrics" => {
                 let accepted = request.headers().get_all(ACCEPT).iter();
                 let format = Format::accepted(accepted.filter_map(|value| value.to_str().ok()));

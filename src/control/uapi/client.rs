@@ -69,7 +69,7 @@ impl std::fmt::Display for ClientError {
             ),
             ClientError::Silent(path, waited) => write!(
                 f,
-                "hushwire listens on {} but did not answer within {} s; look at its log",
+                "hushwire listens on {} but did not answer within {} s; check its log",
                 path.display(),
                 (waited.as_secs_f64() * 10.0).round() / 10.0
             ),

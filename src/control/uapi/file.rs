@@ -37,7 +37,7 @@ impl std::fmt::Display for BindError {
             ),
             BindError::NotASocket(path) => write!(
                 f,
-                "{} is not a socket; move it away, because hushwire makes its socket there",
+                "{} is not a socket; move it away, because hushwire creates its socket there",
                 path.display()
             ),
             BindError::OpenDirectory(path) => {
