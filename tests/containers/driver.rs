@@ -196,7 +196,7 @@ fn docker_gets_every_answer_while_hushwire_reloads() {
             (tunnel.worker() != before).then_some(())
         });
     }
-    assert!(!tunnel.process().log().contains("refused to Docker"));
+    assert!(!tunnel.process().log().contains("Docker request refused"));
 }
 
 /// Sends a question as Docker does, and returns the answer.

@@ -24,7 +24,7 @@ fn container_of_docker_joins_on_every_start() {
     let member = Member::start(&lab, &identities);
     let head = "[interface]\nnetns = \"docker:am\"";
     let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], &shared_file(head, &identities));
-    waits_for(&tunnel, "Docker does not run");
+    waits_for(&tunnel, "Docker is not running");
     let mut docker = Docker::start(lab.machine(1), &["--live-restore"]);
     docker.alertmanager_image();
     waits_for(&tunnel, "there is no container am; create it");

@@ -140,7 +140,7 @@ fn interface_is_in_each_container_of_that_name() {
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let _second = Tunnel::start(lab.machine(2), &identities[1], &shared_file("", &identities));
     let mut first = Tunnel::start(machine, &identities[0], &shared_file(HEAD, &identities));
-    waits_for(&first, "Docker does not run (/run/docker.sock: ");
+    waits_for(&first, "Docker is not running (/run/docker.sock: ");
     let docker = Docker::start(machine);
     waits_for(&first, "there is no container am; create it");
     let check = first.hushwire("check", &[]);
@@ -265,5 +265,5 @@ fn interface_is_with_a_process_until_that_ends() {
     first.wait_until_attached();
     ping(machine, &process);
     process.kill();
-    waits_for(&first, "has ended; name another one in netns, then run `hushwire reload`");
+    waits_for(&first, "has exited; name another one in netns, then run `hushwire reload`");
 }

@@ -81,7 +81,7 @@ fn process_that_asks_docker_has_no_capability() {
     // It asks once it has given up its rights.
     let (process, _) = wait_for("its first answer", seconds(10), || {
         let status = tunnel.try_status()?;
-        let has_answer = status.interface.detail.contains("Docker does not run");
+        let has_answer = status.interface.detail.contains("Docker is not running");
         tunnel.processes().into_iter().find(asks).filter(|_| has_answer)
     });
     assert_rights("process that asks Docker", process, 0);

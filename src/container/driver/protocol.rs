@@ -145,5 +145,5 @@ impl Request {
 /// Returns the value of a text, and none for an empty one.
 fn value<T: FromStr>(text: &str) -> Result<Option<T>, String> {
     let parsed = (!text.is_empty()).then(|| text.parse());
-    parsed.transpose().map_err(|_| format!("{text:?} is no address"))
+    parsed.transpose().map_err(|_| format!("{text:?} is not an IP address"))
 }

@@ -90,7 +90,7 @@ async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>) {
     let mut http = server::conn::http1::Builder::new();
     let served = http.keep_alive(false).serve_connection(TokioIo::new(stream), service).await;
     if let Err(error) = served {
-        tracing::debug!(%error, "network driver: a connection of Docker has failed");
+        tracing::debug!(%error, "network driver: connection from Docker failed");
     }
 }
 
@@ -99,7 +99,7 @@ async fn answer(
     calls: &mpsc::Sender<Call>,
 ) -> Result<Value, (StatusCode, String)> {
     if request.method() != Method::POST {
-        return Err((StatusCode::METHOD_NOT_ALLOWED, "questions are sent by POST".into()));
+        return Err((StatusCode::METHOD_NOT_ALLOWED, "only POST is allowed".into()));
     }
     let name = request.uri().path().trim_start_matches('/').to_owned();
     let bad = |error: String| (StatusCode::BAD_REQUEST, format!("{name}: {error}"));
@@ -109,12 +109,12 @@ async fn answer(
     // This status tells Docker that the question is not supported (`IsNotFound` in pkg/plugins).
     let request =
         request.ok_or((StatusCode::NOT_FOUND, "hushwire does not support this".into()))?;
-    tracing::debug!(name, "question of Docker");
+    tracing::debug!(name, "request from Docker");
     let (reply, answer) = oneshot::channel();
     let ended = || (StatusCode::SERVICE_UNAVAILABLE, format!("hushwire: {LOST}"));
     calls.send(Call { request, reply }).await.map_err(|_| ended())?;
     answer.await.map_err(|_| ended())?.map_err(|why| {
-        tracing::warn!(name, why, "refused to Docker");
+        tracing::warn!(name, why, "Docker request refused");
         (StatusCode::INTERNAL_SERVER_ERROR, format!("hushwire: {why}"))
     })
 }
@@ -178,7 +178,7 @@ mod tests {
                 "{",
                 r#"400 {"Err":"NetworkDriver.Join: EOF while parsing an object at line 1 column 1"}"#,
             ),
-            ("GET /Plugin.Activate", "", r#"405 {"Err":"questions are sent by POST"}"#),
+            ("GET /Plugin.Activate", "", r#"405 {"Err":"only POST is allowed"}"#),
         ] {
             assert_eq!(runtime.block_on(ask(line, body)), expected, "{line}");
         }

@@ -86,7 +86,7 @@ pub fn not_running(which: &Selector) -> String {
 
 /// Returns the reason and the fix for a process that has ended.
 pub fn has_ended(number: i32) -> String {
-    format!("process {number} has ended; name another one in netns, then run `hushwire reload`")
+    format!("process {number} has exited; name another one in netns, then run `hushwire reload`")
 }
 
 /// Returns the network namespace that `netns` names now, if this process may open it. Waits some seconds for Docker.
@@ -123,7 +123,7 @@ pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
             "this kernel is too old to follow a container: install Linux 5.3 or later".to_owned(),
         )),
         Err(error) => Err(Absent::Unknown(format!(
-            "the container runs as process {number}, which hushwire does not see: {error}; in a container of its own, \
+            "the container runs as process {number}, which hushwire cannot see: {error}; in a container of its own, \
              hushwire needs `--pid host`"
         ))),
     }
@@ -267,23 +267,23 @@ impl Docker<'_> {
         let reply = stream.and_then(|stream| http::get(stream, "localhost", path));
         let reply = reply.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
-                "{program} does not run ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
+                "{program} is not running ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
             )),
             ErrorKind::PermissionDenied => Absent::Denied(format!(
-                "hushwire may not ask {program} ({socket}: {error}); see hushwire.service.d/container.conf"
+                "hushwire has no permission to query {program} ({socket}: {error}); see hushwire.service.d/container.conf"
             )),
             ErrorKind::TimedOut => Absent::Unknown(format!(
-                "{program} does not answer; look at `systemctl status {unit}`"
+                "{program} does not answer; check `systemctl status {unit}`"
             )),
             _ => Absent::Unknown(format!(
-                "{program} gives no answer ({socket}: {error}); look at `systemctl status {unit}`"
+                "the request to {program} failed ({socket}: {error}); check `systemctl status {unit}`"
             )),
         })?;
         match reply.status {
             404 => Ok(None),
             200 => serde_json::from_slice(&reply.body).map(Some).map_err(|_| {
                 Absent::Unknown(format!(
-                    "{socket} does not answer as {program} does; correct socket in [docker]"
+                    "{socket} does not serve the {program} API; correct socket in [docker]"
                 ))
             }),
             status => {
@@ -291,7 +291,7 @@ impl Docker<'_> {
                 let text: String =
                     text.trim().chars().filter(|c| !c.is_control()).take(MESSAGE).collect();
                 Err(Absent::Unknown(format!(
-                    "{program} answers with error {status}: {text}; look at `systemctl status {unit}`"
+                    "{program} returned error {status}: {text}; check `systemctl status {unit}`"
                 )))
             }
         }

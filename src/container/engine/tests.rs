@@ -62,9 +62,9 @@ fn reason_says_what_to_do() {
         (
             name(),
             reply("500 Error", "{\"message\":\"\u{1b}no\"}"),
-            "error 500: {\"message\":\"no\"}; look at",
+            "error 500: {\"message\":\"no\"}; check",
         ),
-        (name(), "SSH-2.0\r\n\r\n".to_owned(), "gives no answer"),
+        (name(), "SSH-2.0\r\n\r\n".to_owned(), "the request to Docker failed"),
         (label(), listed(&[]), "no running container has the label role=am; start one"),
         (
             label(),
@@ -77,7 +77,7 @@ fn reason_says_what_to_do() {
     }
     let socket = "/nonexistent/podman.sock".into();
     let reason = find(&Container { which: name(), socket }, LIMIT).unwrap_err().to_string();
-    assert!(reason.starts_with("podman does not run (/nonexistent/podman.sock: "), "{reason}");
+    assert!(reason.starts_with("podman is not running (/nonexistent/podman.sock: "), "{reason}");
 }
 
 #[test]
@@ -89,15 +89,15 @@ fn silent_docker_is_given_up() {
     let reason = find(&Container { which: name(), socket }, LIMIT).unwrap_err();
     assert_eq!(
         reason,
-        Absent::Unknown("Docker does not answer; look at `systemctl status docker`".to_owned())
+        Absent::Unknown("Docker does not answer; check `systemctl status docker`".to_owned())
     );
 }
 
 #[test]
 fn reason_that_is_never_the_same_replaces_another_one_once() {
     let reason = |text: &str| Absent::Unknown(text.to_owned());
-    let error = |number| reason(&format!("Docker answers with error 500: request {number} failed"));
-    let (before, other) = (reason("Docker does not run"), reason("container am is not running"));
+    let error = |number| reason(&format!("Docker returned error 500: request {number} failed"));
+    let (before, other) = (reason("Docker is not running"), reason("container am is not running"));
     for (last, present, told, is_news) in [
         (&before, error(1), &before, false),
         (&error(1), error(2), &before, true),

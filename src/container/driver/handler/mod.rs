@@ -57,7 +57,7 @@ impl Driver {
             Request::Address { wanted, is_ipv6 } => address(wanted, is_ipv6, config)?,
             Request::CreateNetwork { option: Some(option) } => {
                 return Err(format!(
-                    "option {option}: a network of hushwire takes none; leave --opt out, the MTU and all else are \
+                    "option {option}: a hushwire network takes no options; omit --opt, and set the MTU and all else \
                      in hushwire's own configuration"
                 ));
             }
@@ -109,7 +109,7 @@ impl Driver {
         let file = path.strip_prefix(SANDBOXES).and_then(|rest| rest.strip_prefix('/'));
         let sandbox = file.ok_or_else(|| {
             format!(
-                "the container's network namespace is not in {SANDBOXES}: leave exec-root out of Docker's settings"
+                "the container's network namespace is not in {SANDBOXES}: remove exec-root from Docker's settings"
             )
         })?;
         // In a container without an IPv6 address, Docker switches IPv6 off, and a route fails. An earlier worker may
@@ -145,7 +145,7 @@ pub(super) fn answer_for_all(request: &Request) -> Value {
 
 fn check(new: &NewEndpoint, config: &Config) -> Result<(), String> {
     if new.has_mac_address {
-        return Err("an overlay interface has no MAC address: leave --mac-address out".into());
+        return Err("an overlay interface has no MAC address: omit --mac-address".into());
     }
     if new.addresses.is_empty() {
         return Err(format!("no address was chosen: {ANOTHER_MANAGER}"));
@@ -183,7 +183,7 @@ fn refuse_second_container(
 pub(super) const ADDRESS_IN_USE: &str = "in use by another container";
 
 const ANOTHER_MANAGER: &str =
-    "make the network with `docker network create -d hushwire --ipam-driver hushwire NAME`";
+    "create the network with `docker network create -d hushwire --ipam-driver hushwire NAME`";
 
 /// Returns the addresses of a network.
 ///
@@ -196,13 +196,13 @@ fn pool(
     config: &Config,
 ) -> Result<Value, String> {
     if has_range {
-        return Err("there is one address to choose from: leave --ip-range out".into());
+        return Err("only one address is available: omit --ip-range".into());
     }
     let Some(own) = own(config, is_ipv6) else {
         return Err(match is_ipv6 {
-            true => "this machine has no IPv6 overlay address: leave --ipv6 out, or give it one in hushwire's \
+            true => "this machine has no IPv6 overlay address: omit --ipv6, or give it one in hushwire's \
                      configuration",
-            false => "this machine has no IPv4 overlay address: Docker wants one on every network, so give it one \
+            false => "this machine has no IPv4 overlay address: Docker requires one on every network, so add one \
                       in hushwire's configuration",
         }
         .into());
@@ -210,7 +210,7 @@ fn pool(
     let pool = match subnet {
         Some(subnet) if !subnet.contains(&own.addr()) => {
             return Err(format!(
-                "subnet {subnet} does not hold this machine's overlay address {}: leave --subnet out",
+                "subnet {subnet} does not contain this machine's overlay address {}: omit --subnet",
                 own.addr()
             ));
         }
@@ -233,14 +233,13 @@ fn address(wanted: Option<IpAddr>, is_ipv6: bool, config: &Config) -> Result<Val
     };
     match (own, wanted) {
         (Some(own), _) => Ok(json!({ "Address": own })),
-        (None, Some(wanted)) => Err(format!(
-            "{}: leave --ip, --gateway and --aux-address out",
-            not_ours(wanted, config)
-        )),
-        (None, None) => Err(
-            "this machine has no overlay address of that family any more: make the network anew"
-                .into(),
-        ),
+        (None, Some(wanted)) => {
+            Err(format!("{}: omit --ip, --gateway and --aux-address", not_ours(wanted, config)))
+        }
+        (None, None) => {
+            Err("this machine has no overlay address of that family any more: recreate the network"
+                .into())
+        }
     }
 }
 

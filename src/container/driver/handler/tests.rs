@@ -200,10 +200,10 @@ fn network_has_this_machines_address_and_no_other() {
         pool("10.99.0.0/24", "", false),
         answer("overlay-ipv4", "10.99.0.0/24", "10.99.0.1/32")
     );
-    let refused = "subnet 10.0.0.0/24 does not hold this machine's overlay address 10.99.0.1: leave \
-                   --subnet out";
+    let refused = "subnet 10.0.0.0/24 does not contain this machine's overlay address 10.99.0.1: omit \
+                   --subnet";
     assert_eq!(pool("10.0.0.0/24", "", false), Err(refused.into()));
-    let refused = "there is one address to choose from: leave --ip-range out";
+    let refused = "only one address is available: omit --ip-range";
     assert_eq!(pool("", "10.99.0.0/30", false), Err(refused.into()));
 
     let mut address = |pool: &str, wanted: &str| {
@@ -213,9 +213,9 @@ fn network_has_this_machines_address_and_no_other() {
     assert_eq!(address("overlay-ipv4", "10.99.0.1"), Ok(json!({ "Address": "10.99.0.1/32" })));
     assert_eq!(address("overlay-ipv6", ""), Ok(json!({ "Address": "fd99::1/128" })));
     let refused = "10.99.0.7 is not this machine's overlay address, which is 10.99.0.1 or fd99::1: \
-                   leave --ip, --gateway and --aux-address out";
+                   omit --ip, --gateway and --aux-address";
     assert_eq!(address("overlay-ipv4", "10.99.0.7"), Err(refused.into()));
-    assert_eq!(address("overlay-ipv4", "::x"), Err("\"::x\" is no address".into()));
+    assert_eq!(address("overlay-ipv4", "::x"), Err("\"::x\" is not an IP address".into()));
 
     docker.config.interface.address.remove(0);
     let refused = docker.ask("IpamDriver.RequestPool", json!({ "V6": false })).unwrap_err();
@@ -227,15 +227,15 @@ fn unsupported_settings_are_refused_with_a_fix() {
     let mut docker = Docker::new();
     assert_eq!(
         docker.create("a", "10.99.0.9/24", ""),
-        Err("10.99.0.9 is not this machine's overlay address, which is 10.99.0.1 or fd99::1: make the network \
+        Err("10.99.0.9 is not this machine's overlay address, which is 10.99.0.1 or fd99::1: create the network \
              with `docker network create -d hushwire --ipam-driver hushwire NAME`"
             .into())
     );
     let none = docker.create("a", "", "").unwrap_err();
-    assert!(none.starts_with("no address was chosen: make the network with"), "{none}");
+    assert!(none.starts_with("no address was chosen: create the network with"), "{none}");
     let interface = json!({ "Address": "10.99.0.1/32", "MacAddress": "02:00:00:00:00:01" });
     let refused = docker.ask("NetworkDriver.CreateEndpoint", json!({ "Interface": interface }));
-    assert!(refused.unwrap_err().ends_with("leave --mac-address out"));
+    assert!(refused.unwrap_err().ends_with("omit --mac-address"));
     let mut network = |options: Value| {
         let options = json!({ "com.docker.network.enable_ipv6": false, "com.docker.network.generic": options });
         docker
@@ -243,7 +243,7 @@ fn unsupported_settings_are_refused_with_a_fix() {
     };
     assert_eq!(network(json!({})), Ok(json!({})));
     let refused = network(json!({ "mtu": "9000" })).unwrap_err();
-    assert!(refused.starts_with("option mtu: a network of hushwire takes none"), "{refused}");
+    assert!(refused.starts_with("option mtu: a hushwire network takes no options"), "{refused}");
 }
 
 #[test]
