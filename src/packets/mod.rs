@@ -85,7 +85,7 @@ pub struct Ended;
 
 impl fmt::Display for Ended {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the packet loop has ended")
+        f.write_str("the packet loop has stopped")
     }
 }
 
@@ -214,7 +214,7 @@ pub fn start(
     };
     let thread = std::thread::Builder::new().name("packets".into()).spawn(move || {
         if let Err(error) = scheduler::take_short_slices() {
-            debug!(%error, "packets may wait for other programs on a busy machine");
+            debug!(%error, "other processes may delay packets on a busy machine");
         }
         packets.run(udp, tun);
     })?;
