@@ -610,7 +610,7 @@ impl Peer {
     /// Records the transport of an authenticated datagram. A new TCP connection needs a report at once.
     fn heard_on(&mut self, cx: &Context<'_>, from: &Endpoint) {
         if self.path.heard(cx.now, from) {
-            debug!(peer = %self.public_key, from = %from.address, "the peer is heard by TCP");
+            debug!(peer = %self.public_key, from = %from.address, "receiving from the peer over TCP");
             self.timers.report_wanted(cx.now);
         }
     }
