@@ -34,8 +34,8 @@ const SEND_BUFFER: libc::c_int = 2 << 20;
 const PORT_ATTEMPTS: usize = 16;
 
 /// The advice for a port that needs a right.
-pub(super) const LOW_PORT: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if hushwire is running: start \
-     it as root, grant its unit the capability (`systemctl edit hushwire`, under [Service]: \
+pub(super) const LOW_PORT: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if hushwire is running: \
+     start it as root, grant its unit the capability (`systemctl edit hushwire`, under [Service]: \
      AmbientCapabilities=CAP_NET_BIND_SERVICE, CapabilityBoundingSet=CAP_NET_BIND_SERVICE), or use a port above 1023";
 
 /// Number of underlay sockets: one for IPv4, one for IPv6.
