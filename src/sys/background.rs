@@ -1,4 +1,4 @@
-//! Moves a process to the background: the first process exits once the second one is ready or has failed.
+//! Daemonizes: the first process exits once the second one is ready or has failed.
 //!
 //! ```text
 //!   started by the user ──fork──> background process, in a session of its own
@@ -23,15 +23,15 @@ const READY: &[u8] = b"\0ready";
 pub enum Fork {
     /// The process that the user started.
     Starter(Starter),
-    /// The process that stays.
+    /// The process that keeps running.
     Background(Background),
 }
 
-/// Splits the process in two. The new one leaves the terminal, the session and the working directory.
+/// Forks. The child detaches from the terminal, the session and the working directory.
 ///
 /// # Errors
 ///
-/// Fails if the process has more than one thread, or if no process or descriptor is left.
+/// Fails if the process has more than one thread, or if it has run out of processes or descriptors.
 pub fn fork() -> io::Result<Fork> {
     refuse_threads()?;
     let (reader, writer) = io::pipe()?;
@@ -70,7 +70,7 @@ impl Starter {
     ///
     /// # Errors
     ///
-    /// Returns the error of the background process, or says that it ended without one.
+    /// Returns the error of the background process, or reports that it exited without one.
     pub fn wait(mut self) -> Result<(), String> {
         let mut message = Vec::new();
         match self.background.read_to_end(&mut message) {
@@ -85,7 +85,7 @@ impl Starter {
     }
 }
 
-/// The process that stays. If it is dropped before it reports anything, the starter fails.
+/// The process that keeps running. If it is dropped before it reports anything, the starter fails.
 #[derive(Debug)]
 pub struct Background {
     /// `None` after the report.
@@ -93,8 +93,8 @@ pub struct Background {
 }
 
 impl Background {
-    /// Reports success, so that the starter exits with 0. Closes standard input first, and output unless
-    /// `keep_output`: a caller that reads the starter's output until its end would wait forever.
+    /// Reports success, so that the starter exits with 0. Closes standard input first, and output unless `keep_output`: a
+    /// caller that reads the starter's output until EOF would wait forever.
     pub fn ready(&mut self, keep_output: bool) {
         let first_open = if keep_output { 1 } else { 3 };
         if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
@@ -106,7 +106,7 @@ impl Background {
         self.report(READY);
     }
 
-    /// Reports an error to the starter. Returns false if the starter was already told that all is well.
+    /// Reports an error to the starter. Returns false if success was already reported.
     pub fn failed(&mut self, error: &str) -> bool {
         self.report(error.as_bytes())
     }

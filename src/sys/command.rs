@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::{fmt, io};
 
-/// Runs a program, and returns its output. The error has the command and its complaint.
+/// Runs a program, and returns its output. The error includes the command and its error message.
 pub(crate) fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
     let failed = |why: &dyn fmt::Display| {
         io::Error::other(format!("`{program} {}` failed: {why}", arguments.join(" ")))

@@ -1,4 +1,4 @@
-//! Descriptors that are sent over a socket (`SCM_RIGHTS`, unix(7)).
+//! Descriptor passing over a Unix socket (`SCM_RIGHTS`, unix(7)).
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -26,7 +26,7 @@ pub fn send(socket: impl AsFd, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Resu
     Ok(())
 }
 
-/// Receives a message of at most `max_len` bytes and its descriptors. No bytes mean that the socket was closed.
+/// Receives a message of at most `max_len` bytes and its descriptors. An empty message means that the socket was closed.
 ///
 /// # Errors
 /// The error of recvmsg(2).

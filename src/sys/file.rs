@@ -1,5 +1,4 @@
-//! Reads files and streams that somebody else has written: of any kind, of any size, or without an end. Writes files
-//! atomically.
+//! Reads untrusted files and streams, which may be of any type, of any size, or endless. Writes files atomically.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
@@ -11,24 +10,24 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use zeroize::Zeroizing;
 
-/// The most bytes of a file that hushwire reads. The configuration of 300 machines has 60,000.
+/// Maximum size of a file that hushwire reads. The configuration of 300 machines takes 60,000 bytes.
 pub const MAX_LEN: usize = 1 << 20;
 // The name of version 0.3.
 #[doc(hidden)]
 pub use self::MAX_LEN as MOST;
-/// The longest wait for a program that writes to a named pipe.
+/// Maximum wait for a writer on a named pipe.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The type of the file system of pipes without a name (`PIPEFS_MAGIC`).
+/// The file system type of anonymous pipes (`PIPEFS_MAGIC`).
 const PIPES: i128 = 0x5049_5045;
 
 /// Reads a file of at most `max_len` bytes.
 ///
 /// # Errors
-/// The file is larger, or cannot be read. Nobody writes to a named pipe for 5 s.
+/// The file is larger, or cannot be read. A named pipe has no writer for 5 s.
 pub fn read(path: &Path, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
-    // Otherwise, opening a pipe waits until another program opens it.
+    // Otherwise, opening a pipe blocks until another process opens it.
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
-    // A pipe without a name, as in `--config <(ssh …)`, has a program that will write to it.
+    // An anonymous pipe, as in `--config <(ssh …)`, has a process that will write to it.
     let has_writer =
         rustix::fs::fstatfs(&file).is_ok_and(|found| i128::from(found.f_type) == PIPES);
     read_stream(TimedReader(file, (!has_writer).then_some(WRITER_TIMEOUT)), max_len)
@@ -53,12 +52,12 @@ pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Ve
 /// Replaces a file atomically. It gets this mode regardless of the umask, and missing directories are created.
 ///
 /// # Errors
-/// The directory cannot be written to, or the disk is full. The file is as before.
+/// The directory cannot be written to, or the disk is full. The file is then unchanged.
 pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     replace_as(path, content, mode, None)
 }
 
-/// Does the same as [`replace`], with the mode and the owner of another file.
+/// Like [`replace`], but with the mode and the owner of another file.
 pub(crate) fn replace_like(path: &Path, content: &[u8], other: &fs::Metadata) -> io::Result<()> {
     replace_as(path, content, other.mode() & 0o7777, Some((other.uid(), other.gid())))
 }
@@ -79,7 +78,7 @@ fn replace_as(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>)
     write().inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
-/// Makes a directory and its missing parents, all with mode 0755 regardless of the umask.
+/// Creates a directory and its missing parents, all with mode 0755 regardless of the umask.
 ///
 /// hushwire and Alertmanager run as users of their own, which must be able to read the files in it.
 pub(crate) fn create_readable_directory(directory: &Path) -> io::Result<()> {
@@ -90,13 +89,13 @@ pub(crate) fn create_readable_directory(directory: &Path) -> io::Result<()> {
     directory.parent().map_or(Ok(()), create_readable_directory)?;
     match fs::create_dir(directory) {
         Ok(()) => fs::set_permissions(directory, Permissions::from_mode(0o755)),
-        // Another process has made it in the meantime.
+        // Another process has created it in the meantime.
         Err(_) if directory.is_dir() => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// A non-blocking file, and the longest wait for its next bytes.
+/// A non-blocking file, with a timeout for each read.
 struct TimedReader(File, Option<Duration>);
 
 impl Read for TimedReader {

@@ -1,4 +1,4 @@
-//! Descriptors that another program has opened for hushwire.
+//! Descriptors inherited from the process that started hushwire.
 //!
 //! `wg-quick` names each by its number in a variable of its own; a service manager passes consecutive numbers
 //! with names (sd_listen_fds(3)). Take them before hushwire opens descriptors of its own, which could get the
@@ -16,7 +16,7 @@ use super::checked;
 /// Numbers that were taken. With two owners, one would close the descriptor of the other.
 static TAKEN: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
-/// Returns the owner of an inherited descriptor, which is closed on exec from now on.
+/// Returns the owner of an inherited descriptor, and sets close-on-exec.
 ///
 /// # Errors
 ///

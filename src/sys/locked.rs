@@ -1,8 +1,8 @@
 //! Memory for secrets: kept out of swap and core dumps, and wiped when dropped.
 //!
-//! The kernel may refuse to lock pages (`RLIMIT_MEMLOCK`) or to exclude them from dumps. The secrets are used all
-//! the same, and [`refusal`] returns the error. Copies that a library made by value may stay on the stack:
-//! [`wipe_stack`] overwrites them.
+//! The kernel may refuse to lock pages (`RLIMIT_MEMLOCK`) or to exclude them from dumps. The secrets are used regardless,
+//! and [`refusal`] returns the error. Copies that a library made by value may stay on the stack: [`wipe_stack`] overwrites
+//! them.
 
 use std::alloc::{Layout, handle_alloc_error};
 use std::io;

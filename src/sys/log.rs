@@ -1,8 +1,8 @@
-//! The log on standard error, which never makes hushwire wait for a reader.
+//! The log on standard error, which never blocks on a slow reader.
 //!
-//! A pager, a stopped terminal or a program that hangs can leave standard error full. Gossip must not stop for that:
-//! lines wait in memory, and when there are too many, the next ones are lost and counted. Other programs, such as a
-//! shell, share standard error, so its flags stay as they are.
+//! A pager, a stopped terminal or a hung process can leave standard error full. Gossip must not stop for that: lines are
+//! buffered, and once the buffer is full, further ones are dropped and counted. Other processes, such as a shell, share
+//! standard error, so its flags stay as they are.
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -15,15 +15,15 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use tokio::sync::Notify;
 
-/// The most bytes that wait for a reader.
+/// Maximum number of buffered bytes.
 const MAX_BUFFERED: usize = 64 << 10;
-/// The most bytes in one write: a pipe that is ready takes as many without waiting (`PIPE_BUF`).
+/// Maximum size of one write: a writable pipe accepts this much without blocking (`PIPE_BUF`).
 const MAX_WRITE_LEN: usize = 4096;
-/// Interval at which lines that wait are tried again.
+/// Retry interval for buffered lines.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 static LOG: Mutex<Option<Log>> = Mutex::new(None);
-/// Wakes [`keep_writing`] when lines wait.
+/// Wakes [`keep_writing`] when lines are buffered.
 static IS_WAITING: Notify = Notify::const_new();
 
 /// Opens the log, before hushwire drops the privileges that this can need. A closed standard error gets no log.
@@ -38,7 +38,7 @@ fn with_log(work: impl FnOnce(&mut Log)) {
     }
 }
 
-/// Writes to the log: whole lines with each call.
+/// Writes to the log: each call passes complete lines.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer;
 
@@ -53,7 +53,7 @@ impl Write for Writer {
     }
 }
 
-/// Writes the lines that wait, as soon as somebody reads them.
+/// Flushes buffered lines as soon as there is a reader.
 pub async fn keep_writing() {
     loop {
         IS_WAITING.notified().await;
@@ -62,7 +62,7 @@ pub async fn keep_writing() {
     }
 }
 
-/// Writes the lines that wait before the process ends. Gives up after a second without a reader.
+/// Flushes buffered lines before the process exits. Gives up after a second without a reader.
 pub fn finish() {
     with_log(|log| {
         for _ in 0..10 {
@@ -77,10 +77,10 @@ pub fn finish() {
 
 struct Log {
     stderr: OwnedFd,
-    /// The pipe or terminal of `stderr`, opened again with flags of our own; `None` if we may not open it.
+    /// The pipe or terminal of `stderr`, reopened with our own flags; `None` without permission to open it.
     own: Option<OwnedFd>,
     waiting: Vec<u8>,
-    /// The number of lines that were lost after those that wait.
+    /// The number of lines that were dropped after the buffered ones.
     lost: u64,
 }
 
@@ -110,7 +110,7 @@ impl Log {
                     Ok(count) => drop(self.waiting.drain(..count)),
                     Err(Errno::AGAIN) => return IS_WAITING.notify_one(),
                     Err(Errno::INTR) => {}
-                    // The reader has ended, or the disk is full.
+                    // The reader has exited, or the disk is full.
                     Err(_) => self.waiting.clear(),
                 }
             }
@@ -124,13 +124,13 @@ impl Log {
         }
     }
 
-    /// Writes as many bytes as possible without waiting.
+    /// Writes as many bytes as possible without blocking.
     fn write(&self, bytes: &[u8]) -> rustix::io::Result<usize> {
         match rustix::net::send(&self.stderr, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
             Err(Errno::NOTSOCK) => {}
             sent => return sent,
         }
-        // Without a descriptor of our own, this is all that keeps the write from waiting.
+        // Without a descriptor of our own, this is all that keeps the write from blocking.
         if !self.is_ready(Duration::ZERO) {
             return Err(Errno::AGAIN);
         }

@@ -44,10 +44,10 @@ impl Control {
 
     /// Adds the packet information that makes a datagram leave from `source`.
     ///
-    /// The interface is set only for a link-local source, whose address is ambiguous without it. For any other it
-    /// would force the datagram out of that interface: the kernel then takes an IPv4 destination without a route
-    /// for a neighbour (net/ipv4/route.c, `ip_route_output_key_hash_rcu`: "Assume, that the destination is on
-    /// link"), and datagrams would vanish after a route has moved. Kernel WireGuard, too, sets the address alone.
+    /// The interface is set only for a link-local source, whose address is ambiguous without it. For any other it would
+    /// force the datagram out of that interface: the kernel then treats an IPv4 destination without a route as a neighbour
+    /// (net/ipv4/route.c, `ip_route_output_key_hash_rcu`: "Assume, that the destination is on link"), and datagrams would
+    /// vanish after a route has moved. Kernel WireGuard, too, sets the address alone.
     pub(super) fn put_source(&mut self, source: &Source, message: &mut libc::msghdr) {
         match source.address {
             IpAddr::V4(address) => {
@@ -79,7 +79,7 @@ impl Control {
         self.put(level, kind, ecn as libc::c_int, message);
     }
 
-    /// Adds the size of the datagrams into which the kernel cuts the payload.
+    /// Adds the size of the datagrams into which the kernel segments the payload.
     pub(super) fn put_segment_size(&mut self, bytes: u16, message: &mut libc::msghdr) {
         self.put(libc::IPPROTO_UDP, libc::UDP_SEGMENT, bytes, message);
     }
@@ -89,7 +89,7 @@ impl Control {
         let Some(slot) = self.bytes.get_mut(end..end + space::<T>()) else { return };
         // SAFETY: CMSG_LEN is arithmetic.
         let length = unsafe { libc::CMSG_LEN(size_of::<T>() as libc::c_uint) };
-        // SAFETY: this is a structure of integers. musl's has a private one more.
+        // SAFETY: this is a structure of integers. musl's has an additional private one.
         let mut header: libc::cmsghdr = unsafe { std::mem::zeroed() };
         header.cmsg_len = length as _;
         header.cmsg_level = level;

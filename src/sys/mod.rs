@@ -54,7 +54,7 @@ pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Makes a program end when the thread that starts it ends, even by SIGKILL.
+/// Makes a child process exit when the thread that spawned it exits, even on SIGKILL.
 pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
     let request = || Ok(set_parent_process_death_signal(Some(Signal::KILL))?);
     // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
@@ -82,11 +82,11 @@ pub(crate) fn set_option(
     .map(|_| ())
 }
 
-/// The advice for errors of [`is_out_of_files`].
+/// The suggested fix for errors of [`is_out_of_files`].
 pub(crate) const MORE_FILES: &str = "raise the limit of open files (`ulimit -n 1024`; systemd: \
      LimitNOFILE=1024; of all processes: `sysctl fs.file-max`)";
 
-/// Returns true if an error was caused by the limit of open files, of this process or of the machine.
+/// Returns true if an error was caused by the per-process or system-wide open file limit.
 pub(crate) fn is_out_of_files(error: &(dyn std::error::Error + 'static)) -> bool {
     std::iter::successors(Some(error), |error| error.source())
         .filter_map(|error| error.downcast_ref::<std::io::Error>())

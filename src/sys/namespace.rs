@@ -1,6 +1,6 @@
 //! Network namespaces: opens and compares them, finds that of a process, and runs code inside.
 //!
-//! Do not keep one open: the descriptor would keep the namespace alive after its container has ended.
+//! Do not keep one open: the descriptor would keep the namespace alive after its container has exited.
 
 use std::fs::File;
 use std::io;
@@ -70,7 +70,7 @@ impl From<OwnedFd> for Namespace {
     }
 }
 
-/// A process. Its number can belong to another one later, and this value never does.
+/// A process. Its PID can be reused, but this value never refers to another process.
 #[derive(Clone, Debug)]
 pub struct Process {
     number: i32,
@@ -79,7 +79,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Finds the process that has a number now.
+    /// Finds the process that currently has this PID.
     ///
     /// # Errors
     /// `ESRCH` if there is none, `ENOSYS` before Linux 5.3.
@@ -88,22 +88,22 @@ impl Process {
         Ok(Self::new(number, pidfd_open(pid, PidfdFlags::empty())?))
     }
 
-    /// Takes a descriptor of a process that another process has found.
+    /// Wraps a pidfd that another process has opened.
     pub fn new(number: i32, fd: OwnedFd) -> Self {
         Self { number, fd: Arc::new(fd) }
     }
 
-    /// Returns the number of the process.
+    /// Returns the PID.
     pub fn number(&self) -> i32 {
         self.number
     }
 
-    /// Returns true if the process has ended.
+    /// Returns true if the process has exited.
     pub fn has_ended(&self) -> bool {
         self.wait(Some(&Timespec::default())).unwrap_or(true)
     }
 
-    /// Waits until the process has ended.
+    /// Waits until the process has exited.
     ///
     /// # Errors
     /// The error of poll(2).
@@ -121,13 +121,13 @@ impl Process {
         format!("/proc/{}/ns/net", self.number).into()
     }
 
-    /// Opens its network namespace; `None` if it has ended.
+    /// Opens its network namespace; `None` if it has exited.
     ///
     /// # Errors
     /// `EACCES` without `CAP_SYS_PTRACE`.
     pub fn namespace(&self) -> io::Result<Option<Namespace>> {
         let opened = Namespace::open(&self.path());
-        // While it runs, its number has no other owner. So look after the path was opened.
+        // Its PID cannot be reused while it runs, so check after opening the path.
         if self.has_ended() { Ok(None) } else { opened.map(Some) }
     }
 }

@@ -21,7 +21,7 @@ const HEADER: usize = 16;
 /// Length of the longest datagram that the kernel sends.
 const DATAGRAM: usize = 32 << 10;
 
-/// How often a list is requested if it changes while the kernel writes it.
+/// Maximum attempts at a dump that changes while the kernel writes it.
 const LISTINGS: usize = 20;
 
 /// Size of the longest transaction: addresses of 300,000 peers.
@@ -29,7 +29,7 @@ const SEND_BUFFER: usize = 16 << 20;
 
 /// A netlink socket of the network namespace in which it was opened.
 ///
-/// While it is open, the namespace stays alive, also after its container has ended.
+/// While it is open, the namespace stays alive, even after its container has exited.
 #[derive(Debug)]
 pub struct Netlink(OwnedFd);
 
@@ -66,10 +66,10 @@ impl Netlink {
         Ok(Self(socket))
     }
 
-    /// Sends messages. Returns the answers without their first headers, or the first error.
+    /// Sends messages. Returns the responses without their first headers, or the first error.
     ///
     /// # Errors
-    /// The kernel's error. `Interrupted` means that a list changed again and again while the kernel wrote it.
+    /// The kernel's error. `Interrupted` means that a dump kept changing while the kernel wrote it.
     pub fn request(&self, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         let mut result = self.exchange(messages);
         for _ in 1..LISTINGS {
@@ -86,8 +86,8 @@ impl Netlink {
     fn exchange(&self, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         rustix::net::send(&self.0, messages, SendFlags::empty())?;
         let (mut answers, mut result) = (Vec::new(), Ok(()));
-        // The kernel answers before `send` returns, so do not wait. Read all answers, also after an error, so
-        // that the next request does not receive them.
+        // The kernel responds before `send` returns, so do not wait. Read all responses, even after an error, so that the
+        // next request does not receive them.
         while let Some(datagram) = self.receive()? {
             for answer in messages_in(&datagram) {
                 match answer.and_then(Answer::check) {
@@ -115,13 +115,13 @@ impl Netlink {
 struct Answer<'a> {
     kind: i32,
     flags: i32,
-    /// The number of the request, which is [`own_number`] if it came from this process.
+    /// The sequence number of the request, which is [`own_number`] if it came from this process.
     request: u32,
     body: &'a [u8],
 }
 
 impl<'a> Answer<'a> {
-    /// Returns the body, `None` at the end of a list, or the error in the message.
+    /// Returns the body, `None` at the end of a dump, or the error in the message.
     fn check(self) -> io::Result<Option<&'a [u8]>> {
         if self.flags & libc::NLM_F_DUMP_INTR != 0 {
             return Err(Errno::INTR.into());
@@ -158,9 +158,10 @@ fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<Answer<'_>>> 
     })
 }
 
-/// Returns the number of this process's requests. Notifications repeat it, so that the process knows its own changes.
+/// Returns the sequence number of this process's requests. Notifications repeat it, so that the process recognizes its own
+/// changes.
 ///
-/// `nft` counts its requests from 0, and hushwire has the process id 1 in a container.
+/// `nft` counts its requests from 0, and hushwire has PID 1 in a container.
 fn own_number() -> u32 {
     1 << 31 | std::process::id()
 }
@@ -207,7 +208,7 @@ pub fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> 
     Ok(*found.ok_or(ErrorKind::InvalidData)?)
 }
 
-/// Returns a name with a zero at the end.
+/// Returns a NUL-terminated name.
 pub fn text(name: &str) -> Vec<u8> {
     [name.as_bytes(), &[0]].concat()
 }
@@ -274,7 +275,7 @@ impl AsRawFd for TableMonitor {
 pub struct Link {
     /// Its index in its network namespace.
     pub index: u32,
-    /// Its present name.
+    /// Its current name.
     pub name: String,
     /// Its type if it is virtual; `None` for a network card or loopback.
     pub kind: Option<String>,
@@ -287,7 +288,7 @@ pub struct Link {
 pub struct LinkMonitor(Netlink);
 
 impl LinkMonitor {
-    /// Subscribes in the namespace of the calling thread, and requests the present interfaces.
+    /// Subscribes in the namespace of the calling thread, and requests the existing interfaces.
     pub fn subscribe() -> io::Result<Self> {
         let netlink = Netlink::route()?;
         rustix::net::bind(&netlink.0, &SocketAddrNetlink::new(0, libc::RTMGRP_LINK as u32))?;
@@ -296,7 +297,7 @@ impl LinkMonitor {
         Ok(monitor)
     }
 
-    /// Returns new notifications. If some were lost, the kernel lists all present interfaces again.
+    /// Returns new notifications. If some were lost, the kernel lists all existing interfaces again.
     pub fn read(&self) -> io::Result<Vec<Link>> {
         let mut links = Vec::new();
         loop {
@@ -320,7 +321,7 @@ impl LinkMonitor {
     }
 }
 
-/// Notices changes to the interfaces, addresses, routes and policy rules of one network namespace.
+/// Detects changes to the interfaces, addresses, routes and policy rules of one network namespace.
 #[derive(Debug)]
 pub struct ChangeMonitor(Netlink);
 
@@ -328,7 +329,7 @@ impl ChangeMonitor {
     /// Subscribes in the namespace of the calling thread.
     pub fn subscribe() -> io::Result<Self> {
         let netlink = Netlink::route()?;
-        // A router can have thousands of changes a second. The kernel drops those that do not fit, and says so.
+        // A router can have thousands of changes a second. The kernel drops those that do not fit, and reports the overflow.
         sockopt::set_socket_recv_buffer_size(&netlink.0, 4096)?;
         let addresses = libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
         let routes = libc::RTMGRP_IPV4_ROUTE | libc::RTMGRP_IPV6_ROUTE;
@@ -340,7 +341,7 @@ impl ChangeMonitor {
 
     /// Returns true if anything has changed since the last call.
     pub fn has_changed(&self) -> bool {
-        // A flood of changes must not keep the caller here: the next call reads the rest.
+        // A flood of changes must not stall the caller: the next call reads the rest.
         (0..100).take_while(|_| !matches!(self.0.receive(), Ok(None))).count() > 0
     }
 }

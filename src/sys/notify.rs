@@ -1,7 +1,7 @@
 //! Messages to the service manager, which also stores descriptors for the next start: sd_notify(3).
 //!
-//! A message is one datagram of lines `NAME=VALUE`. The socket is opened at the start, because the process may
-//! not have the right to open it later.
+//! A message is one datagram of lines `NAME=VALUE`. The socket is opened at startup, because the process may lack the
+//! privileges to open it later.
 
 use std::ffi::OsStr;
 use std::io;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::fd_passing;
 
-/// Time after which a message to a manager that does not read is given up.
+/// Timeout for sending to a manager that does not read.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection to the service manager.
@@ -60,7 +60,7 @@ impl Notifier {
     /// As [`Notifier::send`].
     pub fn store(&self, name: &str, fd: BorrowedFd<'_>) -> io::Result<()> {
         self.remove(name)?;
-        // FDPOLL=0: otherwise the manager closes a socket on its first error, also on one that passes.
+        // FDPOLL=0: otherwise the manager closes a socket on its first error, even a transient one.
         let lines = format!("FDSTORE=1\nFDNAME={name}\nFDPOLL=0");
         fd_passing::send(self.0.as_fd(), lines.as_bytes(), &[fd])
     }

@@ -45,7 +45,7 @@ mod seccomp {
     }
 }
 
-/// The remaining rights of a process, read back from the kernel.
+/// The remaining privileges of a process, read back from the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
     /// Names of its capabilities.
@@ -61,7 +61,7 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Returns the rights of the calling thread, which has restricted itself this far.
+    /// Returns the privileges of the calling thread, given the restrictions that it has applied.
     pub fn read(landlock: Landlock, seccomp: bool) -> Self {
         let all = (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit));
         let is_bound = |&it: &_| thread::capability_is_in_bounding_set(it).unwrap_or(false);
@@ -74,9 +74,9 @@ impl Rights {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Landlock {
-    /// All rules are in force.
+    /// All rules are enforced.
     InForce,
-    /// The rules that this kernel knows are in force.
+    /// The rules that this kernel supports are enforced.
     InPart,
     /// This kernel has no Landlock, or no rules were set.
     #[default]
@@ -93,7 +93,7 @@ impl fmt::Display for Landlock {
     }
 }
 
-/// A right that could not be given up, and the reason.
+/// A privilege that could not be dropped, and the reason.
 #[derive(Debug)]
 pub struct SandboxError {
     right: &'static str,
@@ -124,11 +124,10 @@ fn step<T>(
     result.map_err(|error| SandboxError { right, error: error.into() })
 }
 
-/// Gives up all capabilities but `keep`, new privileges and core dumps. Programs that this process starts get no
-/// capability.
+/// Drops all capabilities but `keep`, sets `no_new_privs`, and disables core dumps. Child processes get no capability.
 ///
 /// # Errors
-/// [`SandboxError`] if a right could not be given up.
+/// [`SandboxError`] if a privilege could not be dropped.
 pub fn drop_rights(keep: CapabilitySet) -> Result<(), SandboxError> {
     step("new privileges", thread::set_no_new_privs(true))?;
     step("core dumps", set_dumpable_behavior(DumpableBehavior::NotDumpable))?;
@@ -140,13 +139,13 @@ pub fn drop_rights(keep: CapabilitySet) -> Result<(), SandboxError> {
 fn keep_only(keep: CapabilitySet) -> rustix::io::Result<()> {
     thread::clear_ambient_capability_set()?;
     let before = thread::capabilities(None)?;
-    // Otherwise user 0 gets all capabilities of the bounding set with each program that it starts. Changing the
-    // set takes CAP_SETPCAP; a process without it has few capabilities to give up.
+    // Otherwise root gets all capabilities of the bounding set with each program that it executes. Changing the set takes
+    // CAP_SETPCAP; a process without it has few capabilities to drop.
     if before.permitted.contains(CapabilitySet::SETPCAP) {
         let effective = before.effective | CapabilitySet::SETPCAP;
         thread::set_capabilities(None, CapabilitySets { effective, ..before })?;
         let locked = CapabilitiesSecureBits::NO_ROOT | CapabilitiesSecureBits::NO_ROOT_LOCKED;
-        // A locked bit cannot be changed, which is no error.
+        // A locked bit cannot be changed, which is not an error.
         let _ = thread::set_capabilities_secure_bits(thread::capabilities_secure_bits()? | locked);
         for capability in (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit)) {
             if thread::capability_is_in_bounding_set(capability).unwrap_or(false) {
@@ -166,35 +165,33 @@ fn keep_only(keep: CapabilitySet) -> rustix::io::Result<()> {
 /// Restricts this process to some files, as far as the kernel can.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is no error.
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is not an error.
 pub fn confine(files: &Files) -> Result<Landlock, SandboxError> {
     step("files", files::restrict(files))
 }
 
-/// Refuses system calls that reach other processes and their sockets, which user 0 may make without a capability. This
-/// process can start no program afterwards.
+/// Denies system calls that reach other processes and their sockets, which root may make without a capability. This process
+/// cannot execute anything afterwards.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without such filters is no error.
+/// [`SandboxError`] if the kernel refuses; a kernel without such filters is not an error.
 pub fn refuse_calls() -> Result<bool, SandboxError> {
     step("system calls", seccomp::restrict(true))
 }
 
-/// Keeps this process, and programs that it starts, from changing files and other processes. They can read files and use
-/// any socket.
+/// Prevents this process and its children from modifying files and other processes. They can read files and use any socket.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is no error.
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not an error.
 pub fn only_read() -> Result<(), SandboxError> {
     step("files", files::restrict_writing())?;
     step("system calls", seccomp::restrict(false)).map(|_| ())
 }
 
-/// Keeps this process, and programs that it starts, from reading these files and directories, and from using a control
-/// socket.
+/// Prevents this process and its children from reading these files and directories, and from using a control socket.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is no error, and hides no file.
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is not an error, and hides no file.
 pub(crate) fn hide_keys(paths: &[PathBuf]) -> Result<(), SandboxError> {
     step("the control socket", untrusted::mark())?;
     step("key files", files::hide(paths))

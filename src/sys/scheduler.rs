@@ -9,14 +9,14 @@ const SHORTEST_SLICE: u64 = 100_000;
 
 /// Gives the calling thread short time slices.
 ///
-/// It gets no more processor time, but runs as soon as it wakes up, where it would otherwise wait for up to 3 ms until
-/// another program has used its slice. Linux before 6.12 ignores this.
+/// It gets no more CPU time, but runs as soon as it wakes up, where it would otherwise wait for up to 3 ms until another
+/// process has used its slice. Linux before 6.12 ignores this.
 ///
 /// # Errors
 /// The error of sched_setattr(2), which a sandbox may refuse. Nothing has changed then.
 pub fn take_short_slices() -> io::Result<()> {
     let mut attributes = attributes()?;
-    // Somebody has chosen another policy for hushwire, such as `CPUSchedulingPolicy=` in its unit.
+    // The operator has chosen another policy for hushwire, such as `CPUSchedulingPolicy=` in its unit.
     if attributes.sched_policy != libc::SCHED_OTHER as u32 {
         return Ok(());
     }

@@ -46,7 +46,7 @@ pub(crate) fn exit_like(status: ExitStatus) -> ! {
     }
 }
 
-/// Exits by a signal. The first process of a container cannot, and uses the exit code that a shell would report.
+/// Terminates by a signal. PID 1 in a container cannot, and uses the exit code that a shell would report.
 pub(crate) fn die_of(signal: Signal) -> ! {
     let _ = mask(libc::SIG_UNBLOCK, &set_of([signal]));
     let _ = rustix::process::kill_process(rustix::process::getpid(), signal);

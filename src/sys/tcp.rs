@@ -1,4 +1,4 @@
-//! TCP sockets of the underlay, which carry datagrams where UDP does not pass.
+//! TCP sockets of the underlay, which carry datagrams where UDP is blocked.
 
 use std::io;
 use std::net::TcpListener;
@@ -9,16 +9,16 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use super::set_option;
 use super::udp::{Family, LOW_PORT, set_fwmark};
 
-/// Connections that wait to be accepted. The kernel answers more of them without a memory of each (SYN cookies).
+/// Length of the accept queue. The kernel responds to further connections statelessly (SYN cookies).
 const BACKLOG: i32 = 1024;
-/// Bytes in a socket that were not sent yet. More would make the datagrams behind them old.
+/// Maximum unsent bytes in a socket. More would delay the datagrams behind them.
 const UNSENT: libc::c_int = 32 << 10;
 
 /// Listens on a port for IPv4 and IPv6, in the network namespace of the calling thread. Accepted connections have the
 /// firewall mark, too.
 ///
 /// # Errors
-/// Fails if the port is in use (`AddrInUse`), or if a right is missing.
+/// Fails if the port is in use (`AddrInUse`), or if a capability is missing.
 pub fn listen(port: u16, fwmark: u32) -> io::Result<TcpListener> {
     let listened = match listen_for(Family::V6, port, fwmark) {
         // This machine has no IPv6.
@@ -56,7 +56,7 @@ fn listen_for(family: Family, port: u16, fwmark: u32) -> io::Result<TcpListener>
 /// Opens a socket for a connection.
 ///
 /// # Errors
-/// Fails without the family, or if a `fwmark` is asked for without `CAP_NET_ADMIN`.
+/// Fails without the family, or if a `fwmark` is requested without `CAP_NET_ADMIN`.
 pub fn open(family: Family, fwmark: u32) -> io::Result<OwnedFd> {
     let domain = match family {
         Family::V4 => AddressFamily::INET,
@@ -70,7 +70,7 @@ pub fn open(family: Family, fwmark: u32) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Makes a connection send each datagram at once, and keep few of them.
+/// Makes a connection send each datagram at once, and buffer few of them.
 ///
 /// # Errors
 /// The error of setsockopt(2).

@@ -1,9 +1,8 @@
 //! A TUN device: each read and write is one IP packet, or a large packet that stands for several of one flow.
 //!
-//! Where the kernel supports it (IFF_VNET_HDR), a header before each packet says how to cut a large one, in both
-//! directions. This file opens or adopts the device; `overlay` sets addresses and routes. Descriptors are
-//! non-blocking and close on exec. The interface is deleted with its last descriptor, unless another program
-//! has made it persistent.
+//! Where the kernel supports it (IFF_VNET_HDR), a header before each packet says how to segment a large one, in both
+//! directions. This file opens or adopts the device; `overlay` sets addresses and routes. Descriptors are non-blocking and
+//! close on exec. The interface is deleted with its last descriptor, unless another process has made it persistent.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
@@ -44,7 +43,7 @@ pub const MAX_PARTS: usize = 64;
 pub use self::MAX_PARTS as MOST_PARTS;
 
 impl Tun {
-    /// Makes a TUN device in the namespace of the calling thread, or takes over a persistent one that is free.
+    /// Creates a TUN device in the namespace of the calling thread, or takes over a persistent one that is free.
     ///
     /// # Errors
     ///
@@ -66,7 +65,7 @@ impl Tun {
         Ok(Self { fd, name: name.clone(), headers: *headers, offload: *offload })
     }
 
-    /// Returns the present name of the interface.
+    /// Returns the current name of the interface.
     ///
     /// # Errors
     ///
@@ -88,7 +87,7 @@ impl Tun {
         }
     }
 
-    /// Adopts a descriptor that another program has opened.
+    /// Adopts a descriptor that another process has opened.
     ///
     /// # Errors
     ///
@@ -120,7 +119,7 @@ impl Tun {
         Ok(Self { fd, name, headers, offload })
     }
 
-    /// Returns which packets may be joined before they are written to this device.
+    /// Returns which packets may be coalesced before they are written to this device.
     pub fn offload(&self) -> Offload {
         self.offload
     }
@@ -161,7 +160,7 @@ impl Tun {
     ) -> io::Result<()> {
         let header = header.to_bytes();
         let header: &[u8] = if self.headers { &header } else { &[] };
-        // A single packet does not need the array of slices for a joined one.
+        // A single packet does not need the array of slices for a coalesced one.
         if parts.len() <= 1 {
             self.write::<2>(header, parts)
         } else {
@@ -195,7 +194,7 @@ impl AsFd for Tun {
 
 /// Opens `/dev/net/tun`, which has no interface yet.
 ///
-/// Separate from [`claim`] because `EPERM` has another remedy in each.
+/// Separate from [`claim`] because `EPERM` has a different fix in each.
 pub(super) fn open_device() -> io::Result<OwnedFd> {
     // std adds O_CLOEXEC.
     let mut options = OpenOptions::new();
@@ -203,8 +202,8 @@ pub(super) fn open_device() -> io::Result<OwnedFd> {
     Ok(options.open("/dev/net/tun")?.into())
 }
 
-/// Makes the interface of an opened `/dev/net/tun`, or attaches to a persistent one. A header precedes each packet
-/// if the kernel supports it.
+/// Creates the interface of an opened `/dev/net/tun`, or attaches to a persistent one. A header precedes each packet if the
+/// kernel supports it.
 pub(super) fn claim(device: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     match claim_with(device, name, libc::IFF_VNET_HDR) {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => claim_with(device, name, 0),
@@ -227,10 +226,10 @@ fn claim_with(device: BorrowedFd<'_>, name: &str, flags: libc::c_int) -> io::Res
         .map(|_| ())
 }
 
-/// Turns on large packets and unfinished checksums, and returns which packets may be joined in turn.
+/// Enables segmentation and checksum offload, and returns which packets may be coalesced in turn.
 ///
-/// The kernel accepts all feature bits or none. It knows UDP since Linux 6.2, and in a sandbox perhaps none, which
-/// is no reason to fail.
+/// The kernel accepts all feature bits or none. It supports UDP since Linux 6.2, and in a sandbox perhaps none, which is no
+/// reason to fail.
 fn offload(fd: BorrowedFd<'_>) -> io::Result<Offload> {
     let length = VnetHeader::LEN as libc::c_int;
     // SAFETY: TUNSETVNETHDRSZ reads one int, which outlives the call; the descriptor is open.
@@ -252,14 +251,14 @@ fn offload(fd: BorrowedFd<'_>) -> io::Result<Offload> {
     })
 }
 
-/// The answer of TUNGETIFF.
+/// The result of TUNGETIFF.
 pub(super) struct Interface {
-    /// The present name of its interface.
+    /// The current name of its interface.
     pub(super) name: String,
     flags: i32,
 }
 
-/// Returns the interface of a descriptor: `EBADFD` if it was deleted or never made.
+/// Returns the interface of a descriptor: `EBADFD` if it was deleted or never created.
 pub(super) fn interface_of(fd: BorrowedFd<'_>) -> io::Result<Interface> {
     let mut request = empty_request();
     // SAFETY: TUNGETIFF writes one `ifreq`, which `request` is; the descriptor is open.

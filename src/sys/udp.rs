@@ -1,9 +1,8 @@
 //! The underlay sockets: one UDP port for IPv4 and IPv6.
 //!
-//! One system call receives or sends several datagrams of one peer, without allocation. Answers leave from the local address at
-//! which the peer's datagram arrived (sticky source). The sockets send without DF: a router may fragment an
-//! outer packet on a path with a small MTU, but does not drop it. Nothing here reads the contents of a
-//! datagram.
+//! One system call receives or sends several datagrams of one peer, without allocation. Replies leave from the local address
+//! at which the peer's datagram arrived (sticky source). The sockets send without DF: a router may fragment an outer packet
+//! on a path with a small MTU, but does not drop it. Nothing here reads the contents of a datagram.
 
 use std::fmt;
 use std::io;
@@ -24,8 +23,8 @@ mod receive;
 pub use receive::Received;
 
 /// Bytes of a socket's receive buffer. The kernel doubles them and charges 2,304 bytes for a full datagram, so 7,200
-/// datagrams fit: all the gossip that is sent again after an outage, and what many TCP streams send while the packet
-/// loop waits for a processor. Gossip waits behind them, so more would do harm on a slow machine.
+/// datagrams fit: all the gossip that is resent after an outage, and what many TCP streams send while the packet loop waits
+/// for a CPU. Gossip waits behind them, so more would do harm on a slow machine.
 const RECEIVE_BUFFER: libc::c_int = 8 << 20;
 /// Bytes of its send buffer. On a slow uplink, gossip waits behind all that is in it.
 const SEND_BUFFER: libc::c_int = 2 << 20;
@@ -33,7 +32,7 @@ const SEND_BUFFER: libc::c_int = 2 << 20;
 /// Number of free ports to try when the port chosen for IPv4 is taken for IPv6.
 const PORT_ATTEMPTS: usize = 16;
 
-/// The advice for a port that needs a right.
+/// The suggested fix for a privileged port.
 pub(super) const LOW_PORT: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if hushwire is running: \
      start it as root, grant its unit the capability (`systemctl edit hushwire`, under [Service]: \
      AmbientCapabilities=CAP_NET_BIND_SERVICE, CapabilityBoundingSet=CAP_NET_BIND_SERVICE), or use a port above 1023";
@@ -56,7 +55,7 @@ impl Family {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 
-    /// Returns a port on every address.
+    /// Returns the wildcard address with this port.
     pub(super) fn any(self, port: u16) -> SocketAddr {
         match self {
             Self::V4 => (Ipv4Addr::UNSPECIFIED, port).into(),
@@ -78,7 +77,7 @@ impl fmt::Display for Family {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Sent {
-    /// From the source that was asked for.
+    /// From the requested source.
     AsAsked,
     /// From another source, because the sticky one or its route is gone: forget it.
     WithoutSource,
@@ -98,8 +97,8 @@ impl Udp {
     ///
     /// # Errors
     ///
-    /// Fails if the port is in use (`AddrInUse`), if there is neither IPv4 nor IPv6, or if a `fwmark` is asked for
-    /// without `CAP_NET_ADMIN`.
+    /// Fails if the port is in use (`AddrInUse`), if there is neither IPv4 nor IPv6, or if a `fwmark` is requested without
+    /// `CAP_NET_ADMIN`.
     pub fn bind(port: u16, fwmark: u32) -> io::Result<Self> {
         let mut attempts = if port == 0 { PORT_ATTEMPTS } else { 1 };
         loop {
@@ -174,8 +173,8 @@ impl Udp {
         }
     }
 
-    /// Receives a datagram, or several of one sender that the kernel has joined. Returns `None` if there is none, or if it was
-    /// longer than the buffer.
+    /// Receives a datagram, or several of one sender that the kernel has coalesced. Returns `None` if there is none, or if
+    /// it was longer than the buffer.
     ///
     /// # Errors
     /// The error of recvmsg(2), but not `WouldBlock`.
@@ -185,10 +184,10 @@ impl Udp {
 
     /// Sends datagrams with one system call, or one by one where the path does not support that.
     ///
-    /// The kernel or the network card cuts them apart (`UDP_SEGMENT`, udp(7)). They leave from the endpoint's
-    /// sticky source, or from the source of the route when the kernel refuses that one, as in
-    /// drivers/net/wireguard/socket.c. The kernel refuses a source whose address is gone, but not one whose
-    /// route has moved. Each repeated handshake therefore forgets the source.
+    /// The kernel or the network card segments them (`UDP_SEGMENT`, udp(7)). They leave from the endpoint's sticky source,
+    /// or from the source of the route when the kernel refuses that one, as in drivers/net/wireguard/socket.c. The kernel
+    /// refuses a source whose address is gone, but not one whose route has moved. Each repeated handshake therefore forgets
+    /// the source.
     ///
     /// # Errors
     /// The error of sendmsg(2): `WouldBlock` if the send buffer is full. `Unsupported` without a socket of the

@@ -1,4 +1,4 @@
-//! Restricts a process to some files with Landlock, which holds for user 0 as well.
+//! Restricts a process to some files with Landlock, which applies to root as well.
 //!
 //! A rule applies to a file, not to its name: a file that replaces it is not covered.
 
@@ -45,7 +45,7 @@ fn build(files: &Files) -> Result<Landlock, Refusal> {
         rules = allow(rules, directory, read | AccessFs::RemoveFile)?;
     }
     rules = allow(rules, Path::new("/dev/null"), AccessFs::ReadFile | AccessFs::WriteFile)?;
-    // The static program does not find the C library's getrandom() by name, and reads these files instead.
+    // The static binary does not find the C library's getrandom() by name, and reads these files instead.
     for source in ["/dev/urandom", "/dev/random"] {
         rules = allow(rules, Path::new(source), AccessFs::ReadFile.into())?;
     }
@@ -56,7 +56,7 @@ fn build(files: &Files) -> Result<Landlock, Refusal> {
     })
 }
 
-/// Keeps the calling thread, and what it starts later, from writing to files.
+/// Prevents the calling thread, and what it starts later, from writing to files.
 ///
 /// # Errors
 ///
@@ -72,7 +72,7 @@ pub(super) fn restrict_writing() -> io::Result<()> {
     restrict().map_err(io::Error::other)
 }
 
-/// Keeps the calling thread, and what it starts later, from reading the files at or below some paths.
+/// Prevents the calling thread, and what it starts later, from reading the files at or below some paths.
 ///
 /// Landlock can only allow, and name services read files anywhere. So this allows every other entry of each directory
 /// that leads to a hidden path.
@@ -105,8 +105,8 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
     restrict().map_err(io::Error::other)
 }
 
-/// Allows access to a path and everything below it. A missing path is skipped; one that cannot be opened because
-/// of the limit of open files is an error, since it would be missed later.
+/// Allows access to a path and everything below it. A missing path is skipped; one that cannot be opened because of the open
+/// file limit is an error, since it would be missed later.
 fn allow(
     rules: RulesetCreated,
     path: &Path,

@@ -62,7 +62,7 @@ const fn argument(index: u32) -> Word {
     Word(16 + 8 * index)
 }
 
-/// Restricts the calling thread, and the threads and programs that it starts. Returns false if the kernel has no filters.
+/// Restricts the calling thread, and the threads and processes that it starts. Returns false if the kernel has no filters.
 ///
 /// An isolated process can neither run a program nor reach a Unix socket.
 ///
@@ -109,7 +109,7 @@ fn common_rules(own: u32) -> Vec<Rule> {
     use Condition::{HasBit, Is, IsNot};
     let [first, second, third] = [0, 1, 2].map(argument);
     let mut rules: Vec<Rule> = ALWAYS.iter().map(|&call| (call, Vec::new())).collect();
-    // C libraries abort by a signal to their own process. 0 would be its process group.
+    // C libraries abort by sending a signal to their own process. 0 would be its process group.
     for call in [libc::SYS_kill, libc::SYS_tkill, libc::SYS_tgkill] {
         rules.push((call, vec![IsNot(first, own)]));
     }

@@ -1,4 +1,4 @@
-//! Takes over sockets that an earlier process has bound, with the datagrams that wait in them.
+//! Takes over sockets that an earlier process has bound, with the datagrams queued in them.
 //!
 //! Family, type, protocol, port and network namespace must be those that [`Udp::bind`] would give; all other
 //! options are set again.
@@ -17,7 +17,7 @@ impl Udp {
     ///
     /// # Errors
     ///
-    /// Fails if a socket is unfit (`InvalidInput`), or with an error of [`Udp::bind`]. All sockets are closed then.
+    /// Fails if a socket is unsuitable (`InvalidInput`), or with an error of [`Udp::bind`]. All sockets are closed then.
     pub fn adopt(sockets: Vec<OwnedFd>, port: u16, fwmark: u32) -> io::Result<Self> {
         let mut found = [None, None];
         for socket in sockets {
@@ -45,7 +45,7 @@ impl Udp {
     }
 }
 
-/// Returns the family of a socket that fits; fails for any other.
+/// Returns the family of a suitable socket; fails for any other.
 fn check(socket: BorrowedFd<'_>, port: u16) -> io::Result<Family> {
     let family = match sockopt::socket_domain(socket)? {
         AddressFamily::INET => Family::V4,

@@ -1,4 +1,4 @@
-//! Receives datagrams. The kernel may join several of one sender (UDP_GRO, udp(7)).
+//! Receives datagrams. The kernel may coalesce several of one sender (UDP_GRO, udp(7)).
 
 use std::io;
 use std::mem::{MaybeUninit, size_of};
@@ -14,7 +14,7 @@ use super::empty_message;
 use crate::net::datagram::Endpoint;
 use crate::net::ip::Ecn;
 
-/// A received datagram, or several of one sender that the kernel has joined.
+/// A received datagram, or several of one sender that the kernel has coalesced.
 #[derive(Debug)]
 pub struct Received<'a> {
     /// The sender, and the local address at which they arrived.
@@ -50,8 +50,8 @@ impl<'a> Received<'a> {
     }
 }
 
-/// Receives a datagram, or several of one sender that the kernel has joined. Returns `None` if there is none, or if it was longer
-/// than the buffer.
+/// Receives a datagram, or several of one sender that the kernel has coalesced. Returns `None` if there is none, or if it
+/// was longer than the buffer.
 pub(super) fn receive<'a>(
     socket: BorrowedFd<'_>,
     buffer: &'a mut [u8],
