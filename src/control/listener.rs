@@ -1,6 +1,6 @@
 //! Accepts the clients of all servers: the control socket, Prometheus, Docker, and peers that connect by TCP.
 //!
-//! Each client has a task of its own, so that none delays another, and their number has a limit.
+//! Each client has a task of its own, so that none delays another, and their number is limited.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -15,11 +15,11 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-/// Clients of one server at the same time.
+/// Maximum concurrent clients of one server.
 const CLIENT_LIMIT: usize = 64;
 
-/// Serves each accepted client in a task of its own. Once `closed` is ready, it accepts no more, and ends with the last of
-/// them.
+/// Serves each accepted client in a task of its own. Once `closed` is ready, it accepts no more, and returns when the last
+/// one is done.
 ///
 /// When there are 64 clients, a new one replaces the oldest.
 pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
@@ -28,7 +28,7 @@ pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
     serve_client: impl Fn(C) -> F,
 ) {
     tokio::pin!(closed);
-    // Dropping the set ends its tasks.
+    // Dropping the set aborts its tasks.
     let mut tasks = JoinSet::new();
     let mut clients: VecDeque<AbortHandle> = VecDeque::new();
     loop {
@@ -48,7 +48,7 @@ pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
                 clients.push_back(tasks.spawn(serve_client(stream)));
             }
             Err(error) => {
-                // Usually the process has no free descriptor. Wait instead of trying in a busy loop.
+                // Usually the process has no free descriptor. Wait instead of retrying in a busy loop.
                 tracing::warn!(%error, "cannot accept a client");
                 sleep(Duration::from_millis(100)).await;
             }

@@ -1,4 +1,4 @@
-//! The metrics, made from the same [`Status`] that `hushwire status` shows.
+//! The metrics, built from the same [`Status`] that `hushwire status` shows.
 //!
 //! Names and types follow <https://prometheus.io/docs/practices/naming/>. The series of a peer have its name as their
 //! label, and `hushwire_peer_info` has the rest.
@@ -19,7 +19,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// Returns the format for a client with these values of the header `Accept`.
+    /// Returns the format for a client with these values of the `Accept` header.
     pub fn accepted<'a>(mut values: impl Iterator<Item = &'a str>) -> Self {
         let is_open = values.any(|value| value.contains("application/openmetrics-text"));
         if is_open { Self::OpenMetrics } else { Self::Text }
@@ -52,7 +52,7 @@ struct Families {
 }
 
 impl Families {
-    /// Adds a family of series, each with its labels and value. The end of the name tells the type.
+    /// Adds a family of series, each with its labels and value. The name's suffix determines the type.
     fn add<T: Debug, const N: usize>(
         &mut self,
         name: &str,

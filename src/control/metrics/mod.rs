@@ -1,11 +1,11 @@
 //! The HTTP server for Prometheus.
 //!
-//! - `/metrics`: the figures of `hushwire status`, made by [`families`]
+//! - `/metrics`: the values of `hushwire status`, rendered by [`families`]
 //! - `/-/healthy`: 200 while hushwire runs
 //! - `/-/ready`: 200, or 503 with the reason why the overlay is not attached
 //!
-//! It must show no secret, because it has no password. It must not delay packets either, so the clients, their time and
-//! the size of a request have limits.
+//! It must expose no secret, because it has no authentication. It must not delay packets either, so the number of clients,
+//! their time and the request size are limited.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -37,9 +37,9 @@ use super::uapi::{self, Call, Reply};
 use crate::health::status::Status;
 use families::{Format, render};
 
-/// Time for a connection, which carries one request. Prometheus waits 10 s by default.
+/// Timeout of a connection, which carries one request. Prometheus waits 10 s by default.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// The largest request, in bytes: the smallest limit that hyper allows. Requests of Prometheus have less than 1 KiB.
+/// Maximum request size, in bytes: the smallest limit that hyper allows. Prometheus sends less than 1 KiB.
 const REQUEST_LIMIT: usize = 8 << 10;
 /// The page for a browser.
 const PAGE: &str = "<!DOCTYPE html>
@@ -52,7 +52,7 @@ const PAGE: &str = "<!DOCTYPE html>
 /// Listens on an address. `present` is the socket that the new one replaces, if there is one.
 ///
 /// # Errors
-/// The error of the kernel, with the remedy.
+/// The kernel's error, with a suggested fix.
 pub fn listen(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdListener> {
     open(address, present)
         .or_else(|error| match error.raw_os_error() {
@@ -88,8 +88,8 @@ fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdLis
         // IPv4 as well: net.ipv6.bindv6only can be set.
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
-    // The present socket may have the same port, such as 127.0.0.1:9586 before :9586. Sockets of other processes lack
-    // this option, so that their port is in use.
+    // The current socket may have the same port, such as 127.0.0.1:9586 before :9586. Sockets of other processes lack this
+    // option, so that their port is in use.
     let same_port =
         present.filter(|it| it.local_addr().is_ok_and(|at| at.port() == address.port()));
     if let Some(present) = same_port {

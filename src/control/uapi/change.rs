@@ -25,7 +25,7 @@ pub enum Change {
     Peer(PeerChange),
 }
 
-/// The changes of one peer. A field that is `None` leaves the peer's value as it is.
+/// The changes of one peer. A field that is `None` leaves the peer's value unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerChange {
     pub public_key: PublicKey,
@@ -36,7 +36,7 @@ pub struct PeerChange {
     pub endpoint: Option<SocketAddr>,
     /// Seconds between persistent keepalives; 0 turns them off.
     pub persistent_keepalive: Option<u16>,
-    /// True if all present allowed IPs are removed first.
+    /// True if all existing allowed IPs are removed first.
     pub replace_allowed_ips: bool,
     /// Allowed IPs to add or remove, in this order.
     pub allowed_ips: Vec<AllowedIpChange>,
@@ -106,7 +106,7 @@ impl Change {
 
 /// Returns the `set=1` request that makes these changes.
 ///
-/// It has secrets: its buffer never grows, which would leave a copy in memory, and is wiped when dropped.
+/// It contains secrets: its buffer never grows, which would leave a copy in memory, and is wiped when dropped.
 pub fn render_set(changes: &[Change]) -> Zeroizing<String> {
     let prefixes = |change: &Change| match change {
         Change::Peer(peer) => peer.allowed_ips.len(),

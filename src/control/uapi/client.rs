@@ -1,6 +1,6 @@
 //! The client of the control socket, for `hushwire status`, `wait` and `reload`.
 //!
-//! It blocks until the reply is complete or a deadline is over. Its errors tell the operator what to do.
+//! It blocks until the reply is complete or a deadline expires. Its errors tell the operator what to do.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -22,7 +22,7 @@ use crate::tunnel::{PresharedKey, PublicKey};
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 /// A reload starts a process, which can take long on a busy machine. systemd waits for 90 s.
 const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
-/// The largest reply, in bytes: 130,560 allowed IPs take 6 MB.
+/// Maximum reply size, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;
 
 /// The reason why there is no reply.
@@ -35,11 +35,11 @@ pub enum ClientError {
         /// The command that starts it.
         start: String,
     },
-    /// This user may not open the socket.
+    /// This user has no permission to open the socket.
     Denied(PathBuf),
-    /// The reply is not one of hushwire.
+    /// The reply is not from hushwire.
     NotHushwire(PathBuf),
-    /// The reply did not come within this time.
+    /// The reply did not arrive within this time.
     Silent(PathBuf, Duration),
     System {
         path: PathBuf,
@@ -107,7 +107,7 @@ pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status
     call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_DEADLINE))
 }
 
-/// Returns what all machines see of each other. The hushwire that has this interface asks them through the tunnel, which
+/// Returns what all machines see of each other. The hushwire that has this interface queries them through the tunnel, which
 /// takes up to half a second.
 ///
 /// # Errors
@@ -164,7 +164,7 @@ pub(crate) fn fetch_preshared_keys(interface: &str) -> Option<BTreeMap<PublicKey
     Some(keys)
 }
 
-/// Makes the hushwire that has this interface read its configuration again, and returns the outcome.
+/// Makes the hushwire that has this interface reload its configuration, and returns the outcome.
 ///
 /// # Errors
 /// There is no valid reply within 60 s.
@@ -182,7 +182,7 @@ pub(super) fn call<T: DeserializeOwned>(
     call_with(directory, interface, operation, "1", deadline)
 }
 
-/// Does the same with the request `operation=value`.
+/// Like [`call`], but with the request `operation=value`.
 fn call_with<T: DeserializeOwned>(
     directory: &Path,
     interface: &str,
@@ -194,7 +194,7 @@ fn call_with<T: DeserializeOwned>(
     let request = format!("{operation}={value}\n\n");
     let mut reply = exchange(&path, &request, deadline);
     if reply.as_ref().map_or_else(is_closed, |lines| !is_complete(lines)) {
-        // The worker was probably replaced at this moment. The next one answers.
+        // The worker was probably replaced just now. Its successor will reply.
         reply = exchange(&path, &request, deadline);
     }
     let lines = reply.map_err(|error| match error.kind() {
@@ -206,7 +206,7 @@ fn call_with<T: DeserializeOwned>(
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
             ClientError::Silent(path.clone(), deadline)
         }
-        // wireguard-go closes the connection when it does not know a request.
+        // wireguard-go closes the connection on an unknown request.
         _ if is_closed(&error) => ClientError::NotHushwire(path.clone()),
         _ => ClientError::System { path: path.clone(), error },
     })?;

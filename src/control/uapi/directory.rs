@@ -1,4 +1,4 @@
-//! Decides in which directory a control socket is.
+//! Chooses the directory of a control socket.
 //!
 //! `wg` looks in /run/wireguard, which all WireGuard implementations share, so the systemd service must not own it. The
 //! service listens in its own directory, and root links the socket into the shared one. The link is a hard link: once
@@ -48,7 +48,7 @@ pub(crate) fn interfaces() -> impl Iterator<Item = String> {
 /// The error of the file system. Only root may do this.
 pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
     let own = root.join(SERVICE_DIRECTORY.trim_start_matches('/'));
-    // Not by way of /var/run: an absolute symbolic link would lead out of `root`.
+    // Not through /var/run: an absolute symbolic link would lead out of `root`.
     let shared = root.join("run/wireguard");
     let Ok(user) = fs::metadata(&own).map(|directory| directory.uid()) else { return Ok(()) };
     for link in sockets_in(&shared) {
@@ -74,9 +74,9 @@ pub(super) fn is_served(path: &Path) -> bool {
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None);
     let connected = socket.and_then(|socket| connect(&socket, &SocketAddrUnix::new(path)?));
     match connected {
-        // A process that hangs has a full queue of clients.
+        // A hung process has a full accept queue.
         Ok(()) | Err(Errno::AGAIN) => true,
-        // The socket of the service's user has a second name until the service stops.
+        // The socket of the service's user has a second hard link until the service stops.
         Err(Errno::ACCESS) => fs::symlink_metadata(path).is_ok_and(|found| found.nlink() > 1),
         Err(_) => false,
     }

@@ -1,4 +1,4 @@
-//! Makes a listening UNIX socket and removes its file at the end.
+//! Creates a listening UNIX socket, and removes its file on drop.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -15,7 +15,7 @@ use rustix::process::geteuid;
 use super::SOCKET_DIRECTORY;
 use super::directory::{connect_path, is_served, listen_path};
 
-/// The reason why a socket cannot be made.
+/// The reason why a socket cannot be created.
 #[derive(Debug)]
 pub enum BindError {
     /// Another process listens on the path.
@@ -54,7 +54,7 @@ impl std::fmt::Display for BindError {
     }
 }
 
-/// Returns what to do if this user may not make a file. hushwire has given up root's right to ignore modes.
+/// Returns the fix if this user may not create a file. hushwire has dropped root's capability to bypass file permissions.
 fn fix_for_denial(path: &Path) -> String {
     let (directory, user) = (path.parent().unwrap_or(path), geteuid());
     match fs::metadata(directory).map(|found| found.uid()) {
@@ -73,17 +73,17 @@ impl std::error::Error for BindError {}
 /// Listens on the control socket of an interface.
 ///
 /// # Errors
-/// The socket cannot be made, or another process listens on it.
+/// The socket cannot be created, or another process listens on it.
 pub fn listen_for(interface: &str) -> Result<(SocketFile, UnixListener), BindError> {
     listen(&listen_path(interface), 0o700)
 }
 
 /// Listens on a socket to which only its owner can connect.
 ///
-/// Makes a missing directory, with the given mode. Replaces a socket on which no process listens.
+/// Creates a missing directory, with the given mode. Replaces a socket on which no process listens.
 ///
 /// # Errors
-/// The socket cannot be made, or another process listens on it.
+/// The socket cannot be created, or another process listens on it.
 pub fn listen(path: &Path, directory_mode: u32) -> Result<(SocketFile, UnixListener), BindError> {
     let system = |error| BindError::System(path.to_owned(), error);
     let directory = path.parent().unwrap_or(Path::new("/"));
@@ -112,7 +112,7 @@ pub fn is_served_for(interface: &str) -> bool {
     is_served(&connect_path(Path::new(SOCKET_DIRECTORY), interface))
 }
 
-/// Makes a listening socket whose file has mode 0600 from its first moment. Replaces a stale file.
+/// Creates a listening socket whose file has mode 0600 from the start. Replaces a stale file.
 ///
 /// The file gets its name last, because `wg` deletes a socket on which nobody listens yet.
 fn bind_private(path: &Path) -> io::Result<UnixListener> {
@@ -123,7 +123,7 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
     }
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-    // Linux gives the file the mode of the socket. A umask would hold for the files of all threads.
+    // Linux gives the file the mode of the socket. A umask would apply to the files of all threads.
     fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     bind(&socket, &SocketAddrUnix::new(&new)?)?;
     listen_on(&socket, 128)?;
@@ -139,7 +139,7 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
 pub struct SocketFile {
     path: PathBuf,
     identity: (u64, i64, i64),
-    /// False if a service manager made it, and goes on listening when this process ends.
+    /// False if a service manager created it, and keeps listening after this process exits.
     is_ours: bool,
 }
 
@@ -163,7 +163,7 @@ impl SocketFile {
         Ok(file)
     }
 
-    /// Returns true if the service manager made the file.
+    /// Returns true if the service manager created the file.
     pub fn is_of_manager(&self) -> bool {
         !self.is_ours
     }
@@ -172,7 +172,7 @@ impl SocketFile {
         &self.path
     }
 
-    /// Returns true if the file was removed or replaced. A file in a closed directory is still there.
+    /// Returns true if the file was removed or replaced. A file in an inaccessible directory counts as present.
     pub fn is_gone(&self) -> bool {
         match identity(&self.path) {
             Ok(found) => found != self.identity,

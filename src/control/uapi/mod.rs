@@ -1,20 +1,20 @@
 //! The control socket `/var/run/wireguard/NAME.sock`, which `wg` and the commands of hushwire use.
 //!
-//! Its protocol is the cross-platform interface of userspace WireGuard (<https://www.wireguard.com/xplatform/>).
-//! Each request is parsed as a whole before any of it is applied, and each reply ends with an errno.
+//! Its protocol is the cross-platform interface of userspace WireGuard (<https://www.wireguard.com/xplatform/>). Each
+//! request is parsed completely before any of it is applied, and each reply ends with an errno.
 //!
 //! hushwire adds four requests to `get=1` and `set=1`:
 //!
 //! - `status=1` returns a [`Status`](crate::health::status::Status) as one line of JSON. The keys of `get=1` are fixed: names
 //!   of peers, counts of dropped packets and the state of the interface have no place there.
-//! - `cluster=1` returns a [`Cluster`](crate::health::cluster::Cluster) as well: what the other machines see. They are asked
-//!   through the tunnel.
+//! - `cluster=1` returns a [`Cluster`](crate::health::cluster::Cluster) as well: what the other machines see. They are
+//!   queried through the tunnel.
 //! - `outages=FROM-TO` returns the [outages](crate::health::history::outages) between two Unix times that were recorded, as JSON.
-//! - `reload=1` makes hushwire read its configuration again.
+//! - `reload=1` makes hushwire reload its configuration.
 //!
 //! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`, which `wg` ignores.
 //!
-//! The socket only passes each [`Call`] on. The worker, or the bare device, replies to it.
+//! The socket only forwards each [`Call`]. The worker, or the bare device, replies to it.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)

@@ -1,7 +1,7 @@
 //! The replies of the control socket, and their text.
 //!
-//! The keys have the order of wireguard-go, so that outputs can be compared line by line. The reply to `get=1` has
-//! secrets: its buffer never grows, which would leave a copy in memory, and is wiped when dropped.
+//! The keys are in the same order as in wireguard-go, so that outputs can be compared line by line. The reply to `get=1`
+//! contains secrets: its buffer never grows, which would leave a copy in memory, and is wiped when dropped.
 
 use std::fmt::Write;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -94,7 +94,7 @@ pub(crate) fn with_label(text: Zeroizing<String>, label: &[u8]) -> Zeroizing<Str
     Zeroizing::new([LABEL, &base16ct::lower::encode_string(label), "\n", &text].concat())
 }
 
-/// Returns an upper limit for the length of the text, in bytes.
+/// Returns an upper bound for the length of the text, in bytes.
 ///
 /// The longest lines of a peer have 403 bytes together, and the longest line of an allowed IP has 55.
 fn capacity_for(snapshot: &Snapshot) -> usize {
@@ -127,7 +127,7 @@ fn write_peer(
     to_system_time: &dyn Fn(Instant) -> SystemTime,
 ) -> std::fmt::Result {
     writeln!(text, "public_key={}", peer.public_key.to_hex())?;
-    // As wireguard-go, print this line for a peer without a preshared key, too. `wg` reads zeros as none.
+    // Like wireguard-go, print this line for a peer without a preshared key, too. `wg` reads zeros as none.
     let none = PresharedKey::from_bytes([0; KEY_LEN]);
     writeln!(text, "preshared_key={}", *peer.preshared_key.as_ref().unwrap_or(&none).to_hex())?;
     writeln!(text, "protocol_version=1")?;

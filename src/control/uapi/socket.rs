@@ -17,20 +17,20 @@ use super::{Errno, Parser, Reply, Request};
 use crate::control::listener;
 use crate::sys::sandbox;
 
-/// Time for a client to send a complete request, from its connection or its last reply on.
+/// Time for a client to send a complete request, counted from its connection or its last reply.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
 /// Time for a client to read its reply.
 const REPLY_DEADLINE: Duration = Duration::from_secs(10);
-/// The largest request, in bytes. 65,280 allowed IPs of each family take at most 7 MB.
+/// Maximum request size, in bytes. 65,280 allowed IPs of each family take at most 7 MB.
 const REQUEST_LIMIT: usize = 64 << 20;
-/// The longest line, in bytes. Valid lines have at most 79.
+/// Maximum line length, in bytes. Valid lines have at most 79.
 const LINE_LIMIT: usize = 8 << 10;
 
 /// A request, and the channel for its reply.
 #[derive(Debug)]
 pub struct Call {
     pub request: Request,
-    /// Takes the reply. If it is dropped, the client gets `EIO`.
+    /// Receives the reply. If it is dropped, the client gets `EIO`.
     pub reply: oneshot::Sender<Reply>,
     /// Closes when the reply was sent to the client.
     pub sent: oneshot::Receiver<()>,
@@ -44,7 +44,7 @@ impl Listener {
     /// Serves a listening socket. Call this inside a tokio runtime.
     ///
     /// # Errors
-    /// The runtime cannot wait for the socket.
+    /// The runtime cannot register the socket.
     pub fn new(socket: StdListener) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         UnixListener::from_std(socket).map(Self)
@@ -110,13 +110,13 @@ pub async fn ask(
     answer.await.unwrap_or(Reply::Refused(Errno::Io))
 }
 
-/// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can have keys.
+/// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can contain keys.
 struct Incoming {
     parser: Parser,
     buffer: Zeroizing<Vec<u8>>,
     /// The number of received bytes in the buffer.
     filled: usize,
-    /// The size of the present request, in bytes.
+    /// The size of the current request, in bytes.
     size: usize,
     /// True within a line that is longer than the buffer.
     overlong: bool,

@@ -1,7 +1,7 @@
 //! The control socket with real clients: its file, its replies, and `wg`.
 //!
-//! A thread replies to each call from a snapshot. Each test has a directory of its own for the socket. `wg` knows
-//! only the real directory, so there the name of the interface has the process id.
+//! A thread replies to each call from a snapshot. Each test has a directory of its own for the socket. `wg` knows only the
+//! real directory, so there the name of the interface includes the PID.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -68,7 +68,7 @@ impl Server {
                             Request::Cluster => Reply::Refused(Errno::Protocol),
                             Request::Outages(..) => Reply::Outages(vec![]),
                             Request::Reload => Reply::Reload(outcome()),
-                            // Stands for a port that another process has.
+                            // Simulates a port that another process uses.
                             Request::Set(changes) if changes.contains(&Change::ListenPort(9)) => {
                                 Reply::Refused(Errno::PortInUse)
                             }
@@ -231,7 +231,7 @@ fn file_of_another_type_is_not_changed() {
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
 }
 
-/// `wg` removes a socket that seems stale to it. Then another process can make one with the same name.
+/// `wg` removes a socket that seems stale to it. Then another process can create one with the same name.
 #[test]
 fn socket_of_another_process_is_not_removed() {
     let scratch = Scratch::new();
@@ -411,7 +411,7 @@ fn client_distinguishes_no_process_from_another_wireguard() {
     assert_eq!(text(), not_running);
     std::fs::create_dir(&scratch.0).unwrap();
     let other = UnixListener::bind(&path).unwrap();
-    // wireguard-go closes the connection when it does not know a request.
+    // wireguard-go closes the connection on an unknown request.
     let accepting = std::thread::spawn(move || {
         drop(other.accept());
         drop(other.accept());
@@ -445,7 +445,7 @@ fn socket_accepts_clients_from_its_first_moment() {
     assert!(!is_refused.load(Ordering::Relaxed));
 }
 
-/// A worker that is killed while it writes leaves a reply without `errno`. The next one answers.
+/// A worker that is killed while it writes leaves a reply without `errno`. The next one replies.
 #[test]
 fn second_reply_without_errno_is_an_error() {
     let scratch = Scratch::new();

@@ -1,7 +1,7 @@
 //! Parses the requests of the control socket, line by line.
 //!
-//! A single wrong line makes the whole request an [`Errno`]. The parser keeps no text, which may be a secret, or one of
-//! 130,560 allowed IPs. Rules and errors are those of wireguard-go (`device/uapi.go`).
+//! A single invalid line fails the entire request with an [`Errno`]. The parser keeps no text, which may be a secret, or one
+//! of 130,560 allowed IPs. Rules and errors are those of wireguard-go (`device/uapi.go`).
 
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 
@@ -16,32 +16,32 @@ pub type ZoneIndex = fn(&str) -> Option<u32>;
 /// A request of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Asks for the values that `wg show` and `wg showconf` print.
+    /// Requests the values that `wg show` and `wg showconf` print.
     Get,
     /// Applies all changes, in this order.
     Set(Vec<Change>),
-    /// Asks for the status that `hushwire status` prints.
+    /// Requests the status that `hushwire status` prints.
     Status,
-    /// Asks for the views of all machines.
+    /// Requests the views of all machines.
     Cluster,
-    /// Asks for the outages between two Unix times.
+    /// Requests the outages between two Unix times.
     Outages(u64, u64),
-    /// Makes hushwire read its configuration again.
+    /// Makes hushwire reload its configuration.
     Reload,
 }
 
 /// The reason why a request has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errno {
-    /// `EINVAL`: a key that does not exist, or a value that it does not take.
+    /// `EINVAL`: an unknown key, or an invalid value.
     Invalid,
     /// `EPROTO`: not of the form `key=value`, an unknown operation, or no empty line at the end.
     Protocol,
     /// `EADDRINUSE`: the listen port or the mark cannot be set.
     PortInUse,
-    /// `EPERM`: hushwire does not have the right to do this.
+    /// `EPERM`: hushwire lacks the privileges to do this.
     NotPermitted,
-    /// `EIO`: hushwire cannot answer.
+    /// `EIO`: hushwire cannot reply.
     Io,
 }
 
@@ -88,7 +88,7 @@ enum State {
     Outages(u64, u64),
     Set(Settings),
     Reload,
-    /// Skips the other lines of a wrong request.
+    /// Skips the remaining lines of an invalid request.
     Failed(Errno),
 }
 
@@ -108,7 +108,7 @@ impl Parser {
         None
     }
 
-    /// Makes the present request fail, regardless of its other lines.
+    /// Fails the current request, regardless of its other lines.
     pub fn fail(&mut self, errno: Errno) {
         if !matches!(self.state, State::Failed(_)) {
             self.state = State::Failed(errno);
