@@ -31,7 +31,7 @@ pub(crate) fn remove_network(network: &str) -> io::Result<()> {
     docker(&["network", "rm", network]).map(drop)
 }
 
-/// Starts a container if its last start failed and it has a restart policy. One that somebody has stopped has no error.
+/// Starts a container if its last start failed and it has a restart policy. One that was stopped manually has no error.
 pub(crate) fn start_if_failed(container: &str) -> io::Result<()> {
     let format = "{{.State.Running}}\n{{.HostConfig.RestartPolicy.Name}}\n{{.State.Error}}";
     if let [running, policy, error, ..] = &docker(&["inspect", "--format", format, container])?[..]

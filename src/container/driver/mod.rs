@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  dockerd ── POST /NetworkDriver.Join ──> server ── Call ──> worker ── Request ──> Driver (pure)
-//!     ^                                                         │ Step: the parent makes the interface
-//!     └────────────────── answer, or {"Err": why} ──────────────┘
+//!     ^                                                         │ Step: the parent creates the interface
+//!     └──────────────── response, or {"Err": why} ──────────────┘
 //! ```
 //!
 //! Docker moves the interface into the container, and gives it its addresses and routes.
@@ -31,10 +31,9 @@ pub const SANDBOXES: &str = "/run/docker/netns";
 /// The container that has the interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Docker's name for the place of this container on its network. Empty if only its namespace is known, after an
-    /// upgrade.
+    /// Docker's ID of this container's network endpoint. Empty if only its namespace is known, after an upgrade.
     pub id: String,
-    /// Empty as well then.
+    /// Also empty in that case.
     pub network: String,
     /// The file in [`SANDBOXES`] that is the container's network namespace.
     pub sandbox: String,

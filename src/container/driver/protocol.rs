@@ -1,4 +1,4 @@
-//! Docker's questions to its network driver and its address manager, as types.
+//! Docker's requests to its network driver and its IPAM driver, as types.
 //!
 //! They are JSON with the names of libnetwork (`drivers/remote/api` and `ipams/remote/api`). Every value that is used
 //! is checked here. Other fields are ignored, because newer versions of Docker have more.
@@ -9,33 +9,33 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use serde_json::Value;
 
-/// By this name Docker refers to this machine's IPv4 address.
+/// The pool ID by which Docker refers to this machine's IPv4 address.
 pub const IPV4_POOL: &str = "overlay-ipv4";
-/// By this name Docker refers to this machine's IPv6 address.
+/// The pool ID by which Docker refers to this machine's IPv6 address.
 pub const IPV6_POOL: &str = "overlay-ipv6";
 
-/// A question of Docker.
+/// A request from Docker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Activate,
     Capabilities,
     AddressSpaces,
-    /// Which addresses does a network have? `subnet` and `has_range` are `--subnet` and `--ip-range`.
+    /// Requests the address pool of a network. `subnet` and `has_range` are `--subnet` and `--ip-range`.
     Pool {
         subnet: Option<IpNet>,
         has_range: bool,
         is_ipv6: bool,
     },
-    /// Which address does a container get? `wanted` is `--ip`, `--gateway` or `--aux-address`.
+    /// Requests an address for a container. `wanted` is `--ip`, `--gateway` or `--aux-address`.
     Address {
         wanted: Option<IpAddr>,
         is_ipv6: bool,
     },
-    /// A network is made. `option` is the first name after `--opt`.
+    /// A network is created. `option` is the first name after `--opt`.
     CreateNetwork {
         option: Option<String>,
     },
-    /// A container will be on a network.
+    /// A container is about to join a network.
     CreateEndpoint(NewEndpoint),
     /// The container starts, and its network namespace will be at the path `sandbox`.
     Join {
@@ -51,13 +51,13 @@ pub enum Request {
     DeleteEndpoint {
         endpoint: String,
     },
-    /// Something that needs no more than an acknowledgement.
+    /// A request that needs only an acknowledgement.
     Notification,
-    /// A question whose content is lost. If the worker ends before it answers, Docker asks again with an empty body.
+    /// A request whose body was lost. If the worker exits before it responds, Docker retries with an empty body.
     Lost,
 }
 
-/// An endpoint is the place of one container on one network.
+/// An endpoint connects one container to one network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewEndpoint {
     pub network: String,
@@ -68,10 +68,10 @@ pub struct NewEndpoint {
 }
 
 impl Request {
-    /// Reads a question: the last part of its path, and its body. Returns none if the question is unknown.
+    /// Parses a request from its last path segment and its body. Returns `None` if the request is unknown.
     ///
     /// # Errors
-    /// What is wrong with the body.
+    /// The reason why the body is invalid.
     pub fn read(name: &str, body: &[u8]) -> Result<Option<Self>, String> {
         let is_empty = body.is_empty();
         let body = if is_empty { b"null" } else { body };
@@ -142,7 +142,7 @@ impl Request {
     }
 }
 
-/// Returns the value of a text, and none for an empty one.
+/// Parses a value. Returns `None` for an empty string.
 fn value<T: FromStr>(text: &str) -> Result<Option<T>, String> {
     let parsed = (!text.is_empty()).then(|| text.parse());
     parsed.transpose().map_err(|_| format!("{text:?} is not an IP address"))

@@ -1,6 +1,6 @@
-//! Refuses the questions of Docker while hushwire cannot start.
+//! Refuses Docker's requests while hushwire cannot start.
 //!
-//! systemd holds the socket, and Docker waits there without end. Meanwhile, it starts no container of any network.
+//! systemd holds the socket, and Docker waits there forever. Meanwhile, it starts no container of any network.
 
 use std::os::unix::net::UnixListener;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use super::handler::answer_for_all;
 use super::protocol::Request;
 use super::server::{Call, Server};
 
-/// Time in which questions are refused. Then the service manager starts hushwire again.
+/// How long requests are refused. Then the service manager restarts hushwire.
 const TIME: Duration = Duration::from_secs(2);
-/// Time for the last question after that.
+/// Grace period for the last request after that.
 const LAST: Duration = Duration::from_secs(1);
 
-/// Refuses all questions that need a configuration, with the reason, for two seconds.
+/// Refuses all requests that need a configuration, with the reason, for two seconds.
 pub async fn refuse(socket: UnixListener, why: &str) {
     let server = match Server::new(socket) {
         Ok(server) => server,

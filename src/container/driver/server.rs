@@ -1,7 +1,7 @@
-//! The socket on which Docker finds its driver: HTTP/1.1, one question a request.
+//! The socket on which Docker finds its driver: HTTP/1.1, one request per connection.
 //!
-//! Each question becomes a [`Call`] to the worker. Only the owner of the socket can connect (mode 0600), because Docker
-//! runs as root.
+//! Each request becomes a [`Call`] to the worker. Only the owner of the socket can connect (mode 0600), because Docker runs
+//! as root.
 
 use std::convert::Infallible;
 use std::io;
@@ -28,10 +28,10 @@ use crate::sys::inherit;
 /// Where Docker looks for drivers. The name of the file is the name of the driver.
 const SOCKET: &str = "/run/docker/plugins/hushwire.sock";
 
-/// Bytes of the longest question. Docker's have a few hundred.
+/// Maximum size of a request body. Docker's have a few hundred bytes.
 const BODY_LIMIT: usize = 1 << 20;
 
-/// A question, and where its answer goes: JSON, or why there is none.
+/// A request, and the channel for its response: JSON, or an error message.
 #[derive(Debug)]
 pub struct Call {
     pub request: Request,
@@ -41,16 +41,16 @@ pub struct Call {
 /// Listens where Docker looks for its drivers.
 ///
 /// # Errors
-/// [`BindError`], among them that another process serves Docker.
+/// [`BindError`], for example if another process serves Docker.
 pub fn listen() -> Result<(SocketFile, StdListener), BindError> {
     // The mode that Docker gives the directory.
     uapi::listen(Path::new(SOCKET), 0o711)
 }
 
-/// Takes the socket that the service manager holds open, so that Docker waits while no hushwire runs.
+/// Takes the socket that the service manager holds open, so that Docker waits while hushwire is not running.
 ///
 /// # Errors
-/// The descriptor is no such socket, or its file is gone.
+/// The descriptor is not such a socket, or its file is gone.
 pub fn listen_for_manager(socket: OwnedFd) -> io::Result<(SocketFile, StdListener)> {
     Ok((SocketFile::of_manager(SOCKET.into())?, inherit::listener(socket)?))
 }
@@ -63,12 +63,12 @@ impl Server {
     /// Takes the socket that another process has opened. Runs inside a tokio runtime.
     ///
     /// # Errors
-    /// When the runtime cannot wait on it.
+    /// The runtime cannot register the socket.
     pub fn new(socket: StdListener) -> io::Result<Self> {
         UnixListener::from_std(socket).map(Self)
     }
 
-    /// Serves Docker until the sender of `is_ending` is dropped, then ends with the last open question.
+    /// Serves Docker until the sender of `is_ending` is dropped, then finishes the pending requests.
     pub async fn serve(self, calls: mpsc::Sender<Call>, is_ending: oneshot::Receiver<()>) {
         let is_ending = async { drop(is_ending.await) };
         let serve_client = |stream| serve_connection(stream, calls.clone());
@@ -86,7 +86,7 @@ async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>) {
         let calls = calls.clone();
         async move { Ok::<_, Infallible>(response(answer(request, &calls).await)) }
     });
-    // With one question a connection, this process has an answer for each connection that it has accepted.
+    // With one request per connection, this process responds on every connection that it has accepted.
     let mut http = server::conn::http1::Builder::new();
     let served = http.keep_alive(false).serve_connection(TokioIo::new(stream), service).await;
     if let Err(error) = served {
@@ -106,7 +106,7 @@ async fn answer(
     let body = Limited::new(request.into_body(), BODY_LIMIT).collect().await;
     let body = body.map_err(|error| bad(error.to_string()))?;
     let request = Request::read(&name, &body.to_bytes()).map_err(bad)?;
-    // This status tells Docker that the question is not supported (`IsNotFound` in pkg/plugins).
+    // This status tells Docker that the request is not supported (`IsNotFound` in pkg/plugins).
     let request =
         request.ok_or((StatusCode::NOT_FOUND, "hushwire does not support this".into()))?;
     tracing::debug!(name, "request from Docker");
@@ -136,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    /// Sends a question to a server that answers with it, and returns what comes back.
+    /// Sends a request to a server that echoes it, and returns the response.
     async fn ask(line: &str, body: &str) -> String {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("hushwire.sock");
@@ -146,7 +146,7 @@ mod tests {
         let (_accepting, is_ending) = oneshot::channel();
         tokio::spawn(Server::new(socket).unwrap().serve(call, is_ending));
         tokio::spawn(async move {
-            // Some requests are refused before.
+            // Some requests are refused earlier.
             let Some(Call { request, reply }) = calls.recv().await else { return };
             let answer = match request {
                 Request::Join { endpoint, .. } => Ok(json!({ "Endpoint": endpoint })),

@@ -1,6 +1,6 @@
-//! Waits for the next reason to ask the engine about a container that is not running.
+//! Decides when to poll Docker again for a container that is not running.
 //!
-//! An event only ends a pause early, and is never parsed. So an engine without events still works, by slow polling.
+//! An event only ends a pause early, and is never parsed. So without events, this falls back to slow polling.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -16,7 +16,7 @@ use crate::sys::http;
 /// The first pause, for a container that is being restarted. Each further one is twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause with a subscription, in case that misses an event. Also the least time between two subscriptions.
+/// The longest pause with a subscription, in case that misses an event. Also the minimum time between two subscriptions.
 const MAX_SUBSCRIBED_PAUSE: Duration = Duration::from_secs(10);
 
 /// The pauses while one container is absent.
@@ -31,7 +31,7 @@ impl Pauses {
         Self { next: MIN_PAUSE, events: None, subscribed: None }
     }
 
-    /// Subscribes to the events of a container. Call this only while the engine answers: a connection can start it.
+    /// Subscribes to the events of a container. Call this only while Docker responds: a connection can start it.
     pub(super) fn subscribe(&mut self, container: &Container) {
         let is_due = self.subscribed.is_none_or(|last| last.elapsed() >= MAX_SUBSCRIBED_PAUSE);
         if self.events.is_none() && is_due {
@@ -62,7 +62,7 @@ fn request_events(container: &Container) -> io::Result<UnixStream> {
         Selector::Name(name) => serde_json::json!({ "type": ["container"], "container": [name] }),
         Selector::Label(label) => serde_json::json!({ "type": ["container"], "label": [label] }),
     };
-    // A blocking `connect` would wait for an engine whose backlog is full.
+    // A blocking `connect` would wait while Docker's backlog is full.
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
     net::connect(&socket, &SocketAddrUnix::new(&container.socket)?)?;

@@ -1,11 +1,12 @@
-//! Finds the first process of a container, for `netns = "docker:NAME"`: Docker knows it, and podman by the same API.
+//! Finds the first process of a container, for `netns = "docker:NAME"`: Docker reports it, as does podman through the same
+//! API.
 //!
 //! ```text
-//!   Docker <── GET /containers/NAME/json ── follow-container ── number, descriptor ──> parent ── /proc/NUMBER/ns/net
+//!   Docker <── GET /containers/NAME/json ── follow-container ── PID, descriptor ──> parent ── /proc/PID/ns/net
 //! ```
 //!
-//! Access to Docker's socket is root on the machine. So a process of its own asks, without a key or a capability, and the
-//! worker cannot reach that socket. Docker may answer late or never, and only this process waits for it.
+//! Access to Docker's socket is equivalent to root. So a separate process queries it, without a key or a capability, and the
+//! worker cannot reach that socket. Docker may respond late or never, and only this process waits for it.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -31,22 +32,22 @@ use crate::sys::timed_stream::TimedStream;
 use crate::sys::{fd_passing, http};
 use events::Pauses;
 
-/// The longest time in which a command waits for Docker.
+/// How long a command waits for Docker.
 pub const LIMIT: Duration = Duration::from_secs(2);
-/// The same for [`follow`], because Docker does not answer about a container while it starts it. The start of hushwire waits
-/// for the first answer, and systemd for that start.
+/// The same for [`follow`], because Docker does not respond about a container while it is starting it. The start of hushwire
+/// waits for the first response, and systemd for that start.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most characters of an error of Docker that are shown.
+/// Maximum number of characters shown of an error from Docker.
 const MESSAGE: usize = 200;
 
 /// The reason why a container has no process, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Absent {
-    /// It does not run.
+    /// It is not running.
     NotRunning(String),
-    /// Docker gives no answer, so it may run.
+    /// Docker does not respond, so the container may be running.
     Unknown(String),
-    /// This user may not ask Docker.
+    /// This user has no permission to query Docker.
     Denied(String),
 }
 
@@ -58,9 +59,9 @@ impl fmt::Display for Absent {
 }
 
 impl Absent {
-    /// Returns true if the operator should learn of this reason. `last` is the one before, and `told` that which is shown.
+    /// Returns true if this reason should be reported. `last` is the previous one, and `told` the one that is shown.
     ///
-    /// Docker's errors can have a number that is never the same. Such a reason is worth telling once.
+    /// Docker's errors can contain a number that changes each time. Such a reason is reported once.
     fn is_news(&self, last: Option<&Self>, told: Option<&Self>) -> bool {
         let words = |it: &Self| {
             let text = it.to_string();
@@ -74,7 +75,7 @@ impl Absent {
     }
 }
 
-/// Returns the reason and the fix for a container that has ended.
+/// Returns the reason and the fix for a container that has exited.
 pub fn not_running(which: &Selector) -> String {
     match which {
         Selector::Name(name) => format!("container {name} is not running; start it"),
@@ -84,7 +85,7 @@ pub fn not_running(which: &Selector) -> String {
     }
 }
 
-/// Returns the reason and the fix for a process that has ended.
+/// Returns the reason and the fix for a process that has exited.
 pub fn has_ended(number: i32) -> String {
     format!("process {number} has exited; name another one in netns, then run `hushwire reload`")
 }
@@ -102,7 +103,7 @@ pub fn namespace(netns: &Netns) -> Option<Namespace> {
 /// Finds the first process of a container, within this time.
 ///
 /// # Errors
-/// The container does not run, or Docker does not answer.
+/// The container is not running, or Docker does not respond.
 pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
     if is_stopped_docker(&container.socket) {
         return Err(Absent::Unknown("Docker is stopped; run `systemctl start docker`".to_owned()));
@@ -110,7 +111,7 @@ pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
     let docker = Docker { socket: &container.socket, end: Instant::now() + limit };
     let number = docker.first_process(&container.which)?;
     let process = Process::find(number);
-    // The container may have ended in between, and another process may have got the number.
+    // The container may have exited in the meantime, and its PID may have been reused.
     if docker.first_process(&container.which)? != number {
         return Err(Absent::Unknown("the container is being restarted".to_owned()));
     }
@@ -145,11 +146,11 @@ fn is_stopped_docker(socket: &Path) -> bool {
     matches!(states[..], ["active", "inactive" | "deactivating" | "failed"])
 }
 
-/// Tells the parent each change of a container, until one of the two ends. A message is the number of the first process with
-/// its descriptor, or the reason why there is none.
+/// Reports each change of a container to the parent, until either process exits. A message is the PID of the first process
+/// with its descriptor, or the reason why there is none.
 ///
 /// # Errors
-/// The parent has ended.
+/// The parent has exited.
 pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
     let tell = |news: &Result<i32, &Absent>, process: Option<&Process>| {
         let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
@@ -165,7 +166,7 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
                 process.wait_for_end()?;
             }
             Err(absent) => {
-                // During a restart, a reason can hold for a moment only. The log leaves it out.
+                // During a restart, a reason can be transient. It is not logged.
                 if is_first || absent.is_news(last.as_ref(), told.as_ref()) {
                     tell(&Err(&absent), None)?;
                     told = Some(absent.clone());
@@ -182,7 +183,7 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
     }
 }
 
-/// Docker or podman, and when its last answer must have come.
+/// Docker or podman, and the deadline for its last response.
 struct Docker<'a> {
     socket: &'a Path,
     end: Instant,
@@ -258,7 +259,7 @@ impl Docker<'_> {
         }
     }
 
-    /// Returns the reply to a question; `None` if there is no such container.
+    /// Returns the response to a request; `None` if there is no such container.
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
         let (program, unit) = self.program();
         let socket = self.socket.display();

@@ -4,7 +4,7 @@ use std::thread;
 
 use super::*;
 
-/// Returns what is found if Docker gives these replies, one to each question.
+/// Returns what is found if Docker gives these replies, one per request.
 fn find_with(which: Selector, replies: Vec<String>) -> Result<i32, Absent> {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
@@ -84,7 +84,7 @@ fn reason_says_what_to_do() {
 fn silent_docker_is_given_up() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
-    // The kernel accepts the connection, and nobody reads the question.
+    // The kernel accepts the connection, and nobody reads the request.
     let _docker = UnixListener::bind(&socket).unwrap();
     let reason = find(&Container { which: name(), socket }, LIMIT).unwrap_err();
     assert_eq!(

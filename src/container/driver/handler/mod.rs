@@ -1,7 +1,7 @@
-//! The answers to Docker: this machine's own overlay address, for one container at a time.
+//! Responds to Docker's requests: this machine's own overlay address, for one container at a time.
 //!
-//! Pure: the container that has the interface is an argument, and a [`Step`] tells the worker what the parent has to
-//! change before Docker gets its answer.
+//! Pure: the container that has the interface is an argument, and a [`Step`] tells the worker what the parent has to change
+//! before Docker gets its response.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,10 +15,10 @@ use crate::config::Config;
 
 /// The route type for "through the interface", as opposed to "by a gateway" (`types.CONNECTED` in libnetwork).
 const CONNECTED: u8 = 1;
-/// An interface's name has 15 bytes, and Docker adds at least one digit.
+/// An interface's name has at most 15 bytes, and Docker adds at least one digit.
 const PREFIX_BYTES: usize = 14;
 
-/// The error for a question that Docker asked while hushwire ended.
+/// The error for a request that Docker sent while hushwire was exiting.
 pub const LOST: &str =
     "it was restarted a moment ago: start the container again, or repeat the command";
 
@@ -29,18 +29,18 @@ pub struct Driver {
     with_ipv6: BTreeSet<String>,
 }
 
-/// The answer to a question, in JSON, and the change that comes before it.
+/// The JSON response to a request, and the change that must precede it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     Answer(Value),
-    /// The parent makes the interface for this container, then Docker gets the answer.
+    /// The parent creates the interface for this container, then Docker gets the response.
     Attach(Endpoint, Value),
-    /// The parent removes the interface, then Docker gets the answer.
+    /// The parent removes the interface, then Docker gets the response.
     Detach(Value),
 }
 
 impl Driver {
-    /// Finds the answer to a question. `present` is the container that has the interface.
+    /// Returns the response to a request. `present` is the container that has the interface.
     ///
     /// # Errors
     /// The reason for a refusal, in a sentence that `docker` shows.
@@ -112,8 +112,8 @@ impl Driver {
                 "the container's network namespace is not in {SANDBOXES}: remove exec-root from Docker's settings"
             )
         })?;
-        // In a container without an IPv6 address, Docker switches IPv6 off, and a route fails. An earlier worker may
-        // have created the endpoint: then the parent adds the IPv6 routes.
+        // In a container without an IPv6 address, Docker disables IPv6, and adding a route fails. An earlier worker may have
+        // created the endpoint: then the parent adds the IPv6 routes.
         let has_ipv6 = self.with_ipv6.contains(&id);
         let routes = config.peers.iter().flat_map(|peer| &peer.allowed_ips);
         let routes = routes.filter(|route| has_ipv6 || route.addr().is_ipv4());
@@ -130,7 +130,7 @@ impl Driver {
     }
 }
 
-/// Returns the answer to a question that does not depend on the configuration.
+/// Returns the response to a request that does not depend on the configuration.
 pub(super) fn answer_for_all(request: &Request) -> Value {
     match request {
         Request::Activate => json!({ "Implements": ["NetworkDriver", "IpamDriver"] }),
@@ -187,8 +187,8 @@ const ANOTHER_MANAGER: &str =
 
 /// Returns the addresses of a network.
 ///
-/// Docker compares a network with the routes of the machine, and asks again without end while they overlap. It accepts
-/// `0.0.0.0/0`, the answer of its own manager for networks without addresses (`ipams/null`).
+/// Docker compares a network with the routes of the machine, and retries forever while they overlap. It accepts `0.0.0.0/0`,
+/// which its own IPAM driver returns for networks without addresses (`ipams/null`).
 fn pool(
     subnet: Option<IpNet>,
     has_range: bool,

@@ -1,4 +1,4 @@
-//! Questions of Docker 20.10 to 28, with what is not used in them.
+//! Requests from Docker 20.10 to 28, including fields that the driver does not use.
 
 use std::path::Path;
 
@@ -113,7 +113,7 @@ fn second_container_is_refused_while_the_first_is_there() {
     assert_eq!(docker.present, Some(container("a")));
 }
 
-/// An upgrade finds only the namespace of the container that runs.
+/// An upgrade finds only the namespace of the running container.
 #[test]
 fn container_of_an_earlier_version_keeps_the_interface_until_it_leaves() {
     let mut docker = Docker::new();
