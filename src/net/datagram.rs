@@ -1,4 +1,4 @@
-//! Datagrams of the underlay, for the code that makes them and the sockets that send them.
+//! Datagrams of the underlay, for the code that builds them and the sockets that send them.
 //!
 //! Plain data: nothing here knows what is in a datagram, or makes a system call.
 
@@ -13,7 +13,7 @@ pub struct Endpoint {
     pub address: SocketAddr,
     /// The source address for datagrams to the peer, if it is known: the "sticky source" of kernel WireGuard.
     pub source: Option<Source>,
-    /// The TCP connection that carries the datagrams. None is UDP.
+    /// The TCP connection that carries the datagrams. `None` means UDP.
     pub stream: Option<Stream>,
 }
 

@@ -1,4 +1,4 @@
-//! TCP segments without data, with which hushwire opens or resets connections in the name of a host.
+//! TCP segments without data, with which hushwire opens or resets connections on behalf of a host.
 
 use std::net::{IpAddr, SocketAddr};
 

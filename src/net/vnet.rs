@@ -9,18 +9,18 @@ pub const NEEDS_CSUM: u8 = 1;
 pub const DATA_VALID: u8 = 2;
 /// GSO type: an ordinary packet.
 pub const GSO_NONE: u8 = 0;
-/// GSO type: TCP over IPv4, to be cut into segments.
+/// GSO type: TCP over IPv4, to be segmented.
 pub const GSO_TCPV4: u8 = 1;
 /// GSO type: a UDP datagram to be fragmented (UFO). Linux no longer offers it.
 pub const GSO_UDP: u8 = 3;
-/// GSO type: TCP over IPv6, to be cut into segments.
+/// GSO type: TCP over IPv6, to be segmented.
 pub const GSO_TCPV6: u8 = 4;
 /// GSO type: several UDP datagrams of one size, to be separated (USO), for IPv4 and IPv6.
 pub const GSO_UDP_L4: u8 = 5;
 /// Bit of the GSO type: CWR is set, and must remain only in the first segment.
 pub const GSO_ECN: u8 = 0x80;
 
-/// The packets that a TUN reads and writes joined.
+/// The packets that a TUN reads and writes in coalesced form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Offload {
     /// None.
@@ -53,7 +53,7 @@ impl VnetHeader {
     /// Length in bytes, without `num_buffers`: the default of a TUN.
     pub const LEN: usize = 10;
 
-    /// Reads a header. Its numbers are in the byte order of the machine.
+    /// Reads a header. Its numbers are in native byte order.
     pub fn from_bytes(bytes: &[u8; Self::LEN]) -> Self {
         let [flags, gso_type, a, b, c, d, e, f, g, h] = *bytes;
         Self {
@@ -81,7 +81,7 @@ impl VnetHeader {
         [self.flags, self.gso_type, a, b, c, d, e, f, g, h]
     }
 
-    /// Returns true if the packet has to be cut.
+    /// Returns true if the packet has to be segmented.
     pub fn is_large(&self) -> bool {
         self.gso_type != GSO_NONE
     }

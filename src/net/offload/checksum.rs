@@ -1,9 +1,8 @@
 //! The Internet checksum (RFC 1071), fast enough for every byte of a large packet.
 //!
-//! Sums are not complemented, and can be added before they are folded. The sum does not depend on the byte
-//! order (RFC 1071 section 2), so words are loaded in the order of the machine. Keep the loop simple and in a
-//! function of its own: the compiler then makes vector instructions from it, but not from an inlined or
-//! unrolled loop.
+//! Sums are not complemented, and can be added before they are folded. The sum does not depend on the byte order (RFC 1071
+//! section 2), so words are loaded in native byte order. Keep the loop simple and in a function of its own: the compiler
+//! then vectorizes it, but not an inlined or unrolled loop.
 
 /// Returns the sum of the bytes as 16-bit words in network order. An odd last byte is followed by a zero.
 #[inline(never)]

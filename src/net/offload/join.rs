@@ -1,4 +1,4 @@
-//! Joins consecutive packets of one flow, so that one write to the TUN is enough.
+//! Joins (coalesces) consecutive packets of one flow, so that one write to the TUN is enough.
 //!
 //! This is like GRO in the kernel (net/ipv4/tcp_offload.c, net/ipv4/udp_offload.c). The segments of a large
 //! packet arrive one after the other, so each packet is compared only with the previous one.
@@ -12,7 +12,7 @@ use crate::net::vnet::{GSO_TCPV4, GSO_TCPV6, GSO_UDP_L4, NEEDS_CSUM, VnetHeader}
 
 /// The longest joined packet: the length field of IPv4 has 16 bits.
 const MAX_LENGTH: usize = 65_535;
-/// The most packets that are joined: `UDP_MAX_SEGMENTS` in include/linux/udp.h before Linux 6.9.
+/// Maximum number of joined packets: `UDP_MAX_SEGMENTS` in include/linux/udp.h before Linux 6.9.
 pub const MAX_PACKETS: usize = 64;
 /// TCP flags that a joined packet may have.
 const ACK: u8 = 0x10;
@@ -21,7 +21,7 @@ const PSH: u8 = 0x08;
 /// A packet for the TUN, or several joined ones.
 #[derive(Clone, Copy, Debug)]
 pub struct Joined<'a> {
-    /// Describes to the kernel how to cut the packet; all zero for a single one.
+    /// Tells the kernel how to segment the packet; all zero for a single one.
     pub header: VnetHeader,
     bytes: &'a [u8],
     parts: &'a [Range<usize>],
@@ -46,7 +46,7 @@ pub struct Joiner {
     offload: Offload,
     bytes: Vec<u8>,
     used: usize,
-    /// The first packet of each group as a whole, then the payloads of the others.
+    /// The entire first packet of each group, then the payloads of the others.
     parts: Vec<Range<usize>>,
     groups: Vec<Group>,
     next: usize,

@@ -1,4 +1,4 @@
-//! Cuts a large packet of the TUN into packets for the network.
+//! Segments a large packet from the TUN into packets for the network.
 //!
 //! Each gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and udp_offload.c.
 
