@@ -4,11 +4,11 @@
 //! reads all packets from the TUN, seals small ones at once, and large ones one or a few at a time. The order within a
 //! flow is kept.
 //!
-//! A TUN cannot make its senders wait, and a TCP stream fills any queue. So a stream whose packets wait for too long is
-//! told to slow down as by a router: by a congestion mark if it supports that, or by the loss of one segment.
+//! A TUN cannot apply backpressure, and a TCP stream fills any queue. So a stream whose packets wait for too long is told to
+//! slow down as a router would: by a congestion mark if it supports that, or by the loss of one segment.
 //!
-//! Linux 7.3 can make the senders of a TUN wait (`IFF_BACKPRESSURE`), but only while the TUN's own queue is full. Gossip
-//! would wait in that queue too, behind thousands of large packets.
+//! Linux 7.3 can apply backpressure to the senders of a TUN (`IFF_BACKPRESSURE`), but only while the TUN's own queue is
+//! full. Gossip would wait in that queue too, behind thousands of large packets.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -22,12 +22,12 @@ const MAX_WAIT: Duration = Duration::from_millis(4);
 /// A stream with no more bytes than these in the queue need not slow down. It is one of many, or it was the packet loop that
 /// waited for a CPU.
 const FAIR_SHARE: usize = 192 << 10;
-/// The shortest time between two congestion signals. A stream needs a round trip to slow down, and does so once for all of them.
+/// Minimum time between two congestion signals. A stream needs a round trip to slow down, and does so once for all of them.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(1);
-/// The most bytes of buffers in the queue. A stream doubles its speed in each round trip at its start, and 64 streams may
+/// Maximum bytes of buffers in the queue. In slow start, a stream doubles its speed in each round trip, and 64 streams may
 /// each have more than their share before they slow down.
 const MAX_BYTES: usize = 32 << 20;
-/// The most packets in the queue. Each small packet from the TUN is compared with all of them.
+/// Maximum number of packets in the queue. Each small packet from the TUN is compared with all of them.
 const MAX_PACKETS: usize = 1024;
 
 /// A packet from the TUN.

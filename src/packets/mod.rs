@@ -50,7 +50,7 @@ mod timer;
 #[doc(hidden)]
 pub use {crate::compat::stream, egress_probe as way_out};
 
-/// The most packets to read or datagrams to receive before other work.
+/// Maximum number of packets to read or datagrams to receive before other work.
 const BATCH: usize = 64;
 /// Bytes of bulk traffic to the peers after which other work comes first. The last packet may exceed this by 64 KiB.
 const SEAL_BUDGET: usize = 32 << 10;
@@ -58,7 +58,7 @@ const SEAL_BUDGET: usize = 32 << 10;
 const RECEIVE_BUDGET: usize = 192 << 10;
 /// Size of the largest packet with its virtio header. Joined datagrams are not larger.
 const BUFFER: usize = tun::HEADROOM + (1 << 16);
-/// The most unused packet buffers to keep.
+/// Maximum number of unused packet buffers to keep.
 const MAX_SPARE_BUFFERS: usize = 64;
 
 /// The time without an interface after which connections are reset. A restarted container is back by then, and the
@@ -79,7 +79,7 @@ pub enum Notice {
     TunGone,
 }
 
-/// The error after the packet loop has ended.
+/// The error after the packet loop has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ended;
 
@@ -94,7 +94,7 @@ impl std::error::Error for Ended {}
 /// A function that runs in the loop, between two packets.
 type Command = Box<dyn FnOnce(&mut PacketLoop, Instant) + Send>;
 
-/// A running packet loop, which ends when this is dropped.
+/// A running packet loop, which stops when this is dropped.
 #[derive(Debug)]
 pub struct Handle {
     commands: Commands,
@@ -120,7 +120,7 @@ impl Commands {
     }
 
     fn command(&self, command: impl FnOnce(&mut PacketLoop, Instant) + Send + 'static) {
-        // A loop that has ended drops the command, and with it the reply.
+        // A loop that has stopped drops the command, and with it the reply.
         let _ = self.sender.send(Box::new(command));
         let _ = rustix::io::write(&*self.wake, &1u64.to_ne_bytes());
     }
@@ -138,7 +138,7 @@ impl Handle {
         self.commands.run(|packets, now| run(&mut packets.device, now)).await
     }
 
-    /// Returns the present state of the device.
+    /// Returns the current state of the device.
     ///
     /// # Errors
     /// [`Ended`].
@@ -346,7 +346,7 @@ impl PacketLoop {
         }
     }
 
-    /// Makes the device cut and seal a packet.
+    /// Makes the device segment and seal a packet.
     fn seal(&mut self, now: Instant, packet: Packet, must_slow_down: bool) {
         let Packet { offload, headers, buffer } = packet;
         let packet = buffer.get(tun::HEADROOM..).unwrap_or_default();

@@ -29,18 +29,18 @@ const PREFIX_LEN: usize = 2;
 const INITIATION_LEN: u16 = 148;
 /// The length of a report on UDP.
 const REPORT_LEN: usize = 1;
-/// Time for the first datagram.
+/// Timeout for the first datagram.
 const INITIATION_TIMEOUT: Duration = Duration::from_secs(3);
-/// The most initiations before the first response: during a key rotation, peers send one for each key.
+/// Maximum number of initiations before the first response: during a key rotation, peers send one for each key.
 const MAX_INITIATIONS: usize = 2;
-/// Time for each read until the first report, which takes a round trip.
+/// Timeout for each read until the first report, which takes a round trip.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same from then on. Each end reports twice a second, so a silent connection is dead, or another one has replaced it.
 /// Its successor must work before Alertmanager marks the member as failed, after 4 s.
 const READ_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The most datagrams that wait for a connection: the gossip of some seconds.
+/// Maximum number of datagrams queued for a connection: the gossip of some seconds.
 const MAX_QUEUED: usize = 256;
-/// The most connections of one peer. It needs one, and another one while it replaces that.
+/// Maximum number of connections per peer. It needs one, and another one while it replaces that.
 const MAX_PER_PEER: usize = 4;
 
 /// The open connections.
