@@ -1,8 +1,8 @@
-//! Notices that the system clock was set ahead.
+//! Detects that the system clock was set ahead.
 //!
 //! That happens after a boot without a battery for the clock, after a suspend, and after the restart of a virtual machine
-//! from a snapshot with its memory. The sessions of that memory use counters again, and peers refuse initiations with
-//! the old time.
+//! from a snapshot with its memory. The sessions of that memory reuse counters, and peers refuse initiations with the old
+//! time.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -14,8 +14,8 @@ const STEP_THRESHOLD: Duration = Duration::from_secs(1);
 pub(super) struct Clock(Option<(Instant, SystemTime)>);
 
 impl Clock {
-    /// Returns true if the system clock was set ahead. Setting it back and ahead again does not count: handshakes need
-    /// a time that rises.
+    /// Returns true if the system clock was set ahead. Setting it back and ahead again does not count: handshakes need an
+    /// increasing timestamp.
     pub(super) fn was_set_ahead(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (at, latest) = *self.0.get_or_insert((now, wall));
         let expected = latest + now.saturating_duration_since(at);

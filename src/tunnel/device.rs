@@ -396,7 +396,7 @@ impl Device {
     /// Compares the system clock with the time that has passed. Call this before packets are sealed.
     ///
     /// If the clock was set ahead, every session ends, and gossip waits for a new one: a virtual machine may have resumed
-    /// from a memory snapshot, whose counters are used up. Handshakes have the new time.
+    /// from a memory snapshot, whose counters are used up. Handshakes carry the new time.
     pub fn handle_clock(&mut self, now: Instant, wall: SystemTime) {
         if self.clock.was_set_ahead(now, wall) {
             debug!("the system clock was set ahead: starting new sessions");

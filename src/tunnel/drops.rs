@@ -37,8 +37,8 @@ drop_reasons! {
     StagedOverflow = "staged_overflow",
     /// From the TUN: waited for a session that was not established in time.
     StagedExpired = "staged_expired",
-    /// From the TUN: the machine is too busy to encrypt all. A segment was dropped so that its TCP connection slows down, or a
-    /// large packet (up to 64 KiB) because too many waited.
+    /// From the TUN: the machine is too busy to encrypt everything. A segment was dropped so that its TCP connection slows
+    /// down, or a large packet (up to 64 KiB) because too many waited.
     Backlog = "backlog",
     /// To the underlay: the kernel refused the datagram (no route, too large, buffer full).
     SendFailed = "send_failed",
@@ -67,8 +67,8 @@ drop_reasons! {
     Replayed = "replayed",
     /// From a peer: the decrypted bytes are not an IP packet.
     MalformedInner = "malformed_inner",
-    /// From a peer: a congested router has marked the datagram, but the packet in it does not support ECN. It was
-    /// delivered without the mark; this is no loss.
+    /// From a peer: a congested router has marked the datagram, but the packet in it does not support ECN. It was delivered
+    /// without the mark; this is not a loss.
     CongestionMarked = "congestion_marked",
     /// From a peer: the source of the packet is not in the peer's allowed IPs.
     DisallowedSource = "disallowed_source",

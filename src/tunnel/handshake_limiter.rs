@@ -1,9 +1,9 @@
 //! Decides when a handshake message needs a cookie: "under load" in section 5.3 of the paper.
 //!
-//! Answering a handshake takes some 100 µs for Curve25519, checking its mac1 a microsecond. So there is a limit
-//! for each source (an IPv4 address or an IPv6 /64) and one for all together. A source that floods exceeds its
-//! own limit, and only that source needs cookies. A flood from forged sources exceeds the common limit; then
-//! every source needs a cookie, which only a real address receives.
+//! Responding to a handshake takes some 100 µs for Curve25519, checking its mac1 a microsecond. So there is a limit for each
+//! source (an IPv4 address or an IPv6 /64) and one for all together. A source that floods exceeds its own limit, and only
+//! that source needs cookies. A flood from forged sources exceeds the common limit; then every source needs a cookie, which
+//! only a real address receives.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
@@ -47,9 +47,9 @@ impl TokenBucket {
 /// How to treat a handshake message with a valid mac1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Answer it.
+    /// Respond.
     Pass,
-    /// Answer it if it has a valid cookie and [`HandshakeLimiter::check_proven`] agrees; otherwise send a cookie reply.
+    /// Respond if it has a valid cookie and [`HandshakeLimiter::check_proven`] agrees; otherwise send a cookie reply.
     AskForCookie,
 }
 

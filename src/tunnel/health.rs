@@ -43,7 +43,7 @@ troubles! {
     Silent = "silent",
     /// This machine has no route to any address of the peer.
     NoRoute = "no_route",
-    /// The peer is heard, but does not receive our datagrams: it requests a session that exists already.
+    /// The peer's datagrams arrive, but it does not receive our datagrams: it requests a session that exists already.
     Deaf = "deaf",
     /// The preshared keys differ.
     PresharedKey = "preshared_key",
@@ -55,7 +55,7 @@ troubles! {
     ClockSetBack(u64) = "clock_set_back",
     /// Another machine at this address has the peer's key.
     KeyInUseAt(SocketAddr) = "key_in_use_at",
-    /// Another machine has our key: the peer answers to sessions that we do not have.
+    /// Another machine has our key: the peer responds in sessions that we do not have.
     OurKeyInUse = "our_key_in_use",
     /// The peer sends packets from this overlay address, which is not in its `allowed_ips`.
     DisallowedSource(IpAddr) = "disallowed_source",

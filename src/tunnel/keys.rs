@@ -1,8 +1,8 @@
 //! WireGuard keys, and their two text forms.
 //!
-//! Files and people use base64, the control socket lower-case hexadecimal. Secret keys print as `(hidden)`,
-//! compare in constant time, and lie in locked memory that is wiped with the last clone. Decoding does not
-//! branch on the bytes of a key.
+//! Files and people use base64, the control socket lower-case hexadecimal. Secret keys print as `(hidden)`, compare in
+//! constant time, and are kept in locked memory that is wiped with the last clone. Decoding does not branch on the bytes of
+//! a key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -69,7 +69,7 @@ macro_rules! secret_key {
         pub struct $name(Arc<Locked<[u8; KEY_LEN]>>);
 
         impl $name {
-            /// Makes a key of 32 bytes.
+            /// Creates a key from 32 bytes.
             pub fn from_bytes(mut bytes: [u8; KEY_LEN]) -> Self {
                 let mut locked = Locked::new([0; KEY_LEN]);
                 locked.copy_from_slice(&bytes);
@@ -130,7 +130,7 @@ secret_key!(PrivateKey, "A machine's own Curve25519 private key.");
 secret_key!(PresharedKey, "A symmetric key that two peers share in addition to their key pairs.");
 
 impl PrivateKey {
-    /// Makes a private key of 32 random bytes, clamped for Curve25519 like `wg genkey` does.
+    /// Creates a private key from 32 random bytes, clamped for Curve25519 like `wg genkey` does.
     pub fn from_random(mut bytes: [u8; KEY_LEN]) -> Self {
         let [first, .., last] = &mut bytes;
         *first &= 248;
@@ -161,7 +161,7 @@ impl PrivateKey {
 pub struct PublicKey([u8; KEY_LEN]);
 
 impl PublicKey {
-    /// Makes a key of 32 bytes.
+    /// Creates a key from 32 bytes.
     pub fn from_bytes(bytes: [u8; KEY_LEN]) -> Self {
         Self(bytes)
     }

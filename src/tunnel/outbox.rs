@@ -8,9 +8,9 @@ use super::PeerId;
 use crate::net::datagram::{Endpoint, Transmit};
 use crate::net::ip::Ecn;
 
-/// The most datagrams in one system call (`UDP_MAX_SEGMENTS` in include/linux/udp.h).
+/// Maximum number of datagrams in one system call (`UDP_MAX_SEGMENTS` in include/linux/udp.h).
 const MAX_SEGMENTS: usize = 64;
-/// The most bytes in one system call: the largest payload of an IPv4 datagram.
+/// Maximum number of bytes in one system call: the largest payload of an IPv4 datagram.
 const MAX_BYTES: usize = 65_507;
 
 /// The destination of a datagram, and the ECN bits of its IP header.

@@ -8,8 +8,8 @@
 //! - The buffer of that call is too small for an initiation, so `Tunn` cannot start a handshake.
 //! - [`Sessions`] measures the ages of sessions itself, and neither uses nor accepts one that is older than 180 s.
 //!
-//! `Tunn` does not wipe its keys. Its memory is wiped as a whole when it is dropped; until then, the keys of an
-//! expired session stay there until new ones overwrite them.
+//! `Tunn` does not wipe its keys. Its memory is wiped completely when it is dropped; until then, the keys of an expired
+//! session stay there until new ones overwrite them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -122,10 +122,10 @@ pub(super) struct Sessions {
     /// The sender index of our newest initiation while `Tunn` waits for its response. After 90 s of waiting, `Tunn`
     /// wipes everything, including sessions.
     awaited: Option<u32>,
-    /// The two handshakes for which `Tunn` accepts a response, the newest first. Each handshake message that it makes
-    /// displaces the older one, also if the peer has begun.
+    /// The two handshakes for which `Tunn` accepts a response, the newest first. Each handshake message that it creates
+    /// displaces the older one, even if the peer is the initiator.
     initiations: [Option<Initiation>; 2],
-    /// The last index that `Tunn` has used. It counts them up.
+    /// The last index that `Tunn` has used. It increments them.
     last_index: u32,
     /// Datagrams that were refused since the last good one.
     refused: Refused,
@@ -135,7 +135,7 @@ struct Initiation {
     index: u32,
     at: Instant,
     bytes: [u8; INITIATION_LEN],
-    /// True if it was sent again.
+    /// True if it was retransmitted.
     is_repeated: bool,
 }
 
@@ -170,8 +170,8 @@ impl Sessions {
 
     /// Makes a new session refuse the initiations that the last one has seen. `newest` is the last one of them.
     pub(super) fn refuse_older_than(&mut self, newest: &[u8]) {
-        // `Tunn` keeps only the time of the initiation. The response is not sent, so the peer never uses its session.
-        // `Tunn` answers nothing if our key has changed.
+        // `Tunn` keeps only the time of the initiation. The response is not sent, so the peer never uses its session. `Tunn`
+        // does not respond if our key has changed.
         let mut response = [0; INITIATION_LEN];
         if let TunnResult::WriteToNetwork(response) =
             self.tunn.decapsulate(None, newest, &mut response)
@@ -239,7 +239,7 @@ impl Sessions {
         Some(INITIATION_LEN)
     }
 
-    /// Answers a handshake initiation by a response in `out`. The new session seals once the initiator has used it.
+    /// Writes the response to a handshake initiation to `out`. The new session seals once the initiator has used it.
     pub(super) fn respond(
         &mut self,
         now: Instant,
@@ -395,8 +395,8 @@ impl Sessions {
         self.awaited.is_some() || self.established.iter().any(Option::is_some)
     }
 
-    /// Makes `Tunn` read the clock. Its schedule may write a keepalive to the buffer, which is ignored (`Tunn`
-    /// panics without space for it). The buffer is too small for an initiation, so `Tunn` makes none.
+    /// Makes `Tunn` read the clock. Its schedule may write a keepalive to the buffer, which is ignored (`Tunn` panics
+    /// without space for it). The buffer is too small for an initiation, so `Tunn` creates none.
     fn update_time(&mut self, now: Instant) {
         let mut keepalive = [0; DATA_OVERHEAD];
         let result = self.tunn.update_timers(&mut keepalive);
@@ -434,7 +434,7 @@ impl Sessions {
         }
     }
 
-    /// Follows `Tunn`, which has made a handshake message: our initiation, or none that can be answered.
+    /// Follows `Tunn`, which has created a handshake message: our initiation, or none that can be answered.
     fn displace(&mut self, newest: Option<Initiation>) {
         let [last, _] = std::mem::take(&mut self.initiations);
         self.initiations = [newest, last];

@@ -48,7 +48,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Tolerance for initiations that arrive just after a new session, because both peers sent one, or a little early,
 /// because the initiator counts the age of a session from its own initiation.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
-/// The least age of a session that is replaced because the peer uses its counters again.
+/// Minimum age of a session that is replaced because the peer reuses its counters.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
 /// Data is acknowledged within this time, if necessary by a keepalive (section 6.5).
@@ -143,9 +143,9 @@ pub(super) struct Timers {
     /// Handshake responses of the peer since its last transport data.
     only_responses: u32,
     last_handshake: Option<Instant>,
-    /// Initiations sent in the present handshake.
+    /// Initiations sent in the current handshake.
     attempts: u32,
-    /// The time at which the present handshake is given up.
+    /// The time at which the current handshake is given up.
     wanted_until: Option<Instant>,
     unanswered_initiations: u32,
     /// The time of the first of them.
@@ -180,7 +180,7 @@ impl Timers {
 
     // Events. Each one sets or clears timers.
 
-    /// Handles another interval of persistent keepalives, in seconds; 0 turns them off. The first one is sent at once.
+    /// Handles a new interval of persistent keepalives, in seconds; 0 turns them off. The first one is sent at once.
     pub(super) fn keepalive_changed(&mut self, now: Instant, seconds: u16) {
         match std::mem::replace(&mut self.persistent_keepalive, seconds) {
             _ if seconds == 0 => self.clear(Timer::PersistentKeepalive),
@@ -206,7 +206,7 @@ impl Timers {
         }
     }
 
-    /// Handles that the kernel chooses the local address again. The next keepalives tell the peer.
+    /// Handles a reset of the source address, which the kernel chooses again. The next keepalives tell the peer.
     pub(super) fn source_changed(&mut self, now: Instant) {
         self.source_changes_until = Some(now + SOURCE_CHANGE);
     }
@@ -261,7 +261,7 @@ impl Timers {
         }
     }
 
-    /// Handles that no packet needs the handshake any more.
+    /// Handles the end of a handshake that no packet needs any more.
     pub(super) fn gave_up(&mut self, now: Instant) {
         self.set_once(Timer::Expire, now);
     }
@@ -312,7 +312,7 @@ impl Timers {
         was_down
     }
 
-    /// Handles that old keys were wiped, but not all.
+    /// Handles a wipe of old keys after which some remain.
     pub(super) fn keys_left(&mut self, now: Instant) {
         self.set(Timer::Expire, now + WIPE_AFTER);
     }
@@ -335,7 +335,7 @@ impl Timers {
     /// Handles any authenticated message of the peer.
     pub(super) fn received(&mut self, now: Instant) {
         if self.has_gossip {
-            // Keep the time of the next keepalive: the peer must hear us, too.
+            // Keep the time of the next keepalive: the peer must receive from us, too.
             let silence = if self.is_passive() { PASSIVE_SILENCE_TIMEOUT } else { SILENCE_TIMEOUT };
             self.set(Timer::Unanswered, now + silence);
         } else {
@@ -366,7 +366,7 @@ impl Timers {
         self.set_once(Timer::Ack, now + delay);
     }
 
-    /// Handles that datagrams of the peer are missing, or that the last one of them has arrived.
+    /// Handles a gap in the peer's counters, or the arrival of the last missing datagram.
     pub(super) fn missing_changed(&mut self, now: Instant, is_missing: bool) {
         match is_missing {
             true => self.set_once(Timer::Missing, now + REORDER_WINDOW),
@@ -414,7 +414,7 @@ impl Timers {
         self.last_handshake
     }
 
-    /// Returns the number of initiations in the present handshake.
+    /// Returns the number of initiations in the current handshake.
     pub(super) fn attempts(&self) -> u32 {
         self.attempts
     }
@@ -424,7 +424,7 @@ impl Timers {
         self.unanswered_initiations
     }
 
-    /// Returns true if a packet still needs the present handshake.
+    /// Returns true if a packet still needs the current handshake.
     pub(super) fn is_handshake_wanted(&self, now: Instant) -> bool {
         self.wanted_until.is_some_and(|until| now < until)
     }
@@ -446,7 +446,7 @@ impl Timers {
 
     /// Returns true if the responses of the peer take long, or if that may be the reason why none has arrived.
     ///
-    /// Its initiations are then sent again, so that there is time for the response. The peer answers each one only once:
+    /// Its initiations are then retransmitted, so that there is time for the response. The peer answers each one only once:
     /// after a lost response, this takes [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
     pub(super) fn is_slow(&self, now: Instant) -> bool {
         let is_unanswered = self.unanswered_initiations > 0;
@@ -458,7 +458,7 @@ impl Timers {
         now < last + INITIATION_SPACING
     }
 
-    /// Returns true if a peer that had the session and heard us would not start a handshake yet.
+    /// Returns true if a peer that had the session and received our datagrams would not start a handshake yet.
     pub(super) fn is_handshake_early(&self, now: Instant) -> bool {
         let age = self.last_handshake.map(|at| now.saturating_duration_since(at));
         age.is_some_and(|age| age > IN_FLIGHT && age < REKEY_AFTER_TIME - IN_FLIGHT)

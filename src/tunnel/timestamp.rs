@@ -16,7 +16,7 @@ const IDENTIFIER: &[u8] = b"WireGuard v1 zx2c4 Jason@zx2c4.com";
 /// The first second of 1970, as TAI64 counts it. Leap seconds do not matter for a difference.
 const EPOCH: u64 = 1 << 62;
 
-/// Returns the time at which an initiation was made, since 1970 (section 5.4.2 of the paper).
+/// Returns the time at which an initiation was created, since 1970 (section 5.4.2 of the paper).
 pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -> Option<Duration> {
     let ephemeral: [u8; 32] = initiation.get(8..40)?.try_into().ok()?;
     let (key, timestamp) = (initiation.get(40..88)?, initiation.get(88..116)?);

@@ -1,6 +1,6 @@
 //! The ingress probe: tests whether a connection from the tunnel reaches the local gossip port.
 //!
-//! The device writes a SYN to the TUN in the name of a peer. Any host responds to that, so three consecutive probes without a
+//! The device writes a SYN to the TUN on behalf of a peer. Any host responds to that, so three consecutive probes without a
 //! response indicate a firewall. The response never leaves the host, and Alertmanager never sees the connection.
 
 use std::net::{IpAddr, SocketAddr};
@@ -80,7 +80,7 @@ impl Round {
     }
 }
 
-/// The probes in the name of one peer.
+/// The probes on behalf of one peer.
 #[derive(Debug, Default)]
 pub(super) struct IngressProbe {
     /// The overlay addresses of the peer and of this host, if both have an Alertmanager.

@@ -18,7 +18,7 @@ use crate::net::ip::Headers;
 
 /// How long a request is remembered. Until then, a peer cannot have another one forwarded to the same host.
 const REQUEST_TTL: Duration = Duration::from_secs(1);
-/// The most requests of one peer in that time.
+/// Maximum number of requests per peer in that time.
 const MAX_REQUESTS: usize = 16;
 
 /// The parts of the device that queries use.
