@@ -96,9 +96,9 @@ fn get(address: SocketAddr, path: &str) -> io::Result<Response> {
     let response = http::get(TimedStream::tcp(address, API_TIMEOUT)?, &address.to_string(), path)?;
     let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
     match response.status {
-        401 => denied("wants a password"),
+        401 => denied("requires a password"),
         400 if String::from_utf8_lossy(&response.body).contains("to an HTTPS server") => {
-            denied("speaks TLS")
+            denied("requires TLS")
         }
         _ => Ok(response),
     }
@@ -118,11 +118,11 @@ mod tests {
         for (reply, expected) in [
             (
                 "HTTP/1.0 401 Unauthorized\r\nWww-Authenticate: Basic\r\n\r\nUnauthorized\n",
-                "wants a password",
+                "requires a password",
             ),
             (
                 "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n",
-                "speaks TLS",
+                "requires TLS",
             ),
         ] {
             let page = TcpListener::bind("127.0.0.1:0").unwrap();

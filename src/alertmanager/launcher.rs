@@ -139,7 +139,7 @@ impl Launcher {
             command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(&self.program);
         }
         let news = format!(
-            "Alertmanager runs alone, with its gossip port closed, until the overlay is there ({reason})"
+            "Alertmanager runs alone, with its gossip port closed, until the overlay is up ({reason})"
         );
         self.prepare(&mut command, "alone", None, &news);
         end_with_starter(signals.unblock_in(&mut command)).spawn()
@@ -159,7 +159,7 @@ impl Launcher {
                 (Some(status), _) => signals::exit_like(status),
                 (None, Some(since)) if since.elapsed() > STOP_TIMEOUT => child.kill()?,
                 (None, None) if !is_stopping && self.check_live().is_ok() => {
-                    log("the overlay is there: restarting Alertmanager");
+                    log("the overlay is up: restarting Alertmanager");
                     kill_process(pid, Signal::TERM)?;
                     restarting_since = Some(Instant::now());
                 }

@@ -24,7 +24,7 @@ pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
     let users = match strict {
         Strict::Namespace if !is_elsewhere(config) && super::systemd::is_booted() => {
             return vec![format!(
-                "strict = true blocks port {port} outside the tunnel for every program on this machine; name \
+                "strict = true blocks port {port} outside the tunnel for every process on this machine; name \
                  Alertmanager's user instead"
             )];
         }

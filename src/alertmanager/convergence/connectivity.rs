@@ -26,7 +26,7 @@ pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
         let former = neighbours.filter(|(a, b)| a.0 == b.0).map(|((it, _), _)| label(*it));
         for (others, what) in [
             (missing.collect::<BTreeSet<_>>(), "does not list"),
-            (former.collect(), "still lists the former one of"),
+            (former.collect(), "still lists the previous instance of"),
         ] {
             if !others.is_empty() {
                 let others = Vec::from_iter(others).join(" and ");
@@ -86,7 +86,7 @@ mod tests {
         assert_eq!(differences([&[2], &[3]]), ["machine1's Alertmanager does not list machine2"]);
         assert_eq!(
             differences([&[2, 3], &[3]]),
-            ["machine1's Alertmanager still lists the former one of machine2"]
+            ["machine1's Alertmanager still lists the previous instance of machine2"]
         );
         assert_eq!(differences([&[3], &[3]]), [""; 0]);
     }

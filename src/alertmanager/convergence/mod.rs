@@ -181,7 +181,7 @@ impl Convergence {
     fn label(&self, program: Option<&Program>, interface: &str) -> Result<Option<String>, String> {
         let flag = |name| program.map(|it| it.flag(name).unwrap_or_default());
         if flag("--cluster.tls-config").is_some_and(|file| !file.is_empty()) {
-            let text = "Alertmanager has --cluster.tls-config, so that only members with a certificate can ask it";
+            let text = "Alertmanager has --cluster.tls-config, so only members with a certificate can query it";
             return Err(text.to_owned());
         }
         Ok(self
