@@ -149,7 +149,8 @@ impl<'a> LocalAlertmanager<'a> {
         checks.extend(strict.filter(|it| !has_strays || it.is_failure()));
         // The failure for an open port already names the vulnerability.
         if !is_exposed {
-            let note = vulnerable.map(|_| ": only peers can use CVE-2026-14362, which 0.34 fixes");
+            let note =
+                vulnerable.map(|_| ": only peers can exploit CVE-2026-14362, which 0.34 fixes");
             let version = &api.version.version;
             checks.push(Check::passed(format!("version {version}{}", note.unwrap_or_default())));
         }
@@ -179,12 +180,12 @@ impl<'a> LocalAlertmanager<'a> {
                 peer: peer.name.as_deref().unwrap_or("a peer"),
                 detail: &format!("{program} listens on {ip}"),
             };
-            let fix = format!("{}. Else {}", Cause::PeerAddress.fix(context), attach_fix());
+            let fix = format!("{}. Otherwise, {}", Cause::PeerAddress.fix(context), attach_fix());
             return Check::failed(Cause::PeerAddress, context).with_fix(fix);
         }
         let port = other.address.port();
         let mut detail = format!(
-            "{program} listens on {}, so that others than peers can join the cluster",
+            "{program} listens on {}, so hosts other than peers can join the cluster",
             other.address
         );
         if let Some(version) = vulnerable.filter(|_| port == own.port()) {

@@ -41,7 +41,7 @@ pub(super) fn underlay_fix(port: u16) -> String {
         Manager::Ufw => format!("ufw allow out {port}/udp"),
         Manager::Firewalld | Manager::Nftables => format!("udp dport {port} accept"),
     };
-    format!("let it pass, for example with `{rule}`")
+    format!("allow it, for example with `{rule}`")
 }
 
 /// The program that manages the firewall of this machine.

@@ -230,9 +230,9 @@ impl Prober<'_> {
         let advice = match &ports[..] {
             [] if endpoint.is_some() || has_endpoint => "let UDP pass in between".to_owned(),
             [] => "give one of the two an endpoint for UDP".to_owned(),
-            ports => format!("open {}, also in the firewalls between", ports.join(" and ")),
+            ports => format!("open {}, also in the firewalls on the path", ports.join(" and ")),
         };
-        format!("for less delay, {advice}")
+        format!("for lower latency, {advice}")
     }
 
     /// Connects to the gossip port of a peer through the tunnel.

@@ -58,7 +58,7 @@ pub(super) fn failure(facts: &Facts, status: &Status, address: SocketAddr) -> Ch
         Strict::Off => {
             ("members that list it send it silences in plaintext", ". Then set strict in [filter]")
         }
-        _ => ("strict blocks gossip with it, so alerts can be notified twice", ""),
+        _ => ("strict blocks gossip with it, which can cause duplicate notifications", ""),
     };
     let detail =
         format!("member {address}{} is outside the overlay: {effect}", machine.unwrap_or_default());

@@ -63,7 +63,8 @@ fn cluster_lives_where_only_tcp_passes() {
     assert!(text.contains("transport   TCP, because no UDP passes\n"), "{text}");
 
     let text = tunnels[0].said("doctor");
-    let fix = "open UDP port 51820 there and UDP port 51820 here, also in the firewalls between";
+    let fix =
+        "open UDP port 51820 there and UDP port 51820 here, also in the firewalls on the path";
     assert!(text.contains(fix), "{text}");
 
     let large = "in clear ".repeat(40_000 / 9);
