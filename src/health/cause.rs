@@ -159,7 +159,7 @@ causes! {
     }
     NoNftables = "no_nftables", Process, "No nf_tables", Same {
         message: "the kernel refuses nf_tables, which keeps gossip from leaving unencrypted: {detail}",
-        fix: "run `modprobe nf_tables`, for a container on its host. It takes Linux 4.20 or later with \
+        fix: "run `modprobe nf_tables` (for a container, on its host). This needs Linux 4.20 or later with \
             CONFIG_NF_TABLES_INET",
     }
 
@@ -227,7 +227,7 @@ causes! {
     }
     ClockSetBack = "clock_set_back", Identified, "Clock", Same {
         message: "the clock of {machine} was set back" + " by {detail}",
-        fix: "correct the clock of {machine}. If it is right now, run `hushwire reload` on the other machines, which \
+        fix: "correct the clock of {machine}. Once it is correct, run `hushwire reload` on the other machines, which \
             then accept its handshakes",
     }
 
@@ -246,7 +246,7 @@ causes! {
     }
     Misrouted = "misrouted", Identified, "Overlay address", Same {
         message: "{machine} routes the overlay address of {peer} outside the tunnel" + ": {detail}",
-        fix: "`ip rule` and `ip route get` on {machine} show the route that takes it",
+        fix: "`ip rule` and `ip route get` on {machine} show the matching route",
     }
 
     // The underlay.
@@ -269,7 +269,7 @@ causes! {
     }
     NoRoute = "no_route", Identified, "No route", Same {
         message: "{machine} has no route to {peer}",
-        fix: "connect {machine} to its network, or add the route; `ip route` there shows those that it has",
+        fix: "connect {machine} to its network, or add the route; `ip route` there lists its routes",
     }
     NoEndpoint = "no_endpoint", Identified, "Behind NAT", Same {
         message: "neither machine has an endpoint, so {machine} and {peer} cannot connect",
@@ -311,7 +311,7 @@ causes! {
     }
     TcpSilent = "tcp_silent", Silence, "No answer", Services {
         message: "TCP {detail}, which could replace UDP, does not answer",
-        fix: "open this port on {machine}, and in the firewalls before it",
+        fix: "open this port on {machine}, and in the firewalls in front of it",
     }
     NoTcpFallback = "no_tcp_fallback", Located, "TCP fallback", Services {
         message: "the TCP fallback has no connection" + ": {detail}",
@@ -328,11 +328,11 @@ causes! {
 
     // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.
     IngressFirewall = "firewall_in", Located, "Host firewall", Same {
-        message: "a firewall on {machine} drops what comes out of the tunnel",
+        message: "a firewall on {machine} drops inbound packets from the tunnel",
         fix: "allow the overlay interface on {machine}",
     }
     EgressFirewall = "firewall_out", Located, "Host firewall", Same {
-        message: "a firewall on {machine} drops what goes into the tunnel",
+        message: "a firewall on {machine} drops outbound packets to the tunnel",
         fix: "allow the overlay interface on {machine}",
     }
     ConnectionsUnanswered = "connections_unanswered", Symptom, "Host firewall", Same {
@@ -341,7 +341,7 @@ causes! {
     }
     UnderlayFirewall = "underlay_firewall", Located, "One direction", Services {
         message: "a firewall on {peer} drops UDP to {detail}",
-        fix: "let it pass",
+        fix: "allow it",
     }
     NoReply = "no_reply", Symptom, "No reply in the tunnel", Services {
         message: "the tunnel is up, but {machine} answers nothing that is sent through it",
@@ -418,7 +418,7 @@ causes! {
     }
     MissingMember = "missing_member", Symptom, "Missing member", Same {
         message: "its cluster lacks {peer}" + ": {detail}",
-        fix: "Alertmanager retries every 10 s. If this lasts, the logs of both have the reason",
+        fix: "Alertmanager retries every 10 s. If this persists, the logs of both have the reason",
     }
     NotAPeer = "not_a_peer", Identified, "Missing member", Launcher {
         message: "its cluster lacks {peer}, and it has no --cluster.peer={detail}",

@@ -306,16 +306,16 @@ mod tests {
                         say(it, 2, other, Trouble::FirewallIn);
                     }
                 },
-                "a firewall on machine2 drops what comes out of the tunnel",
+                "a firewall on machine2 drops inbound packets from the tunnel",
             ),
             (
                 // Its program has not connected yet.
                 |it| it.machines[1].report.as_mut().unwrap().gossip_port = GossipPort::Dropped,
-                "a firewall on machine2 drops what comes out of the tunnel",
+                "a firewall on machine2 drops inbound packets from the tunnel",
             ),
             (
                 |it| say(it, 2, 1, Trouble::FirewallOut),
-                "a firewall on machine2 drops what goes into the tunnel",
+                "a firewall on machine2 drops outbound packets to the tunnel",
             ),
             (
                 |it| {

@@ -92,14 +92,14 @@ faults! {
     firewall_drops_what_leaves_the_tunnel: Fault {
         needs_alertmanager: true,
         inject: |site| site.filter(2, "input", "iifname hush0 tcp dport 9094 drop"),
-        cause: "a firewall on machine2 drops what comes out of the tunnel",
+        cause: "a firewall on machine2 drops inbound packets from the tunnel",
         fix: "iifname \"hush0\" accept",
         ..FAULT
     },
     firewall_drops_what_enters_the_tunnel: Fault {
         needs_alertmanager: true,
         inject: |site| site.filter(2, "output", "oifname hush0 udp dport 9094 drop"),
-        cause: "a firewall on machine2 drops what goes into the tunnel",
+        cause: "a firewall on machine2 drops outbound packets to the tunnel",
         fix: "oifname \"hush0\" accept",
         ..FAULT
     },
