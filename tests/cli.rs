@@ -139,8 +139,8 @@ fn invalid_interface_name_is_reported_as_an_argument() {
 
 /// The text that `init` prints above the `[[peer]]` block.
 const FILTER: &str = "\
-# Once for all machines: what they may reach on each other, and the network of
-# their overlay addresses. Nothing for it leaves in clear.
+# Shared by all machines: the traffic allowed between them, and the overlay
+# subnet. Traffic to this subnet is never sent unencrypted.
 [filter]
 allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]
 network = [\"10.99.0.0/24\", \"fd99::/64\"]

@@ -67,7 +67,7 @@ pub(crate) enum AddedCommand {
     ///
     /// Alertmanager always starts. If its overlay address is unknown or cannot be
     /// bound, it runs alone with the gossip port closed, and is restarted once when
-    /// the overlay is there.
+    /// the overlay is up.
     #[command(
         verbatim_doc_comment,
         after_long_help = "\
@@ -77,7 +77,7 @@ Example:
 Exit codes:
   0  with --dry-run; otherwise, the exit status is Alertmanager's
   1  the command cannot be executed
-  2  wrong arguments"
+  2  invalid arguments"
     )]
     Exec(Exec),
 
@@ -115,7 +115,7 @@ Exit codes:
     )]
     Detach(Detach),
 
-    /// Make the keys and peer blocks of a Kubernetes site
+    /// Generate the keys and peer blocks of a Kubernetes site
     ///
     /// Writes a private key for each replica to the directory NAME, which becomes the
     /// Secret "hushwire". Prints the public peer blocks, for the Helm chart at all
@@ -134,7 +134,7 @@ Exit codes:
     )]
     InitSite(InitSite),
 
-    /// Make a decision for the package's scripts
+    /// Run a step of the package's maintainer scripts
     #[command(hide = true, subcommand)]
     MaintainerScript(Script),
 
@@ -244,7 +244,7 @@ pub(crate) struct InitSite {
     /// Add no TCP fallback, for a load balancer that cannot mix UDP and TCP
     #[arg(long)]
     pub(crate) udp_only: bool,
-    /// Start a key rotation: make new keys, and rename the present ones to *.old
+    /// Start a key rotation: generate new keys, and rename the current ones to *.old
     ///
     /// The blocks list both public keys until you delete those files.
     #[arg(long)]
@@ -303,7 +303,7 @@ pub(crate) struct UpOptions {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct InitOptions {
-    /// Block gossip outside the tunnel for this user, who runs Alertmanager; leave it out
+    /// Block gossip outside the tunnel for this user, who runs Alertmanager; omit it
     /// until an existing cluster has migrated
     #[arg(long, value_name = "USER", value_parser = crate::config::strict::user)]
     #[arg(conflicts_with = "block_only")]

@@ -12,7 +12,7 @@ const FOREIGN_COMMANDS: [(&[&str], &str); 8] = [
     (&["start", "run"], "did you mean 'up'?"),
     (&["show", "list", "ps"], "did you mean 'status'?"),
     (&["config"], "did you mean 'check'?"),
-    (&["stop", "down", "quit"], "SIGTERM ends a running hushwire"),
+    (&["stop", "down", "quit"], "SIGTERM stops a running hushwire"),
     (&["restart"], "'reload' reads the configuration again"),
     (&["remove"], "'ip link delete' removes an interface"),
     (&["uninstall"], "remove hushwire the way it was installed"),

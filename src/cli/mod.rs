@@ -36,9 +36,9 @@ pub const DEFAULT_CONFIG: &str = "/etc/hushwire/hushwire.toml";
 pub struct Arguments {
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// Instead of a command: make this interface, for `wg` and `wg-quick`
+    /// Instead of a command: create this interface, for `wg` and `wg-quick`
     ///
-    /// Makes a bare device, as `wireguard-go NAME` does. Use `wg` to set its key and
+    /// Creates a bare device, as `wireguard-go NAME` does. Use `wg` to set its key and
     /// peers, and `ip` to set its address. It runs in the background until the
     /// interface is deleted.
     #[arg(value_name = "NAME", value_parser = values::interface_name)]
@@ -73,7 +73,7 @@ impl Arguments {
                 format!("'{name}' is a command, and cannot be the name of an interface")
             }
             Some(hint) => format!(
-                "there is no command '{name}'; {hint}\n\n  To make an interface with this name: \
+                "there is no command '{name}'; {hint}\n\n  To create an interface with this name: \
                  hushwire --foreground {name}"
             ),
             None => return Ok(self),
@@ -93,14 +93,14 @@ Start here, on each machine:
   hushwire up
   hushwire exec -- alertmanager --config.file=...
 
-Or make a bare interface and configure it with the tools of WireGuard:
+Or create a bare interface and configure it with the WireGuard tools:
   hushwire wg0
   WG_QUICK_USERSPACE_IMPLEMENTATION=hushwire wg-quick up ./wg0.conf
 
 Exit codes:
   0  done
   1  failed; the reason is on standard error
-  2  wrong arguments, or a configuration with errors; nothing was done
+  2  invalid arguments or configuration; nothing was done
 
 `hushwire COMMAND --help` shows the options of a command and an example.";
 
@@ -109,11 +109,11 @@ Exit codes:
 pub enum Command {
     /// Run the tunnel, in the foreground
     ///
-    /// Makes the overlay interface, listens on the UDP port, and keeps sessions with
-    /// all peers until SIGTERM or SIGINT. Needs root, or CAP_NET_ADMIN and
-    /// /dev/net/tun. `hushwire reload` or SIGHUP reads the configuration again; a file
-    /// with errors changes nothing. A start with a faulty file uses the last
-    /// configuration that worked. The log goes to standard error.
+    /// Creates the overlay interface, listens on the UDP port, and maintains sessions
+    /// with all peers until SIGTERM or SIGINT. Needs root, or CAP_NET_ADMIN and
+    /// /dev/net/tun. `hushwire reload` or SIGHUP reloads the configuration; an invalid
+    /// file changes nothing. A start with an invalid file falls back to the last good
+    /// configuration. Logs to standard error.
     #[command(
         verbatim_doc_comment,
         after_long_help = "\
@@ -121,14 +121,14 @@ Example:
   hushwire up --config ./hushwire.toml --log-level debug
 
 Exit codes:
-  0  ended by a signal
-  1  the tunnel could not be made or kept
+  0  stopped by a signal
+  1  the tunnel could not be set up or maintained
   2  the configuration has errors; nothing was touched"
     )]
     #[command(args = additions::options::<additions::UpOptions>())]
     Up(Up),
 
-    /// Run the tunnel as a network driver of Docker
+    /// Run the tunnel as a Docker network driver
     ///
     /// Does the same as `up` with `plugin = true` in `[docker]`. A container on a
     /// hushwire network gets the overlay address of this machine. The interface is up
@@ -145,8 +145,8 @@ Example:
     $(hushwire alertmanager-flags) --config.file=...
 
 Exit codes:
-  0  ended by a signal
-  1  the tunnel could not be made or kept
+  0  stopped by a signal
+  1  the tunnel could not be set up or maintained
   2  the configuration has errors; nothing was touched"
     )]
     DockerPlugin(Up),
@@ -155,19 +155,19 @@ Exit codes:
     #[command(hide = true)]
     Worker(Up),
 
-    /// Print the addresses of a name, which `up` and `doctor` start for each name
+    /// Resolve a host name; `up` and `doctor` run this for each DNS lookup
     #[command(hide = true, name = "resolve-endpoint")]
     #[command(args = additions::options::<additions::ResolveOptions>())]
     Resolve(Resolve),
 
-    /// Follow a container, which `up` starts for `netns`
+    /// Follow a container; `up` runs this for `netns`
     #[command(hide = true, name = "follow-container")]
     Container(Container),
 
     /// Install the firewall table that keeps gossip in the overlay
     ///
     /// The table drops packets for overlay addresses that do not go through the
-    /// overlay. `up` installs it, too, and leaves it in place when it ends.
+    /// overlay. `up` installs it, too, and leaves it in place when it exits.
     /// hushwire-firewall.service runs this command at boot, before the network starts.
     /// It needs no key. `nft list ruleset` shows the table.
     #[command(
@@ -179,15 +179,15 @@ Example, when hushwire is no longer used:
 Exit codes:
   0  done
   1  the kernel refused the change, or hushwire still runs and keeps its table
-  2  the configuration has errors, and there is no earlier one that worked"
+  2  the configuration has errors, and there is no last good one"
     )]
     Firewall(Firewall),
 
     /// Validate the configuration; changes nothing
     ///
     /// Prints a summary for this machine, or every error in the file with its line.
-    /// Also finds files that the systemd service cannot read. Needs no root, only the
-    /// right to read the key files.
+    /// Also finds files that the systemd service cannot read. Needs no root, only
+    /// permission to read the key files.
     #[command(
         verbatim_doc_comment,
         after_long_help = "\
@@ -200,7 +200,7 @@ Exit codes:
     )]
     Check(ConfigFile),
 
-    /// Make the running hushwire read its configuration again
+    /// Reload the configuration of the running hushwire
     ///
     /// Checks the configuration, restarts the tunnel with it, and prints the result.
     /// This takes one new handshake with each peer, and no gossip is lost. A systemd
@@ -221,7 +221,7 @@ Exit codes:
 
     /// Show which peers are up, their traffic and dropped packets
     ///
-    /// The last lines are about the whole cluster: who hears whom, and why not.
+    /// The last lines show connectivity across the cluster, and the causes of failures.
     /// Only root and the owner of the running hushwire may use this.
     #[command(
         verbatim_doc_comment,
@@ -257,12 +257,12 @@ Exit codes:
     #[command(args = additions::options::<additions::WaitOptions>())]
     Wait(Wait),
 
-    /// Find the reason why gossip does not pass, and the cure
+    /// Diagnose why gossip fails, and suggest a fix
     ///
     /// Checks this machine, the tunnel to each peer, and the Alertmanager here, and
-    /// asks the other machines what they see. Prints a line for each check, and under
-    /// each failure the cure and the paragraph of the manual that explains it. The
-    /// heading is the machine to correct. Changes nothing, and takes a few seconds.
+    /// queries the other machines for their view. Prints a line for each check, and
+    /// under each failure the fix and the paragraph of the manual that explains it. The
+    /// heading names the machine to fix. Changes nothing, and takes a few seconds.
     /// Some checks need root.
     #[command(
         verbatim_doc_comment,
@@ -273,13 +273,13 @@ Examples:
   hushwire doctor --at 03:12
 
 Exit codes:
-  0  no check has failed; with --at, the network was whole around that time
-  1  a check has failed, or this user may not ask the running hushwire
-  2  --at is not a time of the past"
+  0  no check has failed; with --at, there was no outage around that time
+  1  a check has failed, or this user may not query the running hushwire
+  2  --at is not a time in the past"
     )]
     Doctor(Doctor),
 
-    /// Make this machine's key, and print its `[[peer]]` block
+    /// Generate this machine's key, and print its `[[peer]]` block
     ///
     /// Writes private.key (mode 0600) into the directory of the configuration file.
     /// Prints a `[filter]` section that allows only gossip, and the `[[peer]]` block of
@@ -300,7 +300,7 @@ Examples, for the first machine and for all others:
 Exit codes:
   0  the key is written and the block is printed
   1  a key exists, or key or block cannot be written; nothing was changed
-  2  wrong arguments; nothing was changed"
+  2  invalid arguments; nothing was changed"
     )]
     #[command(args = additions::options::<additions::InitOptions>())]
     Init(Init),
@@ -309,9 +309,9 @@ Exit codes:
     ///
     /// Prints one line with the overlay address of this machine, to listen on, and
     /// those of all peers with an Alertmanager. The port is the first one in
-    /// `[gossip]`. Of machines with IPv4 and IPv6, it takes the addresses of the
-    /// family that all have. Debian's Alertmanager gets these flags at each start by
-    /// itself.
+    /// `[gossip]`. For dual-stack machines, it uses the address family that all
+    /// machines share. Debian's Alertmanager gets these flags automatically at each
+    /// start.
     #[command(
         verbatim_doc_comment,
         after_long_help = "\
@@ -333,7 +333,7 @@ Example:
 
 Exit codes:
   0  done
-  1  the key could not be made or written")]
+  1  the key could not be generated or written")]
     Genkey(KeyOutput),
 
     /// Read a private key and print its public key, as `wg pubkey` does
@@ -353,7 +353,7 @@ Example:
 
 Exit codes:
   0  done
-  1  the key could not be made or written")]
+  1  the key could not be generated or written")]
     Genpsk(KeyOutput),
 }
 
@@ -392,7 +392,7 @@ pub struct Up {
 
 #[derive(Debug, Args)]
 pub struct Resolve {
-    /// The name of a machine
+    /// The host name to resolve
     pub name: String,
 }
 
@@ -418,9 +418,9 @@ pub struct Firewall {
 pub enum LogLevel {
     /// No lines
     Silent,
-    /// The reason why hushwire ends
+    /// Fatal errors
     Error,
-    /// Problems that do not end hushwire
+    /// Problems that do not stop hushwire
     Warn,
     /// Peers and the overlay going up or down
     Info,
@@ -452,7 +452,7 @@ pub struct Status {
     /// Print JSON, for scripts
     #[arg(long)]
     pub json: bool,
-    /// With --json, also ask the peers what they see
+    /// With --json, also query the peers for their view
     #[arg(long, requires = "json")]
     pub cluster: bool,
     /// Print the status each second until interrupted; with --json, as one line
@@ -504,8 +504,8 @@ pub struct Init {
     /// An overlay address that no other machine has; may be repeated
     #[arg(long, value_name = "ADDRESS", required = true, value_parser = single_address)]
     pub address: Vec<IpNet>,
-    /// The name or address, and the UDP port, at which peers reach this machine; may be
-    /// repeated; leave it out behind NAT
+    /// The host name or address, and the UDP port, at which peers reach this machine; may
+    /// be repeated; omit it behind NAT
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint)]
     pub endpoint: Vec<String>,
     /// Print no `[filter]`, because the configuration file has one
@@ -545,7 +545,7 @@ pub struct AlertmanagerFlags {
     /// Print each flag on a line of its own
     #[arg(long)]
     pub one_per_line: bool,
-    /// Take the flags out of this file instead of printing them
+    /// Remove the flags from this file instead of printing them
     ///
     /// Keeps all other flags, and a backup. A file with another cluster stays as it is.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["peer_name", "one_per_line"])]
@@ -570,7 +570,7 @@ fn single_address(text: &str) -> Result<IpNet, ValueError> {
     if net.prefix_len() == net.max_prefix_len() {
         return Ok(net);
     }
-    let problem = format!("{net} is an address with its network");
+    let problem = format!("{net} is an address with a prefix length");
     Err(ValueError::new(problem).hint(format!("write \"{}\"", net.addr())))
 }
 

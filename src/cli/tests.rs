@@ -93,7 +93,7 @@ fn init_refuses_a_repeated_address() {
 fn address_of_this_machine_has_no_prefix_length() {
     for (text, address) in [("10.99.0.1/24", "10.99.0.1"), ("fd00::1/64", "fd00::1")] {
         let hint = format!("write \"{address}\"");
-        let problem = format!("{text} is an address with its network");
+        let problem = format!("{text} is an address with a prefix length");
         assert_eq!(single_address(text), Err(ValueError::new(problem).hint(hint)));
         assert!(single_address(address).is_ok());
     }

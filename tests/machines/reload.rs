@@ -278,7 +278,7 @@ fn reload_of_a_service_with_a_new_key_asks_for_a_restart() {
     fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
     fs::write(&path, shared_file("", &identities)).unwrap();
     let (code, _, err) = reload(machine, &path);
-    assert!(code == 1 && err.contains("new key, which takes `systemctl restart"), "{err}");
+    assert!(code == 1 && err.contains("new key, which requires `systemctl restart"), "{err}");
 }
 
 /// systemd copies the keys only when it starts a service, and passes the old copies to a reload.

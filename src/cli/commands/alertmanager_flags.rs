@@ -66,7 +66,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
     if !config.interface.has_alertmanager {
         remarks.push(
             "hushwire: the [[peer]] block of this machine has alertmanager = false, so the others do \
-             not name it"
+             not list it as a peer"
                 .to_owned(),
         );
     }
@@ -78,7 +78,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
                 if address.is_ipv4() != own.is_ipv4() {
                     remarks.push(format!(
                         "hushwire: Alertmanager cannot reach {name} at {address}, because this \
-                         machine's overlay address is {own}, of the other family"
+                         machine's overlay address is {own}, of the other address family"
                     ));
                 }
             }

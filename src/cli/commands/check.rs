@@ -42,7 +42,7 @@ pub(super) fn run(
         LastKnownGood::of(arguments.path(), environment.state_directory.as_deref());
     if loaded.is_err() && last_known_good.read().is_some() {
         remark(format_args!(
-            "hushwire: with these errors, a start uses the last configuration that worked, {}",
+            "hushwire: with these errors, a start falls back to the last good configuration, {}",
             last_known_good.path().display()
         ));
     }
@@ -206,7 +206,7 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
     }
     if config.has_new_endpoints {
         let order = "on all machines, because 0.2 refuses these endpoints: install it everywhere before you \
-            roll out this file. A machine with 0.2 goes on with its last configuration";
+            roll out this file. A machine with 0.2 keeps its last good configuration";
         text += &row("version", format_args!("0.3.0 {order}"));
     }
     if config.peers.is_empty() {
@@ -249,7 +249,7 @@ fn describe_network(config: &Config) -> String {
     let others: Vec<_> = others.iter().map(|(address, _)| *address).collect();
     if let Some(advice) = config.proposal(&others) {
         let (sentence, lines) = advice.split_once('\n').unwrap_or_default();
-        let problem = "none: gossip to machines that this file lacks can leave in clear";
+        let problem = "none: gossip to machines that this file lacks can be unencrypted";
         text += &row("network", format_args!("{problem}; {sentence}"));
         lines.lines().for_each(|line| text += &format!("{:INDENT$}{line}\n", ""));
     } else if !config.network.is_empty() {

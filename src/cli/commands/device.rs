@@ -64,9 +64,7 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
                 ended => ended.map_err(Failure::failed),
             }
         }
-        Err(error) => {
-            Err(Failure::failed(format_args!("cannot go to the background: {error}; try -f")))
-        }
+        Err(error) => Err(Failure::failed(format_args!("cannot daemonize: {error}; try -f"))),
     }
 }
 

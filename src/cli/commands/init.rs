@@ -29,7 +29,7 @@ pub(super) fn run(
     let directory = parent_directory(config);
     create_readable_directory(directory).map_err(|error| {
         Failure::failed(format_args!(
-            "cannot make the directory {}: {error}; run this as root, or choose another directory \
+            "cannot create the directory {}: {error}; run this as root, or choose another directory \
              with --config",
             directory.display()
         ))
@@ -90,8 +90,8 @@ fn filter(arguments: &Init, options: &InitOptions) -> String {
     let strict = options.strict.as_ref().map(|user| format!("strict = \"{user}\"\n"));
     let strict = strict.unwrap_or_default();
     format!(
-        "# Once for all machines: what they may reach on each other, and the network of\n\
-         # their overlay addresses. Nothing for it leaves in clear.\n\
+        "# Shared by all machines: the traffic allowed between them, and the overlay\n\
+         # subnet. Traffic to this subnet is never sent unencrypted.\n\
          [filter]\n\
          allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]\n\
          {line}{strict}\n"

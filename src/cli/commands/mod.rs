@@ -235,7 +235,7 @@ fn read_or_last_known_good<T>(
     };
     remark(format_args!("{errors}"));
     remark(format_args!(
-        "hushwire: the last configuration that worked is used, {}",
+        "hushwire: falling back to the last good configuration, {}",
         last_known_good.path().display()
     ));
     Ok(config)

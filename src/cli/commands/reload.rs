@@ -63,7 +63,7 @@ pub(super) fn run(
     if let Ok(status) = fetch_status(name) {
         if status.interface.public_key != key {
             remark(
-                "hushwire: this machine has a new key, which takes `systemctl restart hushwire`",
+                "hushwire: this machine has a new key, which requires `systemctl restart hushwire`",
             );
         }
         let problems = status.configuration.map(|it| it.unsaved.into_iter().chain(it.conflicts));

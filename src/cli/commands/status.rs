@@ -145,7 +145,7 @@ fn render(status: &Status, warnings: &[String]) -> String {
         text += &row("namespace", "", &[netns]);
     }
     let public_key = Some(&interface.public_key).filter(|key| !key.is_empty());
-    let public_key = public_key.map_or("none yet; `wg set` gives a key", String::as_str);
+    let public_key = public_key.map_or("none yet; set one with `wg set`", String::as_str);
     text += &row("public key", "", &[public_key.to_owned()]);
     if let Some(filter) = &interface.filter {
         let rules = if filter.is_empty() { &["nothing may pass".to_owned()] } else { &filter[..] };

@@ -109,7 +109,7 @@ fn convergence(
 fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Progress, Failure> {
     let netns = OverlayNetns::of(&status.interface, Some(cluster.config()));
     let progress = netns.inside(|| cluster.poll(status, left)).map_err(|error| {
-        let text = "cannot ask Alertmanager in the network namespace of the interface";
+        let text = "cannot query Alertmanager in the network namespace of the interface";
         Failure::failed(format_args!("{text}: {error}; run this as root"))
     })?;
     progress.map_err(Failure::failed)
