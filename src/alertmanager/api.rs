@@ -11,7 +11,7 @@ use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
 const API_TIMEOUT: Duration = Duration::from_secs(1);
-/// Where the API is tried if the process is in another container.
+/// The API port to try if the process is in another container.
 const DEFAULT_PORT: u16 = 9093;
 const STATUS_PATH: &str = "/api/v2/status";
 

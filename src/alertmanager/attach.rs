@@ -19,7 +19,7 @@ const STABLE_POLLS: usize = 10;
 const MAX_POLLS: usize = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What became of a service.
+/// The effect of a change on a service.
 pub(crate) enum Applied {
     Unchanged,
     Restarted,
@@ -37,7 +37,7 @@ pub(crate) enum Restart {
     OnOverlay,
 }
 
-/// Gives a service another record, or none, and restarts it if it should be running.
+/// Replaces or deletes the record of a service, and restarts it if it should be running.
 pub(crate) fn apply(
     service: &Service,
     mode: Option<Mode<'_>>,
@@ -145,7 +145,7 @@ fn wrapper_advice(service: &Service) -> String {
             )
         }
         None => {
-            // The changed line may stay out of sight, so that repeating the command would fail again.
+            // The changed line may be in a file that is not scanned, so repeating the command would fail again.
             format!(
                 "Where it starts Alertmanager, put this in front of the binary:\n    {prefix}\nThen restart the service."
             )

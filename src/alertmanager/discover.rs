@@ -63,7 +63,7 @@ impl Process {
             .map(str::to_owned)
     }
 
-    /// Returns the engine and the id of its container.
+    /// Returns the runtime (`docker` or `podman`) and the id of its container.
     pub(crate) fn container(&self) -> Option<(&'static str, String)> {
         let groups = fs::read_to_string(self.path("cgroup")).ok()?;
         let id = groups.split(|c: char| !c.is_ascii_hexdigit()).find(|part| part.len() == 64)?;

@@ -1,4 +1,4 @@
-//! `alertmanager-flags --remove-from`: takes the overlay's flags out of an environment file, a unit or a script.
+//! `alertmanager-flags --remove-from`: removes the overlay's flags from an environment file, a unit or a script.
 //!
 //! This is the only code that edits a file of the operator. It refuses whatever it cannot parse, keeps a backup, and
 //! replaces the file atomically.
@@ -71,7 +71,7 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
     Ok((rest, flags))
 }
 
-/// Returns the address flags, and the places of their words.
+/// Returns the address flags, and the spans of their words.
 fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
     let (mut flags, mut spans, mut all) = (Vec::new(), Vec::new(), Vec::new());
     if has_flag(text) {

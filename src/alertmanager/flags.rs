@@ -20,10 +20,10 @@ const PEER_NAME: &str = "--cluster.peer-name";
 /// The flags that decide where gossip goes.
 pub(crate) const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
 
-/// The most `@file` arguments to expand, since a file can include itself.
+/// The maximum number of `@file` arguments to expand, since a file can include itself.
 const MAX_FILES: usize = 64;
 
-/// An intermediate step of a live cluster on its way to the overlay. In both, the gossip port is open on all addresses.
+/// An intermediate step in migrating a live cluster to the overlay. In both, the gossip port is open on all addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Migration {
     /// Step 1: accept gossip from the overlay too

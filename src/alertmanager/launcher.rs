@@ -1,7 +1,7 @@
 //! Starts Alertmanager on the overlay, or alone with its gossip port closed. It never falls back to plaintext gossip.
 //!
-//! Normally the launcher execs, and is gone. Only while Alertmanager runs alone does it stay as the parent, to restart it
-//! once when the overlay is there. It has no key and needs no capability.
+//! Normally the launcher execs Alertmanager. Only while Alertmanager runs alone does it stay as the parent, to restart it
+//! once when the overlay is up. It has no key and needs no capability.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -112,18 +112,18 @@ impl Launcher {
         Ok(membership)
     }
 
-    /// Returns the membership if the overlay interface is there as well.
+    /// Returns the membership if the overlay interface exists as well.
     fn check_live(&self) -> Result<Membership, String> {
         self.check().and_then(|it| if it.is_assigned() { Ok(it) } else { Err(unassigned(&it)) })
     }
 
-    /// Runs Alertmanager without a cluster, and stops it when the overlay is there. If it exits first, so does the launcher.
+    /// Runs Alertmanager without a cluster, and stops it when the overlay is up. If it exits first, so does the launcher.
     fn run_alone(&self, reason: &str, signals: &Blocked) -> io::Result<Membership> {
         let mut reason = reason.to_owned();
         loop {
             let mut child = self.spawn_alone(&reason, signals)?;
             self.supervise(&mut child, signals)?;
-            // The overlay may have gone while Alertmanager was stopping.
+            // The overlay may have gone down while Alertmanager was stopping.
             match self.check() {
                 Ok(membership) => return Ok(membership),
                 Err(problem) => reason = problem,

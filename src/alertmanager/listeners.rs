@@ -1,4 +1,4 @@
-//! The listening sockets of a network namespace, and their programs.
+//! The listening sockets of a network namespace, and the processes that own them.
 
 use std::collections::HashMap;
 use std::fs;
@@ -12,11 +12,11 @@ use crate::alertmanager::discover::Process;
 pub(crate) struct Listener {
     pub(crate) address: SocketAddr,
     pub(crate) is_tcp: bool,
-    /// `None` if this process may not see it.
+    /// `None` if the owner is not visible to this process.
     pub(crate) program: Option<Program>,
 }
 
-/// A running program.
+/// The process that owns a socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Program {
     pub(crate) pid: String,
@@ -40,7 +40,7 @@ impl Program {
     }
 }
 
-/// Returns the program that accepts TCP connections to an address, if this process may see it.
+/// Returns the process that accepts TCP connections to an address, if it is visible.
 pub(crate) fn owner(listeners: &[Listener], address: SocketAddr) -> Option<&Program> {
     let accepts =
         |it: SocketAddr| it == address || it.ip().is_unspecified() && it.port() == address.port();
@@ -69,7 +69,7 @@ pub(crate) fn all() -> Vec<Listener> {
 fn socket<'a>(line: &'a str, state: &str) -> Option<(SocketAddr, &'a str)> {
     let fields: Vec<_> = line.split_whitespace().collect();
     let (address, port) = fields.get(1)?.split_once(':')?;
-    // Each word has the byte order of the machine.
+    // Each word is in native byte order.
     let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
     let address = match (word(0)?, word(8), word(16), word(24)) {
         (a, Some(b), Some(c), Some(d)) => {
@@ -82,7 +82,7 @@ fn socket<'a>(line: &'a str, state: &str) -> Option<(SocketAddr, &'a str)> {
     Some((SocketAddr::new(address, port), inode))
 }
 
-/// Returns the program of each socket, by the target of its link in `/proc`.
+/// Returns the owner of each socket, by the target of its link in `/proc`.
 fn programs() -> HashMap<String, Program> {
     let mut all = HashMap::new();
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {

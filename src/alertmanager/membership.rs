@@ -86,7 +86,7 @@ impl Membership {
     }
 }
 
-/// The places in which a launcher looks for its membership.
+/// The sources from which a launcher reads its membership.
 pub(crate) struct Sources {
     /// The name of this machine's `[[peer]]` block, if the operator has given it.
     pub(crate) name: Option<String>,
@@ -98,7 +98,7 @@ pub(crate) struct Sources {
 impl Sources {
     /// Returns the membership, or the reason why it is unknown.
     ///
-    /// The daemon has the last word, unless the operator names a block: the file may have changed without a reload.
+    /// The published file takes precedence, unless the operator names a block: the file may have changed without a reload.
     pub(crate) fn find(&self) -> Result<Membership, String> {
         match (&self.name, self.read_published()) {
             (None, Ok(published)) => Ok(published),

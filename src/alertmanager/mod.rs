@@ -1,11 +1,11 @@
-//! Everything that puts an Alertmanager on the overlay, and finds out whether it is there.
+//! Everything that puts an Alertmanager on the overlay, and checks that it has joined.
 //!
 //! Alertmanager's flags come from units, scripts, Compose files and charts, which hushwire must not edit. All of them
 //! end in one argument list, which the launcher rewrites. Nothing here may keep an Alertmanager from starting.
 //!
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
 //! - [`flags`]: parses and rewrites an argument list; [`timers`]: the cluster timers added to it
-//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is there
+//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes

@@ -1,4 +1,4 @@
-//! Applies `strict` to this machine: finds the uids of its users, and warns where the rule hits too much or nothing.
+//! Applies `strict` to this machine: resolves its users to uids, and warns if the rule matches too much or nothing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -51,7 +51,7 @@ pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
     uids.into_iter().filter_map(warning).collect()
 }
 
-/// Returns the names of the programs that a user runs besides one Alertmanager, if there are any.
+/// Returns the names of the processes that a user runs besides one Alertmanager, if there are any.
 fn other_programs(uid: u32) -> Option<String> {
     let all = discover::processes().filter(|it| it.uid() == Some(uid) && it.is_in_this_namespace());
     let (alertmanagers, others): (Vec<_>, Vec<_>) = all.partition(Process::is_alertmanager);

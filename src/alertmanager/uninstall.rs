@@ -22,7 +22,7 @@ const STATE_DIRECTORY: &str = "/var/lib/hushwire";
 pub(crate) struct Plan {
     /// The services to take off the overlay, each with the mode that it keeps.
     pub(crate) services: Vec<(Service, Mode<'static>)>,
-    /// The containers whose launcher will start Alertmanager alone after a restart: the engine, and the id.
+    /// The containers whose launcher will start Alertmanager alone after a restart: the runtime, and the id.
     pub(crate) containers: Vec<(&'static str, String)>,
     /// What would keep an Alertmanager from starting, each with its fix.
     pub(crate) obstacles: Vec<String>,
@@ -78,7 +78,7 @@ impl Plan {
         let uses_drop_in = name == debian::UNIT
             && (Path::new(debian::GENERATED).exists()
                 || !service.should_run() && !addresses.is_empty());
-        // With the flags taken out of its files, it would listen on all addresses.
+        // With the flags removed from its files, it would listen on all addresses.
         let has_lost_flags = service.address_flag().is_none()
             && (uses_drop_in
                 || service.files().iter().any(|file| edit::backup_path(file).exists()));
@@ -90,7 +90,7 @@ impl Plan {
         } else if has_lost_flags && record::read(name).is_none() {
             self.services.push((service, Mode::ClosedByDefault));
         } else if obeys && service.process().is_some_and(|it| is_on_overlay(&it, addresses)) {
-            // Its files have changed since it started, or it gets the flags from one that is out of sight.
+            // Its files have changed since it started, or it gets the flags from one that is not scanned.
             let is_explained = has_lost_flags || service.address_flag().is_some();
             self.services
                 .push((service, if is_explained { Mode::ClosedByDefault } else { Mode::Alone }));

@@ -1,6 +1,6 @@
 //! Splits text into words by the quoting rules that shell scripts, units and environment files have in common.
 //!
-//! Each word knows its place in the original text, also inside a quoted list such as `ARGS="--a='b' --c"`. Nothing is
+//! Each word keeps its span in the original text, also inside a quoted list such as `ARGS="--a='b' --c"`. Nothing is
 //! expanded.
 
 use std::ops::Range;
@@ -58,7 +58,7 @@ fn split_chars(mut rest: &[Char]) -> Result<Vec<Word>, Unclosed> {
     Ok(words)
 }
 
-/// Returns true for a comment or description in a unit, where an apostrophe is no quote.
+/// Returns true for a comment or description in a unit, where an apostrophe is not a quote.
 fn is_prose(line: &[Char]) -> bool {
     let starts_with =
         |start: &&str| line.iter().map(|(c, _)| *c).take(start.len()).eq(start.chars());

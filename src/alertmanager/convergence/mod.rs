@@ -42,7 +42,7 @@ pub(crate) struct Progress {
     pub(crate) missing: Vec<String>,
     /// What could not be checked.
     pub(crate) unchecked: Vec<String>,
-    /// True if a member was still busy when the time of the command ran out.
+    /// True if a member was still busy when the command timed out.
     pub(crate) is_cut_short: bool,
     /// True if every member has sent its state.
     pub(crate) is_complete: bool,
@@ -85,7 +85,7 @@ impl Convergence {
     /// Checks the cluster once. Must be called in the network namespace of the interface.
     ///
     /// # Errors
-    /// Waiting cannot help: there is no member, or the gossip uses TLS.
+    /// Fails if waiting cannot help: there is no member, or the gossip uses TLS.
     pub(crate) fn poll(&mut self, status: &Status, left: Duration) -> Result<Progress, String> {
         let (members, mut missing) = self.members(status);
         if members.is_empty() && missing.is_empty() {

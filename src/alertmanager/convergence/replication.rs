@@ -1,6 +1,6 @@
 //! Checks that every member has every silence and notification, in bounded memory.
 //!
-//! New entries are always on their way to some member. So a first pass records a baseline, and later passes check that
+//! New entries are always in flight to some member. So a first pass records a baseline, and later passes check that
 //! each member has caught up with it. A state that exceeds [`MAX_ENTRIES`] is compared one key range at a time.
 
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ impl Replication {
         mut pass: impl FnMut(Visit<'_>) -> bool,
     ) -> Option<Vec<String>> {
         let horizon = now + CLOCK_MARGIN;
-        // A failed pass drops the baseline: a member that was away may return with other entries.
+        // A failed pass drops the baseline: a member that was unreachable may return with other entries.
         let (mut baseline, mut first_key) = (self.baseline.take(), 0);
         loop {
             let current = match baseline.take() {
@@ -71,7 +71,7 @@ struct Newest {
     kind: Kind,
 }
 
-/// Whether all members had identical entries, which spares the second pass.
+/// Whether all members had identical entries, which saves the second pass.
 enum Checksums {
     Equal,
     Different,

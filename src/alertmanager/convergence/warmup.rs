@@ -1,7 +1,7 @@
 //! Checks that each member can notify: it has settled, and Prometheus has had time to resend its alerts.
 //!
 //! A new Alertmanager notifies nothing while it settles, and holds no alerts, which are neither stored nor gossiped. Only
-//! the local API tells `ready`. For other members, the start time in their generated name stands in for it.
+//! the local API reports `ready`. For other members, the start time in their generated name stands in for it.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ const MAX_CLOCK_SKEW: f64 = 60.0;
 /// Seconds to wait for a running Alertmanager to open its API. It first joins its peers, for up to 10 s each.
 const API_OPEN_TIMEOUT: f64 = 60.0;
 
-/// What the Alertmanager on this machine tells about itself.
+/// The state that the local Alertmanager's API reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Api {
     Ready,
@@ -37,7 +37,7 @@ pub(super) struct Local {
     pub(super) age: Option<Duration>,
 }
 
-/// A condition that time alone fulfils.
+/// A condition that is met by waiting.
 #[derive(Debug, PartialEq)]
 pub(super) struct Pending {
     pub(super) text: String,

@@ -42,7 +42,7 @@ impl fmt::Display for Line {
     }
 }
 
-/// A service as systemd had loaded it at one moment.
+/// A snapshot of a service's properties in systemd.
 pub(crate) struct Service(String);
 
 impl Service {
@@ -119,7 +119,7 @@ impl Service {
         self.command().first().is_some_and(|program| record::is_alertmanager(program))
     }
 
-    /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that are out of sight.
+    /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that are not scanned.
     pub(crate) fn may_run_alertmanager(&self) -> bool {
         let mentions = |text: &str| text.to_lowercase().contains("alertmanager");
         self.is_direct()

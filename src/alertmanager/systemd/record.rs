@@ -93,7 +93,7 @@ pub(super) fn units() -> Vec<String> {
     names.filter(|name| name.ends_with(".service")).collect()
 }
 
-/// Returns true if the launch script takes this program for Alertmanager itself, and not for a wrapper.
+/// Returns true if the launch script identifies this executable as Alertmanager itself, not a wrapper.
 pub(super) fn is_alertmanager(program: &str) -> bool {
     let arguments = ["-c", LAUNCH_SCRIPT, "launch", "--is-alertmanager", program];
     Command::new("/bin/sh").args(arguments).output().is_ok_and(|output| output.status.success())
