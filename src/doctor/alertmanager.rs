@@ -34,7 +34,7 @@ pub(super) struct LocalAlertmanager<'a> {
     own: SocketAddr,
     /// The sockets with a gossip port that other machines can reach, in each namespace of hushwire.
     gossip: Vec<Listener>,
-    /// The response of its API, or what that does instead.
+    /// The response of its API, or why the request failed.
     api: Result<Api, String>,
     /// The failure if the launcher runs it alone, or in a migration.
     launch: Option<Check>,
@@ -193,7 +193,7 @@ impl<'a> LocalAlertmanager<'a> {
         }
         let failure = Check::failed_here(Cause::OpenPort, &detail);
         match self.is_listening() {
-            // The program of another port has a cluster of its own.
+            // A process on another port belongs to another cluster.
             _ if port != own.port() => failure
                 .with_fix(format!("let it listen on {} alone", SocketAddr::new(own.ip(), port))),
             true => failure,
@@ -224,7 +224,7 @@ impl<'a> LocalAlertmanager<'a> {
             return Vec::from_iter((!present.is_empty()).then(|| Check::passed(message)));
         }
         let flags = self.process().map(|it| it.flags());
-        // From another container, its command line is out of sight, but its gossip is not.
+        // From another container, its command line is not visible, but its gossip is.
         let label = match &flags {
             Some(flags) => flags.value("--cluster.label"),
             None => fetch_label(&facts.interface),
@@ -241,7 +241,7 @@ impl<'a> LocalAlertmanager<'a> {
         netns.inside(explain).unwrap_or_else(unchecked)
     }
 
-    /// Returns the gossip address that it tells the other members.
+    /// Returns the gossip address that it advertises to the other members.
     fn advertised(&self) -> Option<SocketAddr> {
         let Cluster { name, peers, .. } = &self.api.as_ref().ok()?.cluster;
         peers.iter().find(|member| member.name == *name)?.address.parse().ok()
@@ -273,7 +273,7 @@ pub(super) fn check_launch() -> Option<Check> {
     })
 }
 
-/// Queries the API of the program that has the gossip port. The error completes "its API …".
+/// Queries the API of the process that owns the gossip port. The error completes "its API …".
 fn query_api(all: &[Listener], overlay: &[IpAddr], port: u16) -> Result<Api, String> {
     let gossip =
         all.iter().find(|it| it.address.port() == port && overlay.contains(&it.address.ip()));
@@ -290,7 +290,7 @@ fn attach_fix() -> String {
 
 /// Returns true for releases in which anybody who reaches the gossip port can exhaust the memory (CVE-2026-14362).
 ///
-/// Release 0.34 has the fixed gossip library, and 0.35 went back to the former one.
+/// Release 0.34 has the fixed gossip library, and 0.35 reverted to the vulnerable one.
 fn is_vulnerable(version: &str) -> bool {
     release(version).is_some_and(|it| it < (0, 34) || it == (0, 35))
 }

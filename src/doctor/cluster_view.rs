@@ -31,7 +31,7 @@ impl ClusterView {
         self.index(peer).is_some_and(|it| witness(&self.cluster, &[it], self.own).is_some())
     }
 
-    /// Returns the report of a peer, if it came straight through its tunnel.
+    /// Returns the report of a peer, if it was not relayed.
     pub(super) fn direct_report(&self, peer: &PeerStatus) -> Option<&Report> {
         self.machine(peer).filter(|it| it.through.is_none())?.report.as_ref()
     }
@@ -41,7 +41,7 @@ impl ClusterView {
         self.diagnoses_of(peer).next().is_some()
     }
 
-    /// Returns true if the tunnel to a peer is silent without a reason, and no third machine misses the peer as well.
+    /// Returns true if the tunnel to a peer is silent without a reason, and no third machine has lost the peer too.
     pub(super) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
         let Some(machine) = self.machine(peer) else { return false };
         let mut others = self.cluster.machines.iter().enumerate().filter(|(it, _)| *it != self.own);

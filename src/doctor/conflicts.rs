@@ -1,7 +1,7 @@
-//! Conflicts of a configuration with this machine: names, ports and addresses that another program has.
+//! Conflicts of a configuration with this machine: names, ports and addresses that are already in use.
 //!
-//! They are no errors of the file, which all machines share. With them, a reload changes nothing or a start does what is
-//! possible, so the operator has to know before.
+//! They are not errors in the file, which all machines share. They make a reload fail or degrade a start, so the
+//! operator needs to know in advance.
 
 use std::fs;
 use std::io;
@@ -41,7 +41,7 @@ pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
         &names.iter().flatten().copied().cloned().collect::<Vec<_>>(),
     ));
     let others = overlay::addresses_of_others(|other, group| {
-        // Another program may have renamed the interface, which keeps its group.
+        // Another process may have renamed the interface, which keeps its group.
         let is_ours = |name: &&String| overlay::is_hushwires(name, group) || **name == *other;
         names.iter().flatten().any(is_ours)
     });
@@ -49,7 +49,7 @@ pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
     found
 }
 
-/// Returns the conflict if the interface has no namespace now. Another user may not look there.
+/// Returns a conflict if the configured namespace is missing. A permission error does not count.
 fn namespace(config: &Config) -> Option<String> {
     match config.interface.netns.as_ref()? {
         Netns::At(path) => {
@@ -85,7 +85,7 @@ fn ipv6(config: &Config) -> Option<Error> {
     (!is_enabled).then(|| Error::Ipv6Disabled { interface: interface.name.clone(), network })
 }
 
-/// Returns the conflict if another program than the running hushwire has the port for Prometheus.
+/// Returns the conflict if a process other than the running hushwire holds the metrics port.
 fn metrics(config: &Config, running: Option<&Status>) -> Option<String> {
     let address = config.metrics?;
     // The socket closes at once.
@@ -93,7 +93,7 @@ fn metrics(config: &Config, running: Option<&Status>) -> Option<String> {
     Some(without_metrics(&error)).filter(|it| is_taken(it, &error, address.port(), running))
 }
 
-/// Returns the ports for connections of peers that another program than the running hushwire has.
+/// Returns a conflict for each TCP fallback port that another process holds.
 fn tcp(config: &Config, running: Option<&Status>) -> Vec<String> {
     let conflict = |port: &u16| {
         let error = tcp::listen(*port, 0).err()?;
@@ -102,7 +102,7 @@ fn tcp(config: &Config, running: Option<&Status>) -> Vec<String> {
     config.interface.tcp_ports.iter().filter_map(conflict).collect()
 }
 
-/// Returns true if an attempt to listen has failed because another program than the running hushwire has the TCP port.
+/// Returns true if a bind failed because a process other than the running hushwire holds the TCP port.
 fn is_taken(conflict: &String, error: &io::Error, port: u16, running: Option<&Status>) -> bool {
     let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
     let Some(running) = running.filter(|_| is_in_use) else { return is_in_use };

@@ -1,4 +1,4 @@
-//! Checks of a peer's endpoints on the underlay: their names, and what a datagram or a connection to them meets.
+//! Checks of a peer's endpoints on the underlay: DNS resolution, and reachability over UDP and TCP.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
@@ -15,7 +15,7 @@ use crate::process::resolver::{self, Question};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval and number of datagrams that may draw an ICMP error. Linux sends one error a second, and usually to
+/// Interval and number of datagrams that may trigger an ICMP error. Linux sends one error a second, and usually to
 /// hushwire.
 const ICMP_ERROR_INTERVAL: Duration = Duration::from_millis(100);
 const ICMP_ERROR_ATTEMPTS: usize = 25;
@@ -134,7 +134,7 @@ fn check_silent_endpoint(
         return Some(failure(Cause::EndpointInOverlay, peer, detail));
     }
     check_local_firewall(peer, endpoint).or_else(|| {
-        // From a machine that runs, the error is that of a firewall, which the reports locate better.
+        // If the peer is running, the error comes from a firewall, which the reports locate better.
         (!is_running && is_port_unreachable(endpoint))
             .then(|| failure(Cause::PortUnreachable, peer, &endpoint.to_string()))
     })
@@ -175,7 +175,7 @@ fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// Returns true if datagrams to an endpoint draw ICMP "port unreachable".
+/// Returns true if datagrams to an endpoint trigger ICMP "port unreachable".
 fn is_port_unreachable(endpoint: SocketAddr) -> bool {
     let probe = || {
         let socket = socket_for(endpoint)?;

@@ -8,7 +8,7 @@ use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
 use crate::health::status::{PeerStatus, Status};
 
-/// The present state of this machine, as far as hushwire knows it.
+/// The current state of this machine, as far as hushwire knows it.
 pub struct Facts {
     /// The name of the overlay interface.
     pub interface: String,
@@ -23,7 +23,7 @@ pub struct Facts {
     pub public_key: Option<String>,
     /// The conflicts of the file with this machine, each with its fix.
     pub conflicts: Vec<String>,
-    /// The path of the last configuration that worked.
+    /// The path of the last good configuration.
     pub kept: PathBuf,
     /// Not read; a field of version 0.3.
     #[doc(hidden)]

@@ -32,7 +32,7 @@ impl Check {
         Self { subject, outcome, cause: None, message: message.into(), fix: None }
     }
 
-    /// Returns a check that could not be made, or an observation that proves no failure.
+    /// Returns a check that could not run, or an observation that proves no failure.
     pub(super) fn skipped(message: impl Into<String>) -> Self {
         Self { outcome: Outcome::NotChecked, ..Self::passed(message) }
     }
@@ -89,7 +89,7 @@ pub struct Finding {
 pub enum Outcome {
     Good,
     Failed,
-    /// This user cannot check it, a program does not answer, or the evidence is inconclusive.
+    /// This user cannot check it, a process does not respond, or the evidence is inconclusive.
     NotChecked,
 }
 

@@ -25,13 +25,13 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
     let ClientError::NotRunning { interface, start, .. } = error else {
         return vec![Check::failed_here(Cause::Unresponsive, &error.to_string())];
     };
-    // With a configuration that worked before, it starts all the same.
+    // With a last good configuration, it starts despite the errors.
     if let (Some(errors), None) = (&facts.errors, &facts.config) {
         return vec![invalid_file(errors)];
     }
     let not_running = Check::failed_here(Cause::NotRunning, interface)
         .with_fix(format!("start it with `{start}`, or name another interface with --interface"));
-    // What an ordinary user is refused says nothing about the service.
+    // A permission error for an unprivileged user says nothing about the service.
     let is_root = rustix::process::geteuid().is_root();
     let is_evidence = |kind| is_root || kind != ErrorKind::PermissionDenied;
     if let Err(error) = File::options().read(true).write(true).open("/dev/net/tun")
@@ -88,7 +88,7 @@ pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&Keys>)
     checks
 }
 
-/// Returns the sysctls without which nobody reaches the networks behind this machine.
+/// Returns the disabled sysctls that forwarding to the networks behind this machine needs.
 pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
     let settings = [("net.ipv4.ip_forward", true), ("net.ipv6.conf.all.forwarding", false)];
     let is_missing = |(setting, is_ipv4): &(&str, bool)| {
@@ -132,7 +132,7 @@ fn invalid_file(errors: &Errors) -> Check {
 /// Returns a failure if the preshared keys in use are not those in the files.
 fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<Check> {
     let peers = &facts.config.as_ref()?.peers;
-    // The reply has the private key too, so ask only if there is something to compare.
+    // The reply has the private key too, so request it only if there is something to compare.
     keys.preshared.iter().flatten().next()?;
     let in_use = fetch_preshared_keys(&facts.interface)?;
     let stale = status.peers.iter().filter(|peer| {

@@ -1,4 +1,4 @@
-//! The rule that a host firewall lacks, in the syntax of the program that manages it.
+//! The rule that a host firewall lacks, in the syntax of the tool that manages it.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -44,7 +44,7 @@ pub(super) fn underlay_fix(port: u16) -> String {
     format!("allow it, for example with `{rule}`")
 }
 
-/// The program that manages the firewall of this machine.
+/// The tool that manages the firewall of this machine.
 enum Manager {
     Ufw,
     Firewalld,
@@ -86,7 +86,7 @@ impl Manager {
                 let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
                 ("", format!("{add}={interface}\nfirewall-cmd --reload"))
             }
-            // Rules beside firewalld drop what leaves.
+            // Under firewalld, outbound drops come from rules outside it.
             Self::Firewalld | Self::Nftables => {
                 let (chain, name) = match is_in {
                     true => (", in the input chain of nftables", "iifname"),

@@ -19,7 +19,7 @@ use crate::tunnel::{DropReason, Trouble};
 const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
 
-/// The counters as nstat(8) names them, and whether they count only what arrives.
+/// The counters as nstat(8) names them, and whether they count only inbound packets.
 const NAMED: &[(&str, Cause, bool)] = &[
     ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, true),
     ("UdpInCsumErrors", Cause::BadChecksums, true),
@@ -87,7 +87,7 @@ impl DropCounters {
         Self { time: Instant::now(), values }
     }
 
-    /// Returns a failure for each kind of drop that has gone on since these values, and may hit the `affected` peers.
+    /// Returns a failure for each kind of drop that has increased since this snapshot, and may affect the `affected` peers.
     pub(super) fn explain(&self, status: &Status, affected: &[&PeerStatus]) -> Vec<Check> {
         if affected.is_empty() {
             return Vec::new();
@@ -100,7 +100,7 @@ impl DropCounters {
             let rise = value.saturating_sub(*self.values.get(counter)?);
             let is_hit = |peer: &&&PeerStatus| {
                 counter.peer.as_ref().is_none_or(|key| *key == peer.public_key)
-                    // The datagrams of a deaf peer do arrive.
+                    // A peer that receives nothing from us still reaches us.
                     && !(counter.is_inbound_only && peer.trouble == Some(Trouble::Deaf))
             };
             let hit: Vec<_> = affected.iter().filter(is_hit).map(|peer| peer.label()).collect();
@@ -181,7 +181,7 @@ fn ruleset() -> String {
     output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
 }
 
-/// Returns the rules of other programs that count and drop, each without its counter, and the counted packets.
+/// Returns the drop rules with counters in other tables: each rule's text and packet count.
 fn drop_rules(ruleset: &str) -> impl Iterator<Item = (String, u64)> {
     let tables = ruleset.split("table ").filter(|it| !it.starts_with("inet hushwire_"));
     tables.flat_map(str::lines).filter_map(|line| {

@@ -57,14 +57,14 @@ fn confirm_above(
     (second > limit).then_some(first.min(second))
 }
 
-/// Returns flags that leave half of a round trip to spare, because some take longer than most.
+/// Returns flags with a margin of half a round trip, to allow for jitter.
 fn flags_for(round_trip: Duration, interval: Duration) -> String {
     let timeout = (round_trip.as_millis() * 3 / 2).next_multiple_of(100);
     let flag = format!("--cluster.probe-timeout={timeout}ms");
     if timeout < interval.as_millis() {
         return flag;
     }
-    // The other half of the interval is for probes through other members.
+    // The other half of the interval is for indirect probes.
     format!("{flag} --cluster.probe-interval={}ms", 2 * timeout)
 }
 

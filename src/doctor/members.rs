@@ -1,7 +1,7 @@
-//! Finds out why the Alertmanager of a reachable peer is missing from the cluster, by asking both gossip ports.
+//! Finds out why the Alertmanager of a reachable peer is missing from the cluster, by querying both gossip ports.
 //!
 //! Members stay apart if their labels differ, if only one uses TLS, or if they have the same name. The flags of a remote
-//! member are out of sight, but each of these shows in how its port responds.
+//! member are not visible, but each of these shows in how its port responds.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl LocalMember<'_> {
                 };
                 failure(Cause::DifferentLabel, &detail)
             }
-            // The label here is out of sight, and is not the one that the peer accepts.
+            // The local label is not visible, and is not the one that the peer accepts.
             (Response::Closed, Response::State(_)) => failure(Cause::DifferentLabel, ""),
             (_, Response::State(name)) => {
                 if let Some(holder) = name.and_then(|name| self.holder_of(&name)) {

@@ -122,7 +122,7 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&Keys>) -> Vec<Check> {
     })
 }
 
-/// Returns the drops on this machine that explain unexplained silence or loss, which is then not held against a peer.
+/// Returns the drops on this machine that explain unexplained silence or loss, which is then not blamed on a peer.
 fn check_kernel(
     status: &Status,
     counters: &DropCounters,

@@ -1,4 +1,4 @@
-//! Runs checks at the same time, since each can wait for seconds.
+//! Runs checks concurrently, since each can wait for seconds.
 
 use std::thread::{self, ScopedJoinHandle};
 
@@ -14,7 +14,7 @@ pub(super) fn map<I: Send, T: Send>(
     })
 }
 
-/// Returns the result of a thread, or passes its panic on.
+/// Returns the result of a thread, or propagates its panic.
 pub(super) fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

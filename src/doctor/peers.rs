@@ -1,6 +1,6 @@
 //! Checks of each peer through its tunnel: pings of two sizes, a connection to its gossip port, and lost datagrams.
 //!
-//! No single probe is evidence. A host may ignore or rate-limit pings, and a lossy link swallows any of them.
+//! No single probe is evidence. A host may ignore or rate-limit pings, and a lossy link may drop any of them.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -26,7 +26,7 @@ use crate::tunnel::Trouble;
 
 /// Long enough for the kernel to retransmit a lost SYN once.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2200);
-/// The number of lost packets from which loss counts. Any link loses one now and then.
+/// The minimum number of lost packets that is reported. Any link loses one occasionally.
 const LOSS_THRESHOLD: usize = 2;
 
 /// The result for one peer.
@@ -83,7 +83,7 @@ impl<'a> PeerResult<'a> {
     }
 }
 
-/// Checks all peers at the same time, and returns the results in the order of the status.
+/// Checks all peers concurrently, and returns the results in the order of the status.
 pub(super) fn check_all<'a>(
     facts: &Facts,
     status: &'a Status,
@@ -112,7 +112,7 @@ struct Prober<'a> {
     status: &'a Status,
     netns: &'a OverlayNetns,
     view: &'a ClusterView,
-    /// One series for all peers, which runs while they are connected to.
+    /// One ping series for all peers, which runs concurrently with the TCP probes.
     pings: OnceLock<io::Result<BTreeMap<IpAddr, Replies>>>,
 }
 

@@ -15,7 +15,7 @@ pub(super) const COUNT: usize = 20;
 const INTERVAL: Duration = Duration::from_millis(30);
 /// The time for replies after the last request.
 const TIMEOUT: Duration = Duration::from_millis(1500);
-/// The fewest round trips whose median counts.
+/// The minimum number of round trips for a median.
 const MIN_SAMPLES: usize = 3;
 /// The lengths of the ICMP messages. The large one is Alertmanager's largest gossip datagram with its UDP header.
 const SMALL: usize = 64;
