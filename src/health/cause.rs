@@ -1,6 +1,6 @@
 //! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
 //!
-//! Status, log, doctor and history take their words from here. A message states what was observed; what is only likely
+//! Status, log, doctor and history take their wording from here. A message states what was observed; what is only likely
 //! belongs in the fix. To add a cause, add a row and its detector, and a paragraph to hushwire(8) if the section is new.
 
 use std::fmt;
@@ -439,7 +439,7 @@ causes! {
 }
 
 impl Cause {
-    /// Returns true if only missing datagrams tell of this cause.
+    /// Returns true if missing datagrams are the only evidence for this cause.
     pub fn is_silence(self) -> bool {
         self.rank() <= Rank::Direction
     }

@@ -1,6 +1,6 @@
 //! What the machines of a cluster know of each other, for `hushwire status` and `hushwire doctor`.
 //!
-//! A running hushwire queries its peers through the tunnel, and passes their reports on by the control socket. A report is
+//! A running hushwire queries its peers through the tunnel, and forwards their reports over the control socket. A report is
 //! shown, and changes nothing else.
 
 use serde::{Deserialize, Serialize};
@@ -44,7 +44,7 @@ pub struct Report {
 pub struct PeerReport {
     /// The public key, in base64.
     pub public_key: String,
-    /// The seconds since which no packets pass. None if the peer is up.
+    /// How long the peer has been down, in seconds. None if the peer is up.
     pub down_for: Option<f64>,
     pub trouble: Option<Trouble>,
 }
@@ -52,9 +52,9 @@ pub struct PeerReport {
 impl Machine {
     /// Returns whether datagrams of another machine reach this one. None if neither has reported it.
     pub fn hears(&self, sender: &Machine) -> Option<bool> {
-        // Its own report counts, so that no other machine can falsify it.
+        // Its own report takes precedence, so that no other machine can falsify it.
         if let Some(view) = self.view_of(sender) {
-            // The datagrams of a deaf peer do arrive.
+            // A peer that receives nothing from this machine still reaches it.
             return Some(view.down_for.is_none() || view.trouble == Some(Trouble::Deaf));
         }
         if self.lacks(sender) {

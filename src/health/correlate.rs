@@ -309,7 +309,7 @@ mod tests {
                 "a firewall on machine2 drops inbound packets from the tunnel",
             ),
             (
-                // Its program has not connected yet.
+                // No process has connected to it yet.
                 |it| it.machines[1].report.as_mut().unwrap().gossip_port = GossipPort::Dropped,
                 "a firewall on machine2 drops inbound packets from the tunnel",
             ),

@@ -25,11 +25,11 @@ pub(crate) const STRAY_WARNING: &str = "in the last minute, Alertmanager has gos
 /// The state of a running hushwire at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// The version of the running program. The installed one may be newer.
+    /// The version of the running binary. The installed one may be newer.
     pub version: String,
-    /// The process that takes signals.
+    /// The process that handles signals.
     pub pid: u32,
-    /// The process that reads keys and packets. Of a bare device, this is the same.
+    /// The process that reads keys and packets. For a bare device, this equals `pid`.
     #[serde(default)]
     pub worker_pid: u32,
     /// The time of this status.
@@ -74,7 +74,7 @@ pub struct InterfaceStatus {
     pub missing: Vec<IpNet>,
     /// The UDP port on the underlay, as configured.
     pub listen_port: u16,
-    /// The UDP port in use, if it is not the configured one: another program has that, or no peer answers there.
+    /// The UDP port in use, if it is not the configured one: that one is taken, or no peer responds on it.
     #[serde(default)]
     pub other_port: Option<u16>,
     /// The MTU of the TUN device, in bytes.
@@ -83,7 +83,7 @@ pub struct InterfaceStatus {
     pub filter: Option<Vec<String>>,
     /// Packets in the overlay that the firewall has refused.
     pub refused: Refused,
-    /// What a connection to Alertmanager meets that comes out of the tunnel.
+    /// The state of the gossip port for connections that arrive through the tunnel.
     #[serde(default)]
     pub gossip_port: GossipPort,
     /// The network namespace of the interface, as in the configuration. None if it is that of hushwire.
@@ -109,7 +109,7 @@ pub struct ConfigurationStatus {
     pub refusal: Option<String>,
     /// The reason why a start with an invalid file would not find the configuration in use. None if it would.
     pub unsaved: Option<String>,
-    /// Addresses, names and ports of the configuration that other programs on this machine use.
+    /// Addresses, names and ports of the configuration that other processes on this machine use.
     #[serde(default)]
     pub conflicts: Vec<String>,
     /// The time at which the configuration in use was loaded.
@@ -121,9 +121,9 @@ pub struct ConfigurationStatus {
 pub struct ParentStatus {
     pub pid: u32,
     pub capabilities: Vec<String>,
-    /// How often it has replaced a worker that had ended or did not answer.
+    /// How often it has replaced a worker that had exited or was unresponsive.
     pub worker_restarts: u64,
-    /// How often it has corrected the overlay, because another program had changed it.
+    /// How often it has corrected the overlay, because another process had changed it.
     pub corrections: u64,
 }
 
@@ -145,7 +145,7 @@ pub struct PeerStatus {
     #[serde(default)]
     pub silent_endpoints: Vec<SocketAddr>,
     pub allowed_ips: Vec<IpNet>,
-    /// The rules of this peer, which count instead of those of `[filter]`.
+    /// The rules of this peer, which override those of `[filter]`.
     #[serde(default)]
     pub allow: Option<Vec<String>>,
     /// True if packets pass in both directions.
@@ -165,7 +165,7 @@ pub struct PeerStatus {
     pub round_trip_seconds: Option<f64>,
     /// The time of the last authenticated datagram of the peer.
     pub last_heard: Option<f64>,
-    /// True for each direction in which datagrams take a TCP connection, because UDP is dropped on the path.
+    /// True for each direction in which datagrams use a TCP connection, because UDP is dropped on the path.
     #[serde(flatten)]
     pub tcp: Tcp,
     #[serde(flatten)]

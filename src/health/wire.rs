@@ -18,7 +18,7 @@ use super::cluster::{PeerReport, Report};
 
 /// Characters of a key that tell the machines of a cluster apart.
 pub const SHORT: usize = 6;
-/// The most characters of a version.
+/// The maximum length of a version.
 const MAX_VERSION_LEN: usize = 32;
 /// The bytes of a report without peers, and those of a peer in trouble.
 const REPORT_LEN: usize = 120;
@@ -30,9 +30,9 @@ const PEER_LEN: usize = 34;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// Asks for the [`Report`].
+    /// Requests the [`Report`].
     Report,
-    /// Asks for the [outages](super::history::outages) between two times, in seconds before the present.
+    /// Requests the [outages](super::history::outages) between two times, in seconds before the present.
     Outages(u64, u64),
 }
 

@@ -474,7 +474,7 @@ mod tests {
     fn another_reason_starts_another_outage() {
         let mut worker = Worker::new();
         worker.run(1064, &[fault(1, None, "firewall_there")]);
-        // The peer was last heard at 1060.
+        // The peer's last datagram arrived at 1060.
         worker.run(1080, &[silent(1, 1060)]);
         worker.run(1090, &[fault(1, Some(1060), "no_route")]);
         let expected = ["firewall_there 1001-1060", "silent 1060-1081", "no_route 1081-"];

@@ -64,13 +64,13 @@ impl Record {
 /// One machine, and its record if it has answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
-    /// The name in the configuration of the machine that asks.
+    /// The name in the configuration of the querying machine.
     pub name: Option<String>,
     pub public_key: PublicKey,
     pub record: Option<Record>,
 }
 
-/// The most characters of a reason.
+/// The maximum length of a reason.
 const MAX_REASON_LEN: usize = 24;
 /// The bytes of the shortest outage on the wire.
 const MIN_OUTAGE_LEN: usize = r#"["",0,0,1,""],"#.len();
@@ -100,7 +100,7 @@ pub fn write_record(
     });
     let (outages, since) = (outages.collect(), ago(record.since));
     let mut wire = WireRecord { asked, since, outages, more: 0 };
-    // Each try takes as long as there are outages, and a peer can ask for thousands.
+    // Each attempt is linear in the number of outages, and a peer can request thousands.
     wire.more = wire.outages.drain(wire.outages.len().min(max_len / MIN_OUTAGE_LEN)..).count();
     loop {
         let text = serde_json::to_vec(&wire).ok()?;
@@ -112,8 +112,7 @@ pub fn write_record(
     }
 }
 
-/// Reads the record of a peer, and the times for which it was asked. Outages of machines that are not among the given ones
-/// are left out.
+/// Parses the record of a peer, and the requested time range. Outages with peers that are not in `machines` are omitted.
 pub fn read_record(text: &[u8], machines: &[PublicKey], now: u64) -> Option<((u64, u64), Record)> {
     let wire: WireRecord = serde_json::from_slice(text).ok()?;
     let at = |ago| now.saturating_sub(ago);

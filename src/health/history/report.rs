@@ -189,7 +189,7 @@ impl Logs<'_> {
         coalesce(claims.collect())
     }
 
-    /// Shortens a gap in a machine's log to the time in which no peer heard it; `None` if nothing is left.
+    /// Shortens a gap in a machine's log to the time in which no peer received from it; `None` if nothing is left.
     ///
     /// The gap of a crash starts at the last heartbeat on disk, and a step of the clock leaves one too.
     fn corroborate(&self, log: &MachineRecord, mut gap: Claim) -> Option<Claim> {
@@ -286,7 +286,7 @@ impl Logs<'_> {
 /// Joins the claims of both ends of a tunnel. `explained` are the outages of either whole machine.
 fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
     claims.extend(mutual_silences(&claims));
-    // The order does not depend on the machine that asks.
+    // The order does not depend on the querying machine.
     claims.sort_by_key(|it| (Reverse(it.rank()), it.span.start, it.message.clone()));
     let mut outages: Vec<Claim> = Vec::new();
     for claim in claims {

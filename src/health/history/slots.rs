@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 
 /// Bytes of a slot. A disk sector, which is written atomically, has 512 or more.
 const SLOT_LEN: usize = 256;
-/// Bytes of text in a slot. A blank, the checksum and a newline follow.
+/// Bytes of text in a slot. A space, the checksum and a newline follow.
 pub(super) const MAX_TEXT_LEN: usize = SLOT_LEN - 10;
 /// The number of slots, which makes 512 KiB.
 pub(super) const SLOTS: usize = 2048;
