@@ -1,7 +1,7 @@
-//! Runs the command of the command line and turns its result into an exit code.
+//! Parses the command line, runs the command and turns its result into an exit code.
 //!
 //! Only this file reads environment variables and starts the log. An error is one message on standard error,
-//! never a backtrace. A closed standard output (`hushwire status | head`) is no error.
+//! never a backtrace. A closed standard output (`hushwire status | head`) is not an error.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     let result = commands::run_line(line, &environment, pod.as_ref(), &mut out)
         .and_then(|()| Ok(out.flush()?));
     match level {
-        // Nobody may read it, and the process must end all the same.
+        // The process must exit even if nobody reads standard error.
         Some(_) => {
             let code = exit_code(result, |message| {
                 let _ = log::Writer.write_all(format!("{message}\n").as_bytes());
@@ -74,7 +74,7 @@ fn exit_code(result: Result<(), Failure>, print: impl FnOnce(String)) -> ExitCod
         Err(Failure::Configuration(message)) => (message, 2),
         Err(Failure::Worker(message, code)) => (message, code),
     };
-    // No "hushwire: " in front: errors of a configuration begin with the path, as those of a compiler do.
+    // No "hushwire: " in front: configuration errors begin with the path, like compiler errors.
     print(message);
     ExitCode::from(code)
 }
@@ -115,7 +115,7 @@ fn text(name: &str) -> Option<String> {
     variable(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-/// Returns the value of an environment variable. An empty value counts as none.
+/// Returns the value of an environment variable. An empty value counts as unset.
 #[allow(clippy::disallowed_methods, reason = "only this function reads the environment")]
 fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
@@ -139,7 +139,7 @@ fn start_log(argument: Option<LogLevel>) {
         .with_target(false)
         .with_writer(|| log::Writer)
         .with_ansi(io::stderr().is_terminal() && variable("NO_COLOR").is_none());
-    // boringtun logs a line for each packet. Our own lines say the same once for each peer.
+    // boringtun logs a line for each packet. hushwire logs the same events once per peer.
     let filter = Targets::new().with_default(level).with_target("boringtun", LevelFilter::OFF);
     // The journal adds the time to each line.
     if variable("JOURNAL_STREAM").is_some() {

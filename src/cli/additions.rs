@@ -33,7 +33,7 @@ impl CommandLine {
         Ok(Self { arguments: Arguments::from_arg_matches(&matches)?.check(for_device)?, matches })
     }
 
-    /// Returns the command, if it is one of this file.
+    /// Returns the command, if it is defined in this file.
     pub(crate) fn added_command(&self) -> Option<AddedCommand> {
         AddedCommand::from_arg_matches(&self.matches).ok()
     }

@@ -51,7 +51,7 @@ pub struct Arguments {
 impl Arguments {
     /// Parses the command line.
     ///
-    /// `for_device` is true if the environment variables are those of a bare device. Then any name is taken for an
+    /// `for_device` is true if the environment variables are those of a bare device. Then any name is treated as an
     /// interface, even if it resembles a command.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ fn definitions_are_consistent() {
     Arguments::command().debug_assert();
 }
 
-/// Longer lines would be broken once more, and leave single words.
+/// clap would wrap longer lines again, leaving orphaned words.
 #[test]
 fn descriptions_of_commands_fit_80_columns() {
     for command in Arguments::command().get_subcommands() {

@@ -1,6 +1,6 @@
 //! `hushwire alertmanager-flags`: prints the cluster flags for the Alertmanager of this machine.
 //!
-//! The flags have overlay addresses, never names, which lead to the underlay. `--cluster.peer-name` is printed
+//! The flags have overlay addresses, never host names, which resolve to the underlay. `--cluster.peer-name` is printed
 //! only on request, because Alertmanager before 0.30 exits with an error when it gets this flag.
 
 use std::io::Write;
@@ -41,7 +41,7 @@ pub(super) fn run(
     Ok(writeln!(out, "{}", flags.join(separator))?)
 }
 
-/// Takes the overlay's flags out of a file. `own` is the flag with this machine's address.
+/// Removes the overlay's flags from a file. `own` is the flag with this machine's address.
 fn remove_from(file: &Path, own: &str, out: &mut dyn Write) -> Result<(), Failure> {
     let name = file.display();
     let removed = edit::remove_flags(file, own).map_err(|error| {

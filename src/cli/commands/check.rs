@@ -1,6 +1,6 @@
 //! `hushwire check`: prints every error of the configuration, or a summary for this machine.
 //!
-//! It changes nothing and sends nothing: names of peers are not resolved.
+//! It changes nothing and sends nothing: host names of peers are not resolved.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -25,7 +25,7 @@ use crate::text::wrap;
 
 /// The column at which the values begin.
 const INDENT: usize = 12;
-/// The most bytes that are read of a key file.
+/// The maximum number of bytes read from a key file.
 const MAX_KEY_FILE: usize = 4096;
 
 pub(super) fn run(
@@ -99,7 +99,7 @@ fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, 
 
 /// Returns a warning if only one end of a tunnel has a preshared key in its block, from which the other end reads it.
 ///
-/// It is no error, because the other end may have a file of its own.
+/// It is not an error, because the other end may have a file of its own.
 fn one_sided_key(
     config: &Config,
     for_all: &Config,
@@ -219,7 +219,7 @@ fn row(label: &str, text: impl Display) -> String {
     wrap::words(format!("{label:<INDENT$}"), INDENT, &text.to_string())
 }
 
-/// Returns the networks behind this machine, and the setting without which nobody reaches them.
+/// Returns the networks behind this machine, and any missing sysctl that forwarding to them needs.
 fn describe_behind(interface: &Interface) -> String {
     if interface.behind.is_empty() {
         return String::new();
@@ -242,7 +242,7 @@ fn describe_filter(config: &Config, rules: Option<&[Rule]>) -> String {
     }
 }
 
-/// Returns the networks that are closed beside the tunnel, or the lines to add to a file without.
+/// Returns the subnets that are blocked outside the tunnel, or the lines to add if there are none.
 fn describe_network(config: &Config) -> String {
     let mut text = String::new();
     let others = overlay::addresses_of_others(overlay::is_hushwires);

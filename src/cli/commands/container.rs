@@ -1,5 +1,5 @@
-//! `hushwire follow-container`: tells `hushwire up` which process a container has. It gives up all rights first, because its
-//! answers come from another program.
+//! `hushwire follow-container`: reports the process of a container to `hushwire up`. It drops all privileges first,
+//! because it parses responses from another daemon.
 
 use std::io;
 
@@ -14,7 +14,7 @@ use crate::sys::sandbox;
 pub(super) fn run(arguments: &cli::Container) -> Result<(), Failure> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
     sandbox::only_read().map_err(Failure::failed)?;
-    // The program is /proc/self/exe, so `ps` would show the name `exe`.
+    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.
     let _ = rustix::thread::set_name(c"hushwire");
     match Netns::parse(&arguments.netns, &arguments.socket).map_err(Failure::failed)? {
         Netns::Container(container) => {

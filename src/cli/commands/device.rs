@@ -1,6 +1,6 @@
 //! `hushwire NAME`: creates a bare device and serves it in the background.
 //!
-//! It has the environment variables of wireguard-go, so that a script can start either of them.
+//! It supports the environment variables of wireguard-go, so that a script can start either of them.
 
 use std::os::fd::RawFd;
 
@@ -33,7 +33,7 @@ impl DeviceEnvironment {
 /// Runs a bare device. In the background, returns when `wg` can configure it.
 ///
 /// # Errors
-/// The device cannot be created, here or by the process in the background.
+/// The device cannot be created, here or by the background process.
 pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<(), Failure> {
     let environment = &environment.device;
     let options = BareOptions {

@@ -17,7 +17,7 @@ use crate::control::uapi;
 use crate::overlay::{self, Confined};
 use crate::process::{LastKnownGood, Removed, blocked_while_stopped, declared_for_all};
 
-/// How often to look for the table of a running hushwire, which installs it again if another program has deleted it.
+/// How often to poll for the table of a running hushwire, which reinstalls it if another process has deleted it.
 const REPAIR_POLLS: u32 = 50;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -55,14 +55,14 @@ pub(super) fn run(
     Ok(writeln!(out, "installed: table inet {table}")?)
 }
 
-/// Returns true if a running hushwire keeps the table, which is more precise than one for all machines.
+/// Returns true if a running hushwire manages the table, which is more precise than one for all machines.
 fn is_managed(interface: &str) -> bool {
     if !is_running(interface) {
         return false;
     }
     for _ in 0..REPAIR_POLLS {
         if matches!(overlay::has_firewall(interface), Ok(true)) {
-            // A hushwire that has ended in the meantime leaves a deleted table to this command.
+            // A hushwire that has exited in the meantime leaves a deleted table to this command.
             return is_running(interface);
         }
         sleep(REPAIR_INTERVAL);
@@ -75,7 +75,7 @@ fn is_running(interface: &str) -> bool {
     uapi::fetch_status(interface).is_ok_and(|status| status.configuration.is_some())
 }
 
-/// Drops packets to every address that a file with errors names, and to those of removed machines, because Alertmanager
+/// Drops packets to every address that an invalid file names, and to those of removed machines, because Alertmanager
 /// may run without hushwire.
 fn block_addresses_in_invalid_file(path: &Path, last_known_good: &LastKnownGood) {
     let text = config::read(path).unwrap_or_default();

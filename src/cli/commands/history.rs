@@ -20,7 +20,7 @@ const MARGIN: u64 = 60;
 pub(super) fn run(arguments: &cli::Doctor, out: &mut dyn Write) -> Result<(), Failure> {
     let given = arguments.at.join(" ");
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
-    // A mistyped time is reported also while hushwire does not run.
+    // A mistyped time is reported even if hushwire is not running.
     TimeArg::parse(&given).map_err(invalid)?;
     let interface = interface_name(&arguments.running)?;
     let unanswered = |error| unanswered(error, &arguments.running);

@@ -50,13 +50,13 @@ pub(super) fn run(
             "cannot write to standard output: {error}; no key was written"
         ))
     })?;
-    // Its commands stay on one line, so that they can be copied. A closed standard error is no failure.
+    // Its commands stay on one line, so that they can be copied. A closed standard error is ignored.
     let _ = write!(io::stderr(), "{}", next_steps(&path, config, &enable_command(config)));
     file.keep();
     Ok(())
 }
 
-/// Returns the text that tells the operator how to go on.
+/// Returns the next steps for the operator.
 fn next_steps(key: &Path, config: &Path, start: &str) -> String {
     let standard = config == Path::new(DEFAULT_CONFIG);
     let (key, config) = (key.display(), config.display());
@@ -78,7 +78,7 @@ fn next_steps(key: &Path, config: &Path, start: &str) -> String {
     )
 }
 
-/// Returns the section for all machines, with the network around the addresses of this one.
+/// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.
 fn filter(arguments: &Init, options: &InitOptions) -> String {
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others = others.into_iter().map(|(address, _)| address);

@@ -48,7 +48,7 @@ struct Replica {
 }
 
 impl Replica {
-    /// Checks what can be wrong with a replica, before any file is changed.
+    /// Validates a replica, before any file is changed.
     fn new(site: &InitSite, ordinal: u32, endpoint: &PeerEndpoint) -> Result<Self, Failure> {
         if endpoint.protocol == Protocol::Tcp {
             return Err(Failure::failed(format_args!(
@@ -87,7 +87,7 @@ impl Replica {
         })
     }
 
-    /// Returns the old public key if there is one, and the present one. Creates that if it is missing.
+    /// Returns the old public key if there is one, and the current one, which is generated if missing.
     fn public_keys(&self) -> Result<Vec<PublicKey>, Failure> {
         match KeyFile::write(&self.key, &new_private_key()?.to_base64()) {
             Ok(file) => {

@@ -1,6 +1,6 @@
 //! Writes a key to a new file.
 //!
-//! The file has mode 0600 from the start, and is on the disk as a whole or not at all. An existing file is never
+//! The file has mode 0600 from the start, and is written completely or not at all. An existing file is never
 //! overwritten.
 
 use std::fs::{File, OpenOptions};

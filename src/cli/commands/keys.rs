@@ -1,6 +1,6 @@
 //! `hushwire genkey`, `pubkey` and `genpsk`, with the input, output and exit codes of `wg`.
 //!
-//! One difference: `wg` ignores an error of writing the key, and hushwire reports it. Secret keys are wiped from
+//! One difference: `wg` ignores a write error, while hushwire reports it. Secret keys are wiped from
 //! memory. They are read and written without the buffers of std, which are not wiped.
 
 use std::fs::File;

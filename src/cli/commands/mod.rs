@@ -1,7 +1,7 @@
 //! The subcommands, one file each, and the functions that they share.
 //!
 //! A command writes its result to `out` and its remarks to standard error, and returns a [`Failure`]. It
-//! never ends the process: main.rs does.
+//! never exits the process: main.rs does.
 
 mod alertmanager_flags;
 mod attach;
@@ -48,7 +48,7 @@ pub struct Environment {
     pub device: DeviceEnvironment,
     /// Variables that a service manager sets for `up`.
     pub service: ServiceEnvironment,
-    /// `$STATE_DIRECTORY`: the directory in which `up` keeps the last configuration that worked.
+    /// `$STATE_DIRECTORY`: the directory in which `up` keeps the last good configuration.
     pub state_directory: Option<PathBuf>,
 }
 
@@ -61,7 +61,7 @@ pub enum Failure {
     Configuration(String),
     /// The error message and the exit code of the worker.
     Worker(String, u8),
-    /// The reader has closed standard output. This is no error.
+    /// The reader has closed standard output. This is not an error.
     OutputClosed,
 }
 
@@ -88,7 +88,7 @@ impl From<process::Error> for Failure {
 }
 
 impl From<io::Error> for Failure {
-    /// Converts an error of writing to standard output: commands use `?` with an I/O error for nothing else.
+    /// Converts a write error on standard output: commands use `?` with an I/O error for nothing else.
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
             Failure::OutputClosed
@@ -98,7 +98,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Runs a command line to its end, for main.rs.
+/// Runs a command line to completion, for main.rs.
 ///
 /// # Errors
 /// The [`Failure`] has the error message and the exit code.
@@ -134,7 +134,7 @@ pub fn run_line(
     }
 }
 
-/// Runs one subcommand to its end.
+/// Runs one subcommand to completion.
 ///
 /// # Errors
 /// The [`Failure`] has the error message and the exit code.
@@ -171,7 +171,7 @@ pub fn run(
     }
 }
 
-/// Prints lines on standard error. A closed standard error is no failure of the command.
+/// Prints lines on standard error. A closed standard error does not fail the command.
 ///
 /// They are wrapped for a terminal. A script gets each message on one line.
 pub fn remark(text: impl std::fmt::Display) {
@@ -217,7 +217,7 @@ fn interface_name(running: &Running) -> Result<String, Failure> {
     })
 }
 
-/// Reads a configuration. If it has errors, reads the last one that worked.
+/// Reads a configuration. If it is invalid, falls back to the last good one.
 ///
 /// A new error in the file must not keep the firewall or Alertmanager from starting at boot.
 fn read_or_last_known_good<T>(
@@ -249,7 +249,7 @@ fn running_with(path: &Path) -> Option<Status> {
     })
 }
 
-/// Returns true if both paths lead to the same file.
+/// Returns true if both paths refer to the same file.
 fn is_same_file(one: &Path, other: &Path) -> bool {
     let real = |path: &Path| path.canonicalize().ok();
     one == other || real(one).is_some_and(|one| real(other) == Some(one))

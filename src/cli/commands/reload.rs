@@ -1,7 +1,7 @@
 //! `hushwire reload`: tells the running hushwire to read its configuration again, and prints the outcome.
 //!
 //! systemd copies the keys for a service when it starts, and not when it reloads. So a service with a new key is restarted,
-//! if the configuration is right with that key.
+//! if the configuration is valid with that key.
 
 use std::io::Write;
 use std::path::Path;
@@ -79,7 +79,7 @@ pub(super) fn run(
     }
 }
 
-/// Returns the status. hushwire makes a control socket that was deleted again, within half a second.
+/// Returns the status. Retries, because hushwire recreates a deleted control socket within half a second.
 fn fetch_patiently(interface: &str) -> Result<Status, ClientError> {
     for _ in 0..10 {
         match fetch_status(interface) {

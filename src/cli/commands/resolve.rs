@@ -1,4 +1,4 @@
-//! `hushwire resolve-endpoint`: prints the addresses of a name. It first gives up all privileges and its access to keys,
+//! `hushwire resolve-endpoint`: resolves a host name. It first drops all privileges and its access to keys,
 //! because its input comes from the network.
 
 use std::io::Write;

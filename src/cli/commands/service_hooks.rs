@@ -1,4 +1,4 @@
-//! What root does for the unprivileged systemd service, around its start and stop.
+//! The hooks that run as root around the start and stop of the unprivileged systemd service.
 //!
 //! It never writes into a directory of the service's user, who could have put a symbolic link there.
 
@@ -52,8 +52,8 @@ fn remove_key_copies(unit: &str) -> io::Result<()> {
 
 /// Moves the directories that systemd kept private for the dynamic user of versions before 0.4 back into place.
 ///
-/// systemd does not return /run/wireguard, which the unit no longer names, and old versions return nothing. After a
-/// rollback, it makes them private again by itself.
+/// systemd does not move /run/wireguard back, which the unit no longer names, and old versions move nothing back. After
+/// a rollback, it makes them private again automatically.
 pub(super) fn leave_private_directories() -> io::Result<()> {
     for (parent, name) in [("/var/lib", "hushwire"), ("/run", "hushwire"), ("/run", "wireguard")] {
         let public = Path::new(parent).join(name);

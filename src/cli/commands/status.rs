@@ -33,7 +33,7 @@ pub(super) fn run(
     if !arguments.watch {
         out.write_all(text.as_bytes())?;
         if !arguments.json {
-            // Last, because it takes a moment, and then stands above the prompt. An earlier version may still run.
+            // Printed last: it takes a moment, and ends up right above the prompt. An earlier version may still run.
             out.flush()?;
             let cluster = fetch_cluster(&interface).map(|it| matrix::render(&it));
             let cluster = cluster.unwrap_or_default();
@@ -54,7 +54,7 @@ pub(super) fn run(
         write!(out, "{before}{text}{after}")?;
         out.flush()?;
         sleep(Duration::from_secs(1));
-        // Go on after an error: hushwire may be restarting.
+        // Continue after an error: hushwire may be restarting.
         let error = match fetch_status(&interface) {
             Ok(status) => {
                 text = format_status(&status, arguments, environment)?;
@@ -86,7 +86,7 @@ fn format_status(
     }
     let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
     if arguments.cluster {
-        // An earlier version that still runs does not know this.
+        // An older version that is still running does not support this request.
         let cluster = fetch_cluster(&status.interface.name).ok();
         value["cluster"] = serde_json::to_value(cluster).map_err(Failure::failed)?;
     }
@@ -173,7 +173,7 @@ fn render_privileges(status: &Status) -> String {
     let process = if status.parent.is_some() { "worker " } else { "" };
     let process = format!("{process}{}", names(&status.rights.capabilities));
     let parent = parent.collect::<String>();
-    // The words about the worker stay on one line, where scripts look for them.
+    // The worker's capabilities stay on one line, which scripts match.
     let items: Vec<_> = parent.split_whitespace().chain([process.as_str()]).collect();
     row("rights", " ", &items) + &row("landlock", "", &[status.rights.landlock])
 }

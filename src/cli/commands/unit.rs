@@ -59,7 +59,7 @@ impl Unit {
 
     /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.
     pub(super) fn has_new_key(&self, pid: u32) -> bool {
-        // systemd makes new copies for `systemctl reload`, which only that command sees.
+        // systemd creates new copies for `systemctl reload`, which only that command sees.
         let unit = format!("{}.service", self.name);
         let of_systemd = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
         let mut all = [key_copies(&unit), of_systemd].into_iter();
@@ -72,9 +72,9 @@ impl Unit {
         self.credentials().iter().any(is_new)
     }
 
-    /// Ends this program by the command that restarts the service. Returns only if that cannot be started.
+    /// Execs the command that restarts the service. Returns only if the exec fails.
     ///
-    /// `systemctl reload` runs this program as a part of the service, so systemd ends it as well. The command must not wait
+    /// `systemctl reload` runs this process as part of the service, so systemd kills it as well. The command must not wait
     /// for that, and ignores the signal: otherwise, the service would count as failed.
     pub(super) fn restart(&self) -> io::Error {
         let script = "trap '' TERM; exec systemctl --no-block restart \"$0\"";
@@ -99,7 +99,7 @@ impl Unit {
         is_limited.then(|| names().collect())
     }
 
-    /// Returns the values of a setting. An empty one removes all before it.
+    /// Returns the values of a setting. An empty value resets the list.
     pub(super) fn values(&self, setting: &str) -> impl Iterator<Item = &str> {
         let lines = self.text.lines();
         let values = lines.filter_map(|line| line.strip_prefix(setting)?.strip_prefix('='));

@@ -1,6 +1,6 @@
 //! Finds the files that the sandbox or the user of the systemd service keeps it from reading.
 //!
-//! `check` runs as root outside the sandbox, so that a file which it can read proves nothing.
+//! `check` runs as root outside the sandbox, so the service may be unable to read a file that `check` can.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -84,7 +84,7 @@ fn listed_paths<'a>(unit: &'a Unit, setting: &'a str) -> impl Iterator<Item = &'
     paths.map(|path| path.trim_start_matches(['-', '+']))
 }
 
-/// Returns the reason if the mode of a file, or of a directory above it, shuts the user of the service out.
+/// Returns the reason if the mode of a file, or of a directory above it, denies access to the service's user.
 fn denied_by_mode(unit: &Unit, paths: &[PathBuf]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.values("User").last().unwrap_or(default);

@@ -5,14 +5,14 @@ use crate::cli::Up;
 use crate::cli::additions::UpOptions;
 use crate::process::{self, Mode, Options, Service};
 
-/// Runs the parent. `docker_plugin` switches Docker's network driver on, also against the configuration.
+/// Runs the parent. `docker_plugin` enables the Docker network driver, overriding the configuration.
 pub(super) fn run(
     arguments: &Up,
     added: &UpOptions,
     environment: &Environment,
     docker_plugin: bool,
 ) -> Result<(), Failure> {
-    // Take the descriptors of systemd first, before another file can get one of their numbers.
+    // Adopt the descriptors passed by systemd first, before another file can get one of their numbers.
     let service = Service::connect(&environment.service);
     let options = Options {
         config: arguments.file.path().to_owned(),

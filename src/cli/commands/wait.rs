@@ -16,7 +16,7 @@ use crate::control::uapi::fetch_status_within;
 use crate::doctor::OverlayNetns;
 use crate::health::status::{PeerStatus, Status};
 
-/// Time between two requests. It is short against the 0.5 s after which a probe of memberlist fails.
+/// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
 const INTERVAL: Duration = Duration::from_millis(100);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -34,7 +34,7 @@ pub(super) fn run(
     let left = || timeout.saturating_sub(started.elapsed());
     let (mut cluster, mut progress) = (None, Progress::default());
     loop {
-        // The last request is sent when no time is left, and needs some as well.
+        // The last request is sent at the deadline, and still needs a nonzero timeout.
         let reply = fetch_status_within(&interface, left().max(INTERVAL));
         let status = match reply {
             Ok(status) => status,

@@ -1,6 +1,6 @@
 //! Fields of `hushwire status --json` that scripts for version 0.1 read.
 //!
-//! Version 0.2 replaced or removed them. They stand beside today's fields, and have the same values. A field of a
+//! Version 0.2 replaced or removed them. They appear next to the current fields, with the same values. A field of a
 //! part that was removed is false.
 
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
     // Unix times have milliseconds.
     let age = |since: f64| ((status.time - since) * 1000.0).round() / 1000.0;
     answer["uptime_seconds"] = json!(age(status.started));
-    // The table is there before the interface has an address.
+    // The table is installed before the interface has an address.
     let nftables = status.parent.is_some() && status.interface.attached;
     answer["interface"]["guard"] = json!({ "policy_rules": false, "nftables": nftables });
 

@@ -1,14 +1,14 @@
-//! The part of `hushwire status` about the whole cluster: who reaches whom, and why not.
+//! The connectivity matrix of `hushwire status`: which machines reach each other, and the causes of failures.
 //!
-//! One line says that all is well. Else there is a row for each receiver, and a column for each sender.
+//! A fully connected cluster takes one line. Otherwise there is a row for each receiver, and a column for each sender.
 
 use crate::health::cluster::{Cluster, Machine};
 use crate::health::correlate::diagnose;
 use crate::text::wrap::{WIDTH, words};
 
-/// The fewest characters of a name that tell machines apart.
+/// The minimum width at which names still tell machines apart.
 const MIN_NAME_WIDTH: usize = 10;
-/// Causes that are shown. More have a cause in common, which the first ones tell.
+/// The maximum number of causes shown. A longer list has a common root cause, which the first entries reveal.
 const MAX_CAUSES: usize = 10;
 
 /// Returns the cluster as text. Returns nothing for a machine without peers.
@@ -50,7 +50,7 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     let notes: Vec<_> = machines.iter().map(|machine| note(cluster, machine)).collect();
     let notes_width = notes.iter().map(|note| note.chars().count()).max().unwrap_or_default();
     let longest = machines.iter().map(|it| it.label().chars().count()).max().unwrap_or_default();
-    // Two blanks, the number of the machine, a blank, its name, two blanks, the cells, two blanks, and the note.
+    // Two spaces, the number of the machine, a space, its name, two spaces, the cells, two spaces, and the note.
     let cells = (digits + 1) * machines.len() - 1;
     let max_width = WIDTH.saturating_sub(2 + digits + 1 + 2 + cells + 2 + notes_width);
     if max_width < longest.min(MIN_NAME_WIDTH) {
@@ -77,7 +77,7 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     text + "  ✓ row receives from column  ✗ receives nothing  ? unknown\n"
 }
 
-/// Returns how a machine has answered, unless it did so directly.
+/// Returns a note if the report of a machine is missing or was relayed.
 fn note(cluster: &Cluster, machine: &Machine) -> String {
     let number = |key: &String| cluster.machines.iter().position(|it| it.public_key == *key);
     match (&machine.report, machine.through.as_ref().and_then(number)) {

@@ -5,7 +5,7 @@ use jiff::tz::TimeZone;
 use crate::health::history::report::{OutageReport, ReportedOutage, Window};
 use crate::text::{time, wrap};
 
-/// Returns the window, each outage with its cause, and what the logs do not tell.
+/// Returns the window, each outage with its cause, and the gaps in the logs.
 pub(crate) fn render(report: &OutageReport, window: Window, zone: &TimeZone) -> String {
     let time = |unix| time::format(unix, window.from, zone);
     let mut lines = vec![format!("window: {}", time::format_range(window.from, window.to, zone))];
