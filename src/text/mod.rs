@@ -1,4 +1,4 @@
-//! Text for people: line wrapping, durations and timestamps.
+//! Human-readable text: line wrapping, durations and timestamps.
 
 pub(crate) mod time;
 pub mod wrap;

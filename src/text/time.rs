@@ -214,7 +214,7 @@ fn parse_relative(words: &[&str]) -> Option<TimeArg> {
     Some(TimeArg::SecondsAgo(i64::from(number::<u32>(count)?) * unit))
 }
 
-/// The parts of a date and time, which programs print in many orders.
+/// The fields of a date and time, which tools print in many orders.
 #[derive(Default)]
 struct Fields<'a> {
     days_ago: Option<i8>,

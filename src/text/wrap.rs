@@ -1,6 +1,6 @@
 //! Text for a terminal of 80 columns: wrapped lines, and durations.
 //!
-//! A line is broken between two items and never within one: a long path stays whole and may be wider.
+//! A line is broken between two items and never within one: a long path is not split, and may overflow the line.
 
 use std::fmt::Display;
 
@@ -9,7 +9,7 @@ pub const WIDTH: usize = 80;
 
 /// Joins items with a separator and wraps them into lines.
 ///
-/// The first line begins with `first`, all others with `indent` blanks. Each line ends with a newline.
+/// The first line begins with `first`, all others with `indent` spaces. Each line ends with a newline.
 pub fn flow(first: String, indent: usize, separator: &str, items: &[impl Display]) -> String {
     let mut text = first;
     let mut column = text.chars().count();
