@@ -55,12 +55,12 @@ impl fmt::Display for Error {
                  interface name, or delete that interface if no program needs it"
             ),
             Self::Tun { interface, error } => {
-                write!(f, "interface {interface}: cannot make the TUN: {error}")
+                write!(f, "interface {interface}: cannot create the TUN: {error}")
             }
             Self::Namespace { path, error } => {
                 write!(f, "network namespace {}: {error}; ", path.display())?;
                 f.write_str(match error.raw_os_error() {
-                    Some(libc::ENOENT) => "make it with `ip netns add`, or correct netns",
+                    Some(libc::ENOENT) => "create it with `ip netns add`, or correct netns",
                     Some(libc::EPERM) => {
                         "CAP_SYS_ADMIN is needed to enter it: run as root, or see \
                          hushwire.service.d/container.conf"
@@ -81,7 +81,7 @@ impl fmt::Display for Error {
                 Some(
                     libc::EPROTONOSUPPORT | libc::EOPNOTSUPP | libc::EAFNOSUPPORT | libc::ENOENT,
                 ) => f.write_str(
-                    "the kernel has no nf_tables, without which gossip could leave in clear; load it with \
+                    "the kernel has no nf_tables, without which gossip could be sent unencrypted; load it with \
                      `modprobe nf_tables`, or use a kernel with CONFIG_NF_TABLES_INET",
                 ),
                 _ => write!(f, "firewall table: {error}"),
@@ -109,7 +109,7 @@ impl Error {
             tun::CreateError::Device(error) => Self::NoTunDevice(error),
             tun::CreateError::Interface(error) => match error.raw_os_error() {
                 Some(libc::EPERM) => {
-                    Self::NotPermitted { interface, action: "make the interface".to_owned() }
+                    Self::NotPermitted { interface, action: "create the interface".to_owned() }
                 }
                 Some(libc::EBUSY) => {
                     let owner = tun::owner(&interface);

@@ -55,7 +55,7 @@ fn interface_is_made_when_its_namespace_appears() {
             (detail.contains("/run/netns/am: ") && detail.contains(fix)).then_some(())
         });
     };
-    waits_for("make it with `ip netns add`");
+    waits_for("create it with `ip netns add`");
     // `ip netns add` creates an empty file first. It could also be a wrong path.
     machine.run("sh", &["-c", "mkdir -p /run/netns && touch /run/netns/am"]);
     waits_for("name the file of a network namespace");
