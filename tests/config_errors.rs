@@ -120,7 +120,7 @@ fn error_for_a_missing_private_key_names_the_command() {
         error,
         format!(
             "{directory}/hushwire.toml: private_key_file: {directory}/private.key does not exist\n  \
-             hint:    `hushwire init` makes the private key of this machine, `hushwire\n  \
+             hint:    `hushwire init` creates the private key of this machine, `hushwire\n  \
              \x20        genpsk` a preshared key\n\
              1 error; nothing was changed"
         )

@@ -95,7 +95,7 @@ impl FromStr for PeerEndpoint {
         let allowed = if lower.starts_with(TCP) { ALLOWED_FOR_TCP } else { ALLOWED };
         let error = invalid(KEY, text, allowed);
         Err(match lower.split_once(':') {
-            Some(("udp", _)) => error.hint("UDP needs no word before the host"),
+            Some(("udp", _)) => error.hint("UDP needs no prefix before the host"),
             Some((_, rest)) if rest.starts_with("//") => error.hint("write the host without //"),
             _ => error,
         })

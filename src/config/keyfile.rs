@@ -21,7 +21,7 @@ use crate::tunnel::{KeyError, PresharedKey, PrivateKey};
 /// The most bytes of a key file. A key and its newline have 45.
 const SIZE_MAX: usize = 4096;
 const NEW_KEY: &str =
-    "`hushwire init` makes the private key of this machine, `hushwire genpsk` a preshared key";
+    "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
 
 /// The key files that `[interface]` names.
 pub(super) struct KeyFiles {
@@ -55,7 +55,7 @@ impl KeyFiles {
         for block in blocks {
             if block.public_keys.iter().any(|(_, key)| key.as_bytes() == private.as_bytes()) {
                 let error = ValueError::new("this is the private key of this machine");
-                let hint = "other users could read it in this file: make a new one";
+                let hint = "other users could read it in this file: rotate the key";
                 block.section.error("public_key", error.hint(hint));
             }
         }
@@ -125,7 +125,7 @@ fn find<K: FromStr<Err = KeyError>>(
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         let problem = format!("{} has mode {mode:04o}: others can use the key", path.display());
-        let hint = "run `chmod 600`; if others may have read the key, make a new one";
+        let hint = "run `chmod 600`; if others may have read the key, rotate it";
         return Err(ValueError::new(problem).hint(hint));
     }
     if let Some(service) = &environment.service {

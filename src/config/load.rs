@@ -250,7 +250,8 @@ fn check_address(
                 Some(holder) => format!("{net} belongs to {holder}"),
                 None => format!("{net} is not in allowed_ips of this machine's own block"),
             };
-            let hint = "other machines take packets only from the addresses in our [[peer]] block";
+            let hint =
+                "other machines accept packets only from the addresses in our [[peer]] block";
             interface.error_at(*at, "address", ValueError::new(problem).hint(hint));
         }
     }

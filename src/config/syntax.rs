@@ -52,7 +52,11 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
     };
     let is_mark_of_git = |mark| line.starts_with(mark);
     if ["<<<<<<<", "=======", ">>>>>>>"].into_iter().any(is_mark_of_git) {
-        return error(start_of_line, "a mark of git", "finish the merge, and remove its marks");
+        return error(
+            start_of_line,
+            "a git conflict marker",
+            "finish the merge, and remove the markers",
+        );
     }
     // The parser takes each value that begins with t or f for a boolean.
     let word = after.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
@@ -76,9 +80,7 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         "unclosed array table" | "unquoted keys cannot be empty" if line.contains("peer") => {
             error(at, problem, "write [[peer]]")
         }
-        "invalid boolean" if is_boolean => {
-            error(at, problem, "write true or false, in small letters")
-        }
+        "invalid boolean" if is_boolean => error(at, problem, "write true or false, in lowercase"),
         "string values must be quoted" | "missing opening quote" | "invalid boolean" => {
             error(at, "text without quotes", "write key = \"text\" or key = [\"text\", \"text\"]")
         }
@@ -144,7 +146,7 @@ mod tests {
             ("name = \"hush0", "1:14", "a quote at both ends"),
             ("name = \"hush0\",", "1:15", "end the line after the value"),
             ("name = \"C:\\hush\"", "1:12", "in single quotes"),
-            ("plugin = True", "1:10", "small letters"),
+            ("plugin = True", "1:10", "in lowercase"),
             ("// hush", "1:1", "begin a comment with #"),
             ("a = 1\n<<<<<<< HEAD\n", "2:1", "finish the merge"),
             ("[peer]\n[peer]", "2:2", "write [[peer]], with two brackets"),

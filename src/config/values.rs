@@ -237,7 +237,7 @@ pub fn socket(text: &str) -> Result<PathBuf, ValueError> {
 pub fn key_file(text: &str) -> Result<PathBuf, ValueError> {
     if holds_key(text) {
         return Err(ValueError::new("this is a key, and not the path of a key file")
-            .hint("other users could read the key in this file: make a new one"));
+            .hint("other users could read the key in this file: rotate it"));
     }
     if text.is_empty() || text.contains(char::is_control) {
         return Err(invalid("path", text, "the path of a file with one key"));
