@@ -150,7 +150,7 @@ impl Bare {
         let listener = Listener::new(socket);
         let listener = listener.map_err(|error| Error::Start("the control socket", error))?;
         tokio::spawn(listener.serve(call));
-        info!(interface = name, "device made");
+        info!(interface = name, "device created");
         Ok(Self {
             name,
             tun: copy,
@@ -215,7 +215,7 @@ impl Bare {
                 },
             }
         };
-        info!(interface = self.name, reason, "device ended");
+        info!(interface = self.name, reason, "device stopped");
         Ok(())
     }
 

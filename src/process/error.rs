@@ -87,10 +87,10 @@ impl fmt::Display for Error {
         match self {
             Self::Configuration(errors) => errors.fmt(f),
             Self::Refused(error) | Self::Taken(error) => f.write_str(error),
-            Self::Worker(status) => write!(f, "the worker has ended ({status}); its last line in the log has the reason"),
+            Self::Worker(status) => write!(f, "the worker has exited ({status}); its last line in the log has the reason"),
             Self::Silent(time) => write!(
                 f,
-                "the worker has not read its keys within {} s; look at the files that the configuration names",
+                "the worker has not read its keys within {} s; check the files that the configuration names",
                 time.as_secs()
             ),
             Self::Control(error) => error.fmt(f),
@@ -104,11 +104,11 @@ impl fmt::Display for Error {
             Self::Driver(error) => write!(f, "network driver: {error}"),
             Self::Overlay(error) => error.fmt(f),
             Self::NoRightForDocker => f.write_str(
-                "`plugin = true` in [docker] takes CAP_SYS_ADMIN, which this hushwire does not have: remove that \
+                "`plugin = true` in [docker] needs CAP_SYS_ADMIN, which this hushwire does not have: remove that \
                  line, and on machines with Docker use hushwire.service.d/docker-plugin.conf",
             ),
             Self::NoRightToEnter => f.write_str(
-                "another network namespace takes CAP_SYS_ADMIN, and that of a container CAP_SYS_PTRACE as well, which \
+                "another network namespace needs CAP_SYS_ADMIN, and that of a container CAP_SYS_PTRACE as well, which \
                  this hushwire does not have: start it again as root, or see hushwire.service.d/container.conf",
             ),
             Self::Sandbox(error) => error.fmt(f),
@@ -117,10 +117,10 @@ impl fmt::Display for Error {
             Self::Stranded(interface) => write!(
                 f,
                 "{interface}, the last interface of this network namespace, was removed, because its container has \
-                 ended; start hushwire again in the new container (a restart policy does that)"
+                 exited; start hushwire again in the new container (a restart policy does that)"
             ),
             Self::PacketLoop => f.write_str(
-                "the packet loop ended by itself, which is a bug: please report the lines above",
+                "the packet loop stopped unexpectedly, which is a bug: please report the lines above",
             ),
         }
     }

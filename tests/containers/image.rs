@@ -74,7 +74,7 @@ fn image_makes_a_bare_device() {
     wait_for("the device to be made", seconds(20), || {
         let log = docker.logs("bare");
         assert_eq!(docker.inspect("bare", "{{.State.Status}}"), "running", "{log}");
-        log.contains("device made").then_some(())
+        log.contains("device created").then_some(())
     });
 }
 

@@ -53,7 +53,7 @@ fn container_starts_while_hushwire_is_stopped_misconfigured_or_without_its_port(
     docker.start_again();
     has_address(&docker);
     let status = machine.run(HUSHWIRE, &["status", "--json"]);
-    assert!(status.contains("other machines cannot call this one yet"), "{status}");
+    assert!(status.contains("other machines cannot reach this one yet"), "{status}");
     let parsed: Status = serde_json::from_str(&status).expect("a status");
     assert!(parsed.interface.other_port.is_some(), "{status}");
     drop(taken);

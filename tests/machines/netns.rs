@@ -119,7 +119,7 @@ fn start_that_cannot_succeed_says_what_to_do() {
     let up = [HUSHWIRE, "up", "--config", &config];
     for (capability, expected) in [
         ("net_admin", "without CAP_NET_ADMIN: run as root"),
-        ("sys_admin", "another network namespace takes CAP_SYS_ADMIN"),
+        ("sys_admin", "another network namespace needs CAP_SYS_ADMIN"),
     ] {
         let without = format!("--bounding-set=-{capability}");
         let output = machine.attempt("setpriv", &[&[without.as_str()], &up[..]].concat());

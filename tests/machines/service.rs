@@ -249,7 +249,7 @@ fn every_reload_ends_and_a_refused_one_changes_nothing() {
     let with_pipe = "[interface]\nprivate_key_file = \"pipe.key\"";
     setup.write(with_pipe, &good);
     for (signal, reason) in
-        [(Signal::SIGKILL, "the worker has ended"), (Signal::SIGSTOP, "has not read its keys")]
+        [(Signal::SIGKILL, "the worker has exited"), (Signal::SIGSTOP, "has not read its keys")]
     {
         setup.assert_refused(&process, reason, Some(signal));
     }

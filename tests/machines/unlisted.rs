@@ -167,10 +167,10 @@ fn addresses_that_another_interface_has_are_open() {
         let said = String::from_utf8(tunnel.hushwire("check", &[]).stderr).expect("text");
         said.split_whitespace().collect::<Vec<_>>().join(" ")
     };
-    assert!(!check().contains("not closed"), "{}", check());
+    assert!(!check().contains("not blocked"), "{}", check());
     machine.ip("addr add 10.99.0.77/24 dev eth0");
     wait_until("10.99.0.4", open);
-    assert!(check().contains("not closed"), "{}", check());
+    assert!(check().contains("not blocked"), "{}", check());
     machine.ip("addr del 10.99.0.77/24 dev eth0");
     wait_until("10.99.0.4", closed);
 }

@@ -216,7 +216,7 @@ impl Active {
     pub(super) fn tick(&mut self, elapsed: Duration) {
         self.worker.iter_mut().for_each(|worker| worker.add_silence(elapsed));
         if self.worker.as_ref().is_some_and(|worker| worker.is_silent_for(WORKER_TIMEOUT)) {
-            warn!("the worker does not answer, and is replaced");
+            warn!("the worker is unresponsive, and is replaced");
             self.worker = None;
         }
     }

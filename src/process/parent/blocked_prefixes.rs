@@ -84,7 +84,7 @@ impl BlockedPrefixes {
         let (closed, reasons) = split(networks, interfaces);
         *open = reasons;
         if !released.is_empty() {
-            info!(addresses = %join(&released), "another interface has a route to addresses of removed machines: open");
+            info!(addresses = %join(&released), "another interface has a route to addresses of removed machines: unblocked");
             self.save();
         }
         let removed = self.removed.addresses().iter().map(|address| IpNet::from(*address));
@@ -94,7 +94,7 @@ impl BlockedPrefixes {
     fn save(&mut self) {
         if let Err(error) = self.removed.write() {
             let path = self.removed.path().display();
-            warn!(%error, "cannot write {path}: after a restart, gossip to removed machines may leave in clear");
+            warn!(%error, "cannot write {path}: after a restart, gossip to removed machines may be sent unencrypted");
         }
     }
 }
@@ -106,7 +106,7 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<String>)
         match foreign::owner(network, interfaces) {
             None => closed.push(*network),
             Some((address, name)) => open.push(format!(
-                "{network} is not closed beside the tunnel, because {name} has {address}; choose a network for the \
+                "{network} is not blocked outside the tunnel, because {name} has {address}; choose a network for the \
                  overlay that no interface has"
             )),
         }

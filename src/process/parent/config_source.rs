@@ -51,9 +51,9 @@ impl ConfigSource {
         let text = self.last_known_good.read().filter(|_| error.is_of_file())?;
         let loaded = LoadedConfig::parse(text, &self.path).ok()?;
         error!("{error}");
-        let fault = if error.takes_right() { "needs more rights" } else { "has errors" };
+        let fault = if error.takes_right() { "needs more capabilities" } else { "has errors" };
         let mut problem = format!(
-            "{} {fault}; hushwire runs with the last configuration that worked, {}",
+            "{} {fault}; hushwire runs with the last known good configuration, {}",
             self.path.display(),
             self.last_known_good.path().display()
         );
@@ -65,7 +65,7 @@ impl ConfigSource {
             1 => problem += ", without a public key that is not in the file",
             count => problem += &format!(", without {count} public keys that are not in the file"),
         }
-        error!("{problem}; repair this, then `hushwire reload`");
+        error!("{problem}; fix this, then run `hushwire reload`");
         self.polled = Some(current);
         Some(loaded.into_fallback(problem, revoked))
     }
@@ -83,13 +83,13 @@ impl ConfigSource {
         let path = self.last_known_good.path();
         let problem = format!("cannot copy the configuration to {}: {error}", path.display());
         let fix = match (error.kind(), path.exists()) {
-            (_, true) => "delete that file, or a start with a faulty file will use it",
+            (_, true) => "delete that file, or a start with an invalid file will use it",
             // A container without a volume for the copy.
             (ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied, false) => {
-                info!("{problem}; a start with a faulty file will fail");
+                info!("{problem}; a start with an invalid file will fail");
                 return None;
             }
-            _ => "free some space, or a start with a faulty file will fail",
+            _ => "free some space, or a start with an invalid file will fail",
         };
         Some(format!("{problem}; {fix}"))
     }

@@ -61,7 +61,7 @@ pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         format!(
             "packets to {address}{more} leave by {other} instead of {interface}; `ip rule` and `ip route get {address}` show \
-             the reason: take the overlay addresses from that VPN or route"
+             the reason: exclude the overlay addresses from that VPN or route"
         )
     };
     by_interface.into_iter().map(describe).collect()

@@ -51,7 +51,7 @@ impl Resolvers {
         let now = Instant::now();
         // Those that were killed may not have ended yet.
         if self.running.iter().filter(|(_, end)| *end > now).count() >= MAX_PROCESSES {
-            return Err(io::Error::other("too many name servers do not answer"));
+            return Err(io::Error::other("too many DNS lookups are pending"));
         }
         let (answer, output) = io::pipe()?;
         let lookup = Question::start_hiding(active.loaded().key_files(), name, output)?;

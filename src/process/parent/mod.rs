@@ -574,7 +574,7 @@ impl Parent {
         if status.code().is_some_and(|code| code != 0) {
             return Err(Error::Worker(status));
         }
-        warn!(%status, "the worker has ended, and is replaced");
+        warn!(%status, "the worker has exited, and is replaced");
         self.check().await
     }
 

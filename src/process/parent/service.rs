@@ -95,7 +95,7 @@ impl Service {
         if let Some(notifier) = &self.notifier
             && let Err(error) = notifier.store(name, fd.as_fd())
         {
-            warn!(%error, name, "the service manager does not store this descriptor: a restart makes a new one");
+            warn!(%error, name, "the service manager does not store this descriptor: a restart creates a new one");
         }
     }
 

@@ -80,7 +80,7 @@ impl Sockets {
                     if config.docker_plugin && may_wait && is_in_use(&error) =>
                 {
                     let other = Udp::bind(0, wanted.fwmark).map_err(Error::Underlay)?;
-                    let problem = format!("other machines cannot call this one yet: {error}");
+                    let problem = format!("other machines cannot reach this one yet: {error}");
                     (Rc::new(other), Some(problem))
                 }
                 bound => (Rc::new(bound?), None),
@@ -143,8 +143,8 @@ impl Sockets {
                 Err(BindError::System(path, error))
                     if error.kind() == io::ErrorKind::PermissionDenied =>
                 {
-                    let fix = "restart the service, which makes its directory";
-                    problem = Some(format!("cannot make {} again: {error}; {fix}", path.display()));
+                    let fix = "restart the service, which creates its directory";
+                    problem = Some(format!("cannot recreate {}: {error}; {fix}", path.display()));
                 }
                 Err(error) => problem = Some(error.to_string()),
             }
