@@ -1,6 +1,7 @@
 //! `endpoint` in a `[[peer]]` block: where the other machines reach this one.
 //!
-//! It is one value, or a list that is tried in order. An entry with `tcp:` is for the time while no UDP passes: the machine
+//! It is a single value, or a list that is tried in order for failover. An entry with `tcp:` is the TCP fallback while
+//! UDP is blocked: the machine listens on its port, and the others connect to it.
 //! listens on its port, and the others connect to it.
 
 use std::fmt::{self, Display};
@@ -13,16 +14,16 @@ use super::section::Section;
 use super::values::invalid;
 
 pub(super) const KEY: &str = "endpoint";
-/// The most endpoints of one machine. All of them are tried before Alertmanager misses a member.
+/// The maximum number of endpoints per machine. All of them are tried before Alertmanager marks the member as failed.
 const MAX_ENDPOINTS: usize = 8;
 const ALLOWED: &str = "a name, or an address that other machines can reach, with a port: \
     \"alert1.example.org:51820\", \"192.0.2.1:51820\", \"[2001:db8::1]:51820\"";
 const ALLOWED_FOR_TCP: &str = "a name, or an address that other machines can reach, with a TCP port: \
     \"tcp:alert1.example.org:443\"";
 const FOR_NAT: &str = "leave the line out for a machine behind NAT";
-/// What an endpoint for TCP begins with.
+/// The prefix of a TCP endpoint.
 const TCP: &str = "tcp:";
-/// Values that templates print for a variable without a value.
+/// Values that templates render for an undefined variable.
 const UNSET: [&str; 4] = ["None", "undefined", "null", "nil"];
 
 /// The underlay address or name of a machine, and its port.
@@ -34,23 +35,23 @@ pub struct PeerEndpoint {
     pub port: u16,
 }
 
-/// What carries the datagrams to an endpoint.
+/// The transport protocol of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
     Udp,
-    /// A connection for the time while no UDP passes.
+    /// The fallback while UDP is blocked.
     Tcp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Host {
     Address(IpAddr),
-    /// A DNS name, which is resolved again and again.
+    /// A DNS name, which is re-resolved as needed.
     Name(String),
 }
 
 impl PeerEndpoint {
-    /// Returns its address, unless that has to be resolved.
+    /// Returns the socket address, or `None` for a DNS name.
     pub fn address(&self) -> Option<SocketAddr> {
         match self.host {
             Host::Address(address) => Some(SocketAddr::new(address, self.port)),
@@ -58,14 +59,14 @@ impl PeerEndpoint {
         }
     }
 
-    /// Returns true if a template has printed it for a machine without a value.
+    /// Returns true if a template rendered it from an undefined variable.
     fn is_unset(&self) -> bool {
         matches!(&self.host, Host::Name(name) if UNSET.contains(&name.as_str()))
     }
 }
 
 impl Display for PeerEndpoint {
-    /// Prints it as the file has it.
+    /// Formats it in the syntax of the configuration file.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.protocol == Protocol::Tcp { TCP } else { "" })?;
         match &self.host {
@@ -85,7 +86,7 @@ impl FromStr for PeerEndpoint {
         }
         let lower = text.to_lowercase();
         let (protocol, place) = match lower.strip_prefix(TCP) {
-            // A machine can have the name `tcp`.
+            // A machine can be named `tcp`.
             Some(rest) if rest.contains(':') => (Protocol::Tcp, text.split_at(TCP.len()).1),
             _ => (Protocol::Udp, text),
         };
@@ -115,7 +116,7 @@ fn parse(text: &str) -> Option<(Host, u16)> {
     is_host_name(host).then(|| (Host::Name(host.to_owned()), port))
 }
 
-/// Returns true for a valid DNS name. Underscores are allowed, because names of containers have them.
+/// Returns true for a valid DNS name. Underscores are allowed, because container names have them.
 fn is_host_name(text: &str) -> bool {
     let name = text.strip_suffix('.').unwrap_or(text);
     let is_good = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
@@ -125,7 +126,7 @@ fn is_host_name(text: &str) -> bool {
     are_labels_good && !last.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// Reads the endpoints of a `[[peer]]` block, each with its place in the file.
+/// Reads the endpoints of a `[[peer]]` block, each with its position in the file.
 pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
     let Some(mut endpoints) = section.list(KEY, str::parse::<PeerEndpoint>) else {
         return Vec::new();
@@ -151,7 +152,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
             section.error_at(*at, KEY, error.hint("remove one of the two"));
         }
     }
-    // Version 0.2 accepted such a name, which leads nowhere.
+    // Only a warning: version 0.2 accepted such a name, although it never resolves.
     endpoints.retain(|(at, endpoint)| {
         if endpoint.is_unset() {
             let problem =

@@ -1,6 +1,6 @@
-//! Errors of a configuration, each with its place in the file.
+//! Configuration errors, each with its position in the file.
 //!
-//! Text of the file reaches an error only through [`quoted`], which hides secrets and control characters.
+//! Text from the file reaches an error only through [`quoted`], which hides secrets and control characters.
 
 use std::cell::RefCell;
 use std::fmt::{self, Display};
@@ -8,10 +8,10 @@ use std::path::Path;
 
 use crate::text::wrap;
 
-/// The largest number of characters that an error repeats of a value.
+/// The maximum number of characters that an error quotes from a value.
 const QUOTED_MAX: usize = 64;
 
-/// The largest number of errors that are shown: a template can repeat one in the block of every machine.
+/// The maximum number of errors shown: a template can repeat one in the block of every machine.
 const SHOWN_MAX: usize = 20;
 
 /// An error about one value, with the allowed values and a hint.
@@ -19,7 +19,7 @@ const SHOWN_MAX: usize = 20;
 pub struct ValueError(String);
 
 impl ValueError {
-    /// Makes an error from its first line, which names the given value.
+    /// Creates an error from its first line, which names the given value.
     pub fn new(problem: impl Into<String>) -> Self {
         Self(problem.into())
     }
@@ -30,7 +30,7 @@ impl ValueError {
         self.line("  allowed: ", text.as_ref())
     }
 
-    /// Adds how to fix the error.
+    /// Adds a hint on how to fix the error.
     #[must_use]
     pub fn hint(self, text: impl AsRef<str>) -> Self {
         self.line("  hint:    ", text.as_ref())
@@ -81,7 +81,7 @@ pub(super) struct Report<'a> {
     warnings: RefCell<Messages>,
 }
 
-/// Each message with the byte at which its place begins. An error about a missing key may have no place.
+/// Each message with its byte offset. An error about a missing key may have none.
 type Messages = Vec<(Option<usize>, String)>;
 
 impl<'a> Report<'a> {
@@ -93,7 +93,7 @@ impl<'a> Report<'a> {
         self.errors.borrow_mut().push((at, error.to_string()));
     }
 
-    /// Adds a warning about a value with which hushwire can run.
+    /// Adds a warning about a value that does not keep hushwire from running.
     pub(super) fn warn(&self, at: Option<usize>, warning: impl Display) {
         self.warnings.borrow_mut().push((at, format!("warning: {warning}")));
     }
@@ -102,7 +102,7 @@ impl<'a> Report<'a> {
         self.errors.borrow().is_empty()
     }
 
-    /// Returns the line of a byte, and its column in characters. Both count from 1.
+    /// Returns the line and column of a byte offset. Both start at 1; columns count characters.
     pub(super) fn place(&self, at: usize) -> (usize, usize) {
         let before = self.text.get(..at).unwrap_or(self.text);
         let line = before.rsplit('\n').next().unwrap_or_default();
@@ -123,12 +123,12 @@ impl<'a> Report<'a> {
         Err(Errors(format!("{}\n{count}; nothing was changed", self.lines(errors).join("\n"))))
     }
 
-    /// Returns the warnings, each with its place.
+    /// Returns the warnings, each with its position.
     pub(super) fn warnings(&self) -> Vec<String> {
         self.lines(self.warnings.take())
     }
 
-    /// Returns the first messages in the order of the file, each with its place.
+    /// Returns the first messages in file order, each with its position.
     fn lines(&self, mut messages: Messages) -> Vec<String> {
         messages.sort_by_key(|(at, _)| at.unwrap_or(usize::MAX));
         let file = self.path.display();
@@ -140,12 +140,12 @@ impl<'a> Report<'a> {
     }
 }
 
-/// Returns text of the file in quotes, for an error.
+/// Quotes text from the file for an error message.
 pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", printable(text))
 }
 
-/// Returns text of the file without control characters, or `(not shown)` if it may have a secret.
+/// Returns text with control characters escaped, or `(not shown)` if it may contain a secret.
 pub(super) fn printable(text: &str) -> String {
     if holds_key(text) {
         return "(not shown)".to_owned();
@@ -155,9 +155,9 @@ pub(super) fn printable(text: &str) -> String {
     format!("{}{rest}", short.escape_debug())
 }
 
-/// Returns true if a text seems to have a key, even with a few characters missing.
+/// Returns true if a text seems to contain a key, even with a few characters missing.
 ///
-/// A key has 40 characters of base64 or hexadecimal in a row. Paths can have them as well, but few capital letters.
+/// A key has 40 consecutive base64 or hexadecimal characters. So can a path, but with few uppercase letters.
 pub(super) fn holds_key(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/').any(|part| {
         let capitals = part.bytes().filter(u8::is_ascii_uppercase).count();
@@ -194,7 +194,7 @@ mod tests {
     fn many_errors_are_counted_and_not_all_shown() {
         let text = "\n".repeat(750);
         let report = Report::new(Path::new("t.toml"), &text);
-        // An error about a missing key is found late, and can have an early place.
+        // An error about a missing key is found late, but can have an early position.
         (0..750).rev().for_each(|at| report.add(Some(at), "wrong"));
         let errors = report.result::<()>(None).unwrap_err().to_string();
         let (shown, count) = errors.rsplit_once('\n').unwrap();

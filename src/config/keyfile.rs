@@ -1,6 +1,6 @@
 //! Reads key files.
 //!
-//! The text of a key is wiped after use, and is never in an error.
+//! The text of a key is zeroized after use, and never appears in an error.
 
 use std::fs;
 use std::io;
@@ -18,7 +18,7 @@ use super::{Environment, Keys, StandbyKeys};
 use crate::sys::{self, file};
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey};
 
-/// The most bytes of a key file. A key and its newline have 45.
+/// The maximum size of a key file, in bytes. A key and its newline take 45.
 const SIZE_MAX: usize = 4096;
 const NEW_KEY: &str =
     "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
@@ -33,7 +33,7 @@ pub(super) struct KeyFiles {
 impl KeyFiles {
     /// Reads all keys, and finds the block of this machine by its private key.
     ///
-    /// Reports each key that cannot be read. Returns none if the private key is among them.
+    /// Reports each key that cannot be read. Returns `None` if the private key is among them.
     pub(super) fn read(
         &self,
         interface: &Section<'_>,
@@ -73,7 +73,7 @@ impl KeyFiles {
     }
 }
 
-/// Returns all paths at which the daemon looks for a key file.
+/// Returns all paths that the daemon searches for a key file.
 pub(crate) fn key_paths(
     file: &Path,
     configuration: &Path,
@@ -82,7 +82,7 @@ pub(crate) fn key_paths(
     credentials(file, environment).chain([configuration.with_file_name(file)]).collect()
 }
 
-/// Returns the paths that a key may have among the credentials.
+/// Returns the candidate paths of a key in the credentials directory.
 ///
 /// On a host whose name ends in `-N`, such as a pod of a StatefulSet, the second is `N.FILE`. So one Kubernetes Secret
 /// can hold the keys of all replicas.
@@ -92,13 +92,13 @@ fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = P
         let ordinal = host.split('.').next().and_then(|name| name.rsplit_once('-'));
         let ordinal = ordinal.and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
         let of_replica = ordinal.map(|ordinal| format!("{ordinal}.{}", file.display()));
-        // A name with `..` could leave the directory of the credentials.
+        // A name with `..` could escape the credentials directory.
         let paths = [Some(directory.join(file)), of_replica.map(|name| directory.join(name))];
         paths.into_iter().flatten().filter(move |path| path.parent() == Some(directory))
     })
 }
 
-/// Reads a key from the credentials of the service, else from a file beside the configuration.
+/// Reads a key from the service's credentials, or else from a file next to the configuration.
 fn find<K: FromStr<Err = KeyError>>(
     file: &Path,
     configuration: &Path,
@@ -134,7 +134,7 @@ fn find<K: FromStr<Err = KeyError>>(
     read_key(&path)
 }
 
-/// Reads a key file, whatever its mode.
+/// Reads a key file, regardless of its mode.
 pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
     let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
     let text = decode_key(text);
@@ -144,7 +144,7 @@ pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, Val
     })
 }
 
-/// Returns the text of a key without a byte order mark, as ASCII if it was UTF-16, which PowerShell writes.
+/// Strips the byte order mark from a key, and converts PowerShell's UTF-16 to ASCII.
 ///
 /// It works in place, so that no copy of the key stays in memory.
 pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {

@@ -26,13 +26,13 @@ use crate::tunnel::{Gossip, PublicKey};
 pub const DEFAULT_NAME: &str = "hush0";
 /// The file that `hushwire init` writes, in the directory of the configuration.
 const DEFAULT_PRIVATE_KEY_FILE: &str = "private.key";
-/// The port in the documentation of WireGuard.
+/// The conventional WireGuard port.
 pub(super) const DEFAULT_LISTEN_PORT: u16 = 51820;
 /// The default port of Alertmanager's `--cluster.listen-address`.
 pub const DEFAULT_GOSSIP_PORT: u16 = 9094;
-/// The port of the gossip of Grafana's alerting beside an Alertmanager. It counts if the file allows it.
+/// The gossip port of Grafana Alerting next to an Alertmanager. It applies if the filter allows it.
 const GRAFANA_PORT: u16 = 9095;
-/// Half of Alertmanager's interval between full exchanges.
+/// Half of Alertmanager's push/pull interval.
 const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 
 /// Reads a configuration file and its key files.
@@ -85,7 +85,7 @@ pub(crate) fn parse_with_standby_keys(
     report.result(read.and_then(|(config, _, keys)| Some((config, keys?))))
 }
 
-/// Reads a configuration without any key. All machines are peers, until [`Config::for_block`] chooses one.
+/// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.
 ///
 /// # Errors
 /// All errors, except those of keys.
@@ -119,8 +119,9 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
 /// The keys in use, and their alternatives during a rotation.
 type AllKeys = (Keys, StandbyKeys);
 
-/// Reads the whole file. With an environment, reads the keys as well, and finds the block of this machine by its private
-/// key. Returns none only after an error.
+/// Reads the entire file. Returns `None` only after an error.
+///
+/// With an environment, it also reads the keys, and finds the block of this machine by its private key.
 fn read_document(
     document: &DeTable<'_>,
     report: &Report<'_>,
@@ -174,7 +175,7 @@ fn read_document(
         netns: section.text("netns", |text| Netns::parse(text, &socket)),
     };
     section.end();
-    // An error in a block can be the reason for a missing or wrong address.
+    // An error in a block can be the cause of a missing or wrong address.
     if let (Some((keys, _)), true) = (&keys, are_blocks_valid) {
         let block = own.and_then(|own| blocks.get(own));
         let own_addresses = || block.map(Block::single_addresses).unwrap_or_default();
@@ -222,7 +223,7 @@ fn read_document(
     Some((config, Additions { strict, key_files, common_key_file, block_key_files }, keys))
 }
 
-/// Reports an overlay address that is not in our own `[[peer]]` block, so that peers would refuse its packets.
+/// Reports an overlay address outside our own `[[peer]]` block: peers would drop its packets.
 fn check_address(
     addresses: &[(usize, IpNet)],
     interface: &Section<'_>,

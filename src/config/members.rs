@@ -1,7 +1,7 @@
 //! The members of the cluster: the overlay address at which each Alertmanager listens.
 //!
-//! An Alertmanager has one address for gossip, and cannot reach those of the other family. So all machines choose the
-//! same family, by the same file.
+//! An Alertmanager has one gossip address, and cannot reach the other address family. So all machines derive the same
+//! family from the same file.
 
 use std::net::IpAddr;
 
@@ -17,12 +17,12 @@ impl Config {
 
     /// Returns the overlay address at which the Alertmanager of a peer listens.
     ///
-    /// For a peer without one, that is the address of its machine. Returns none if the peer has only networks.
+    /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer has only subnets.
     pub fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
         choose(&single(peer), self.prefers_ipv4())
     }
 
-    /// Returns true if traffic to an address takes the tunnel or is dropped.
+    /// Returns true if traffic to an address goes through the tunnel or is dropped.
     pub(crate) fn is_in_overlay(&self, address: IpAddr) -> bool {
         let mut networks =
             self.peers.iter().flat_map(|peer| &peer.allowed_ips).chain(&self.network);
@@ -37,7 +37,9 @@ impl Config {
             && self.rules_for(peer).is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
     }
 
-    /// Returns the family that all members have. If they have both or none, that of the first address in the file counts.
+    /// Returns true if the members use IPv4.
+    ///
+    /// They use the family that all of them have. If that is both or neither, the first address in the file decides.
     fn prefers_ipv4(&self) -> bool {
         let peers = self.peers.iter().map(|peer| (peer.has_alertmanager, single(peer)));
         let mut machines: Vec<_> = peers.collect();
@@ -63,7 +65,7 @@ fn single(peer: &Peer) -> Vec<IpAddr> {
     peer.single_addresses().map(|net| net.addr()).collect()
 }
 
-/// Returns the first address of a family, else the first of the other one.
+/// Returns the first address of the preferred family, or else the first of the other one.
 fn choose(addresses: &[IpAddr], prefers_ipv4: bool) -> Option<IpAddr> {
     let of_family = addresses.iter().find(|address| address.is_ipv4() == prefers_ipv4);
     of_family.or(addresses.first()).copied()

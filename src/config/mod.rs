@@ -1,17 +1,17 @@
 //! Reads the configuration file, which is TOML, and reports all its errors at once.
 //!
-//! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A [`Config`] is valid:
-//! no other code has to check it.
+//! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A [`Config`] is always
+//! valid: no other code has to validate it.
 //!
-//! - `text` reads the characters that editors write
+//! - `text` normalizes encodings and look-alike characters
 //! - `syntax` parses TOML, and explains the first error
-//! - `load` reads the whole file, `section` reads a section key by key
+//! - `load` reads the entire file, `section` reads a section key by key
 //! - `blocks` reads the `[[peer]]` blocks and compares them
-//! - `endpoint` reads where a machine can be reached
-//! - `netns` reads whose network namespace the interface gets
-//! - `network` proposes the network of the overlay, `members` finds the addresses of the Alertmanagers
+//! - `endpoint` parses the underlay addresses of a machine
+//! - `netns` parses the network namespace of the interface
+//! - `network` suggests the overlay's subnet, `members` finds the addresses of the Alertmanagers
 //! - `values` parses single values, `keyfile` reads keys
-//! - `strict` reads whose gossip must stay in the tunnel
+//! - `strict` parses whose gossip is confined to the tunnel
 //! - `revoked` finds keys that an invalid file no longer has
 //! - `service` finds files that the systemd service cannot read
 //! - `error` formats the errors
@@ -57,7 +57,7 @@ pub(crate) use text::hash;
 pub use text::plain;
 pub use values::Rule;
 
-/// The parts of the process's environment that the loader needs.
+/// The parts of the process environment that the loader needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
     /// `$CREDENTIALS_DIRECTORY`: the directory in which systemd puts the secrets of a service.
@@ -69,27 +69,27 @@ pub struct Environment {
 /// An address of another interface on this machine, and the name of that interface.
 pub type UsedAddress = (IpAddr, String);
 
-/// A valid configuration for one machine. It has no secret.
+/// A valid configuration for one machine. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The path of the file.
     pub path: PathBuf,
     pub interface: Interface,
-    /// The other machines, in the order of the file.
+    /// The other machines, in file order.
     pub peers: Vec<Peer>,
-    /// True if versions 0.1 and 0.2 refuse an endpoint of the file.
+    /// True if versions 0.1 and 0.2 reject an endpoint in the file.
     pub has_new_endpoints: bool,
     /// The section `[gossip]`, with at least one port.
     pub gossip: Gossip,
-    /// The traffic that may pass through the overlay; none means all.
+    /// The traffic that may pass through the overlay; `None` allows all.
     pub filter: Option<Vec<Rule>>,
-    /// The networks of all overlay addresses, which are closed beside the tunnel.
+    /// The subnets of all overlay addresses, which are blocked outside the tunnel.
     pub network: Vec<IpNet>,
-    /// True if Docker gives the interface to its containers.
+    /// True if hushwire runs as Docker's network driver.
     pub docker_plugin: bool,
-    /// The TCP address for Prometheus. None turns it off.
+    /// The TCP address on which metrics are served; `None` disables them.
     pub metrics: Option<SocketAddr>,
-    /// Values that do not have the effect which the operator may expect, each with its place in the file.
+    /// Values that may not have the effect that the operator expects, each with its position in the file.
     pub warnings: Vec<String>,
 }
 
@@ -100,8 +100,10 @@ impl Config {
         peer.and_then(|peer| peer.name.clone()).unwrap_or_else(|| key.to_string())
     }
 
-    /// Returns the configuration of one machine from that for all: the peer of its own `[[peer]]` block, counted from 0,
-    /// has the defaults for `[interface]`. None is a machine without a block.
+    /// Narrows the configuration for all machines to one machine.
+    ///
+    /// `block` is the index of its own `[[peer]]` block, which supplies the defaults for `[interface]`, or `None` for a
+    /// machine without a block.
     #[must_use]
     pub fn for_block(mut self, block: Option<usize>) -> Self {
         let interface = &mut self.interface;
@@ -130,7 +132,7 @@ impl Config {
         self
     }
 
-    /// Returns the problem if another interface has an address in the overlay.
+    /// Describes the conflict if another interface has an address in the overlay.
     pub fn overlap(&self, address: IpAddr, interface: &str) -> Option<String> {
         let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));
         let all = own.chain(self.peers.iter().flat_map(|peer| peer.allowed_ips.iter().copied()));
@@ -146,7 +148,7 @@ impl Config {
         self.gossip.ports.first().copied().unwrap_or(DEFAULT_GOSSIP_PORT)
     }
 
-    /// Returns the rules for the traffic with a peer; none allows all.
+    /// Returns the rules for traffic with a peer; `None` allows all.
     pub fn rules_for<'a>(&'a self, peer: &'a Peer) -> Option<&'a [Rule]> {
         peer.allow.as_deref().or(self.filter.as_deref())
     }
@@ -164,7 +166,7 @@ impl Config {
         }
     }
 
-    /// Returns the rules that are missing for gossip, which needs each port by TCP and by UDP.
+    /// Returns the rules that are missing for gossip, which needs each port over both TCP and UDP.
     pub fn gossip_refused_by(&self, rules: &[Rule]) -> Vec<Rule> {
         let is_allowed = |wanted: &Rule| {
             rules.iter().any(|rule| match (rule, wanted) {
@@ -219,25 +221,25 @@ pub struct Interface {
     pub public_key: Option<PublicKey>,
     /// True if our own `[[peer]]` block has two keys.
     pub is_key_changing: bool,
-    /// False if our own `[[peer]]` block has no endpoint for UDP.
+    /// False if our own `[[peer]]` block has no UDP endpoint.
     pub has_endpoint: bool,
-    /// The TCP ports on which peers may connect while no UDP passes, from our own `[[peer]]` block.
+    /// The ports of the TCP fallback, from our own `[[peer]]` block.
     pub tcp_ports: Vec<u16>,
     /// The overlay addresses of this machine with their prefix lengths; at least one if the machine is known.
     pub address: Vec<IpNet>,
-    /// The networks behind this machine, from our own `[[peer]]` block.
+    /// The subnets behind this machine, from our own `[[peer]]` block.
     pub behind: Vec<IpNet>,
-    /// The UDP port on the underlay; 0 if the machine is not known, and the file has no port for all.
+    /// The UDP port on the underlay; 0 if the machine is unknown and the file sets no common port.
     pub listen_port: u16,
     pub mtu: Mtu,
-    /// The mark of underlay packets (`SO_MARK`); 0 means none.
+    /// The firewall mark of datagrams (`SO_MARK`); 0 means none.
     pub fwmark: u32,
-    /// The network namespace of the interface. None if it is that of hushwire.
+    /// The network namespace of the interface; `None` for hushwire's own.
     pub netns: Option<Netns>,
 }
 
 impl Interface {
-    /// Returns true if no peer can begin, because our own `[[peer]]` block has no endpoint.
+    /// Returns true if no peer can initiate, because our own `[[peer]]` block has no endpoint.
     pub fn is_unreachable(&self) -> bool {
         !self.has_endpoint && self.tcp_ports.is_empty()
     }
@@ -246,18 +248,18 @@ impl Interface {
 /// The MTU of the TUN device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mtu {
-    /// The smallest path MTU to a peer, less the headers of the tunnel.
+    /// The smallest path MTU to a peer, minus the tunnel overhead.
     Auto,
     /// This number of bytes.
     Fixed(u16),
 }
 
 impl Mtu {
-    /// The size of a packet that every IPv4 machine accepts, in bytes (RFC 791 section 3.1).
+    /// The packet size that every IPv4 host must accept, in bytes (RFC 791 section 3.1).
     pub const MIN_IPV4: u16 = 576;
-    /// The smallest MTU for IPv6, in bytes (RFC 8200 section 5). Linux turns IPv6 off below it.
+    /// The minimum MTU for IPv6, in bytes (RFC 8200 section 5). Linux disables IPv6 below it.
     pub const MIN_IPV6: u16 = 1280;
-    /// 65,535 bytes less the headers of IPv6, UDP and WireGuard: 40 + 8 + 32.
+    /// 65,535 bytes minus the IPv6, UDP and WireGuard headers: 40 + 8 + 32.
     pub const MAX: u16 = 65_455;
 }
 
@@ -266,14 +268,14 @@ impl Mtu {
 pub struct Peer {
     pub name: Option<String>,
     pub public_key: PublicKey,
-    /// A second key that the machine may use, while it gets a new one.
+    /// A second key that the machine may use during a key rotation.
     pub other_key: Option<PublicKey>,
-    /// In the order in which they are tried. None if the peer must begin, such as behind NAT.
+    /// In failover order. Empty if the peer must initiate, such as from behind NAT.
     pub endpoints: Vec<PeerEndpoint>,
     /// The overlay addresses of the peer; at least one.
     pub allowed_ips: Vec<IpNet>,
     pub has_alertmanager: bool,
-    /// The traffic that may pass between this machine and the peer. If there is none, `filter` counts.
+    /// The traffic that may pass between this machine and the peer. If `None`, `filter` applies.
     pub allow: Option<Vec<Rule>>,
 }
 
@@ -283,23 +285,24 @@ impl Peer {
         self.public_key == *key || self.other_key.as_ref() == Some(key)
     }
 
-    /// Returns the endpoints for UDP.
+    /// Returns the UDP endpoints.
     pub fn udp_endpoints(&self) -> impl Iterator<Item = &PeerEndpoint> {
         self.endpoints.iter().filter(|it| it.protocol == Protocol::Udp)
     }
 
-    /// Returns the endpoints for the time while no UDP passes.
+    /// Returns the endpoints of the TCP fallback.
     pub fn tcp_endpoints(&self) -> impl Iterator<Item = &PeerEndpoint> {
         self.endpoints.iter().filter(|it| it.protocol == Protocol::Tcp)
     }
 
-    /// Returns its overlay addresses without its networks.
+    /// Returns its overlay addresses, without its subnets.
     pub fn single_addresses(&self) -> impl Iterator<Item = IpNet> {
         self.allowed_ips.iter().copied().filter(is_single)
     }
 
-    /// Returns the networks behind the machine. If it has no single address of the same family, its overlay address is in
-    /// the network, which is then none behind it.
+    /// Returns the subnets behind the machine.
+    ///
+    /// A subnet is omitted if the machine has no single address of that family: its overlay address is then in the subnet.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> {
         let has_address = |network: &IpNet| {
             let is_ipv4 = network.addr().is_ipv4();

@@ -9,17 +9,17 @@ use super::error::{ValueError, quoted};
 
 /// The default of `socket` in `[docker]`.
 pub const DOCKER_SOCKET: &str = "/run/docker.sock";
-/// The directory in which `ip netns` keeps its names.
+/// The directory in which `ip netns` keeps named namespaces.
 const NAMES: &str = "/run/netns";
-/// The largest number of a process (`PID_MAX_LIMIT` of Linux).
+/// The largest process ID (`PID_MAX_LIMIT` in Linux).
 const PID_MAX: i32 = 1 << 22;
 
-/// A network namespace, named by what it belongs to.
+/// A network namespace, identified by its path or its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Netns {
     /// The namespace at this path.
     At(PathBuf),
-    /// The namespace of the process with this number.
+    /// The namespace of the process with this PID.
     Process(i32),
     Container(Container),
 }
@@ -28,7 +28,7 @@ pub enum Netns {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     pub which: Selector,
-    /// The Unix socket of Docker's API, which podman has as well.
+    /// The Unix socket of the Docker API, which podman also provides.
     pub socket: PathBuf,
 }
 
@@ -41,7 +41,8 @@ pub enum Selector {
 }
 
 impl Netns {
-    /// Parses `/path`, `name:NAME`, `pid:NUMBER`, `docker:NAME` or `docker:label=KEY=VALUE`. `socket` is that of Docker.
+    /// Parses `/path`, `name:NAME`, `pid:NUMBER`, `docker:NAME` or `docker:label=KEY=VALUE`. `socket` is Docker's API
+    /// socket.
     ///
     /// # Errors
     /// The text has another form.
@@ -64,7 +65,7 @@ impl Netns {
         })
     }
 
-    /// Returns true if it belongs to a process, which may be another user's: finding it takes `CAP_SYS_PTRACE`.
+    /// Returns true if it belongs to a process. Opening that of another user's process needs `CAP_SYS_PTRACE`.
     pub fn is_of_process(&self) -> bool {
         match self {
             Self::At(path) => path.starts_with("/proc"),
@@ -103,7 +104,7 @@ fn selector(text: &str) -> Option<Selector> {
         let is_key = !key.is_empty() && !key.contains(char::is_whitespace);
         return is_key.then(|| Selector::Label(label.to_owned()));
     }
-    // The names that Docker and podman accept. An id is one as well.
+    // The names that Docker and podman accept. Container IDs match as well.
     let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let begins_well = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     (begins_well && text.bytes().all(is_good)).then(|| Selector::Name(text.to_owned()))

@@ -1,6 +1,6 @@
-//! The network of all overlay addresses: `network` in `[filter]`.
+//! The subnet of all overlay addresses: `network` in `[filter]`.
 //!
-//! A file without it gets a proposal, which never contains an address that somebody else has.
+//! For a file without it, hushwire suggests one, which never contains a foreign address.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,16 +9,16 @@ use ipnet::IpNet;
 
 use super::{Config, Peer};
 
-/// Returns true if a prefix is no larger than the network of a site: /16, or /48 for IPv6.
+/// Returns true if a prefix is no larger than a site's network: /16, or /48 for IPv6.
 ///
-/// A larger one, such as 10.0.0.0/8, leads to a gateway as a default route does, and tells nothing about an address.
+/// A larger one, such as 10.0.0.0/8, points to a gateway like a default route, and says nothing about an address.
 pub fn is_specific(prefix: &IpNet) -> bool {
     prefix.prefix_len() >= if prefix.addr().is_ipv4() { 16 } else { 48 }
 }
 
-/// Returns the networks around overlay addresses: for each, the 256 addresses (IPv6: the /64) around it.
+/// Returns the subnets that contain the overlay addresses: the /24 or /64 of each.
 ///
-/// `others` are addresses outside of the overlay. A network with one of them is left out.
+/// `others` are addresses outside the overlay. A subnet that contains one of them is omitted.
 pub fn around(addresses: impl IntoIterator<Item = IpNet>, others: &[IpAddr]) -> Vec<IpNet> {
     let network = |address: IpNet| {
         let length = if address.addr().is_ipv4() { 24 } else { 64 };
@@ -30,7 +30,7 @@ pub fn around(addresses: impl IntoIterator<Item = IpNet>, others: &[IpAddr]) -> 
     IpNet::aggregate(&networks)
 }
 
-/// Returns the line of the file for these networks.
+/// Returns the configuration line for these subnets.
 pub fn line(networks: &[IpNet]) -> String {
     let quoted: Vec<_> = networks.iter().map(|network| format!("\"{network}\"")).collect();
     match &quoted[..] {
@@ -42,7 +42,7 @@ pub fn line(networks: &[IpNet]) -> String {
 impl Config {
     /// Returns advice for a file without `network`: a sentence, then the lines to add.
     ///
-    /// `others` are the addresses of other interfaces. Returns none if somebody else has an address in the network.
+    /// `others` are the addresses of other interfaces. Returns `None` if the subnet contains a foreign address.
     pub fn proposal(&self, others: &[IpAddr]) -> Option<String> {
         let endpoints = self.peers.iter().flat_map(|peer| &peer.endpoints);
         let endpoints = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));
@@ -62,7 +62,7 @@ impl Config {
         ))
     }
 
-    /// Returns the overlay addresses of all machines, without their networks.
+    /// Returns the overlay addresses of all machines, without their subnets.
     pub fn single_addresses(&self) -> impl Iterator<Item = IpNet> {
         let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));
         own.chain(self.peers.iter().flat_map(Peer::single_addresses))

@@ -1,6 +1,6 @@
 //! Finds the keys that an invalid file no longer has.
 //!
-//! A start with an invalid file uses an older configuration, and a machine that was removed since must not get back in.
+//! A start with an invalid file uses the last known good configuration. A machine removed since must not regain access.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +10,14 @@ use crate::tunnel::PublicKey;
 /// Public keys that no machine may use.
 pub type Revoked = BTreeSet<PublicKey>;
 
-/// Characters of a key in base64, without the `=` at its end.
+/// The length of a key in base64, without the trailing `=`.
 const LENGTH: usize = 43;
 
 impl Config {
-    /// Returns the public keys that are not in the text of a later file.
+    /// Returns the public keys that are missing from the text of a newer file.
     ///
-    /// The configuration must be that for an unknown machine. Without any key, the text is no list of machines: an
-    /// editor leaves an empty file on a full disk.
+    /// The configuration must be the one for all machines. A text without any key revokes nothing: an editor leaves an
+    /// empty file on a full disk.
     pub fn keys_missing_in(&self, text: &str) -> Revoked {
         let present = keys(text);
         let all =
@@ -25,7 +25,7 @@ impl Config {
         all.filter(|key| !present.is_empty() && !present.contains(key)).collect()
     }
 
-    /// Removes public keys, and the peers that have no other one, with their preshared keys.
+    /// Removes public keys, and the peers left without one, along with their preshared keys.
     pub fn revoke(&mut self, revoked: &Revoked, keys: Option<&mut Keys>) {
         let stays: Vec<_> = self.peers.iter_mut().map(|peer| peer.revoke(revoked)).collect();
         let mut next = stays.iter();
@@ -49,8 +49,9 @@ impl Peer {
     }
 }
 
-/// Returns everything that looks like a key in a text, which may be no TOML. Comments do not count: they are one way to
-/// remove a machine.
+/// Returns everything that looks like a key in a text, which may be invalid TOML.
+///
+/// Comments are ignored: commenting out a block removes the machine.
 fn keys(text: &str) -> BTreeSet<PublicKey> {
     let text = plain(text);
     let code = text.lines().filter_map(|line| line.split('#').next());
@@ -95,7 +96,7 @@ mod tests {
         ] {
             let revoked = all.keys_missing_in(&file);
             assert_eq!(revoked, gone.iter().copied().map(key).collect(), "{file}");
-            // Our own block has our address, and is no peer.
+            // Our own block supplies our address, and is not a peer.
             let mut config = all.clone().for_block(Some(0));
             config.revoke(&revoked, None);
             let left = config.peers.iter().map(|peer| (peer.public_key, peer.other_key));

@@ -1,7 +1,7 @@
 //! Reads the sections of a TOML document key by key.
 //!
-//! A section allows the keys that were read from it; [`Section::end`] reports all others. Every error goes to
-//! the [`Report`], and reading goes on, so that one run finds all errors.
+//! A section allows the keys that were read from it; [`Section::end`] reports all others. Every error goes to the
+//! [`Report`] and reading continues, so that one run finds all errors.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -11,7 +11,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Report, ValueError, printable, quoted};
 use super::text::plain_value;
 
-/// Keys that can be in one section only.
+/// Keys that are valid in only one section.
 const SECTIONS: [(&str, &[&str]); 6] = [
     ("[interface]", &["private_key_file", "listen_port", "mtu", "fwmark", "netns"]),
     ("[filter]", &["allow", "network", "strict"]),
@@ -23,14 +23,14 @@ const SECTIONS: [(&str, &[&str]); 6] = [
 
 /// One section of the file. A section that the file does not have is empty.
 pub(super) struct Section<'a> {
-    /// The place for errors, such as `in [interface]`.
+    /// The location for error messages, such as `in [interface]`.
     name: String,
     table: Option<&'a DeTable<'a>>,
     /// The position of the header.
     at: Option<usize>,
     /// The keys that were read.
     known: Vec<&'static str>,
-    /// The keys of earlier versions that were read. Errors do not propose them.
+    /// The legacy keys that were read. Errors do not suggest them.
     old: Vec<&'static str>,
     report: &'a Report<'a>,
 }
@@ -58,9 +58,9 @@ impl<'a> Section<'a> {
         self.open(format!("in [{key}]"), table, at)
     }
 
-    /// Opens every section `[[key]]`, in the order of the file.
+    /// Opens every section `[[key]]`, in file order.
     pub(super) fn sections(&mut self, key: &'static str) -> Vec<Self> {
-        // A single machine needs no second bracket.
+        // Accept single brackets if there is only one machine.
         let at = self.place(key).unwrap_or_default();
         let tables = self.read(key, |value| {
             if let Some(table) = value.as_table().filter(|table| table.contains_key("public_key")) {
@@ -75,7 +75,7 @@ impl<'a> Section<'a> {
         tables.into_iter().flatten().map(open).collect()
     }
 
-    /// Reads the value of a key. Returns none for a key that is not there or has a wrong value.
+    /// Reads the value of a key. Returns `None` if it is missing or invalid.
     pub(super) fn read<T>(
         &mut self,
         key: &'static str,
@@ -113,7 +113,7 @@ impl<'a> Section<'a> {
         self.read(key, |value| string(value, read))
     }
 
-    /// Reads a list of strings. Returns the right ones, each with its place; none if all are wrong.
+    /// Reads a list of strings. Returns the valid ones with their positions; `None` if all are invalid.
     ///
     /// A single string needs no brackets, and commas may separate values within a string.
     pub(super) fn list<T>(
@@ -142,7 +142,7 @@ impl<'a> Section<'a> {
         (is_empty || !right.is_empty()).then_some(right)
     }
 
-    /// Reports a missing key that the section must have.
+    /// Reports a required key if it is missing.
     pub(super) fn require(&self, key: &str, allowed: &str) {
         if self.table.is_some_and(|table| !table.contains_key(key)) {
             let error = ValueError::new(format!("missing {}", self.name)).allowed(allowed);
@@ -150,22 +150,22 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Reports an error of a key. The place of a missing key is the header of its section.
+    /// Reports an error for a key. A missing key is reported at the header of its section.
     pub(super) fn error(&self, key: &str, error: ValueError) {
         self.report.add(self.place(key).or(self.at), format_args!("{key}: {error}"));
     }
 
-    /// Warns about the value of a key, which hushwire can use.
+    /// Warns about a value that is still usable.
     pub(super) fn warn(&self, key: &str, warning: ValueError) {
         self.report.warn(self.place(key).or(self.at), format_args!("{key}: {warning}"));
     }
 
-    /// Warns about a place within the value of a key.
+    /// Warns about a position within the value of a key.
     pub(super) fn warn_at(&self, at: usize, key: &str, warning: ValueError) {
         self.report.warn(Some(at), format_args!("{key}: {warning}"));
     }
 
-    /// Reports an error at a place within the value of a key.
+    /// Reports an error at a position within the value of a key.
     pub(super) fn error_at(&self, at: usize, key: &str, error: ValueError) {
         self.report.add(Some(at), format_args!("{}: {error}", printable(key)));
     }
@@ -194,7 +194,7 @@ impl<'a> Section<'a> {
 
     /// Returns a hint for an unknown key.
     fn hint(&self, key: &str) -> Option<String> {
-        // A line at the end of the file is in the section of the last header above it.
+        // A line appended to the file lands in the last section.
         if let Some((section, _)) = SECTIONS.iter().find(|(_, keys)| keys.contains(&key)) {
             return Some(format!("write this line below {section}"));
         }
@@ -205,14 +205,14 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Returns true for a misspelt word, and for a part of one: `port` can mean `listen_port`.
+/// Returns true for a misspelling or a substring: `port` can mean `listen_port`.
 fn is_similar(one: &str, other: &str) -> bool {
     let shorter = one.len().min(other.len());
     let is_part = one.contains(other) || other.contains(one);
     strsim::osa_distance(one, other) <= shorter / 4 || is_part && shorter > 2
 }
 
-/// Reads a string. Blanks around it do not count, and a number needs no quotes.
+/// Reads a string. Surrounding whitespace is trimmed, and a number needs no quotes.
 pub(super) fn string<T>(
     value: &DeValue<'_>,
     read: impl Fn(&str) -> Result<T, ValueError>,
@@ -223,7 +223,7 @@ pub(super) fn string<T>(
     read(given).or_else(|error| read(&plain_value(given)).map_err(|_| error))
 }
 
-/// Reads a whole number in decimal, hexadecimal, octal or binary notation. It may be in quotes.
+/// Reads an integer in decimal, hexadecimal, octal or binary notation. It may be quoted.
 pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
     value: &DeValue<'_>,
     range: RangeInclusive<T>,
@@ -251,7 +251,7 @@ pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
         .ok_or_else(|| ValueError::new(format!("{given} is out of range")).allowed(allowed))
 }
 
-/// Reads `true` or `false`. It may be in quotes.
+/// Reads `true` or `false`. It may be quoted.
 pub(super) fn boolean(value: &DeValue<'_>) -> Result<bool, ValueError> {
     let quoted = || plain_value(value.as_str()?).to_lowercase().parse().ok();
     value.as_bool().or_else(quoted).ok_or_else(|| wrong_type(value, "true or false"))

@@ -1,6 +1,6 @@
 //! Finds the files that the systemd service reads, for `hushwire check`.
 //!
-//! `check` runs as root, who can read all files. The service may have a user of its own, who cannot.
+//! `check` runs as root, which can read all files. The service may run as its own user, which cannot.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +13,7 @@ use super::error::{Report, ValueError};
 pub struct ServiceUser {
     /// The name of the service, without `.service`.
     pub name: String,
-    /// True if it owns no configuration file, so that it reads only copies, and files for every user.
+    /// True if it owns no configuration file, and so reads only credentials and world-readable files.
     pub is_dynamic: bool,
     /// The key files that systemd copies for it: their names in the configuration, and their paths.
     pub credentials: Vec<(PathBuf, PathBuf)>,
@@ -22,7 +22,7 @@ pub struct ServiceUser {
 impl ServiceUser {
     /// Reports a configuration that the service cannot read.
     pub(super) fn check_configuration(&self, report: &Report<'_>) {
-        // The text of standard input gets its file later.
+        // Text from standard input has no file yet.
         let is_checked = self.is_dynamic && !report.path.starts_with("/dev");
         if let Some(hint) = hint_to_open(report.path).filter(|_| is_checked) {
             let problem = format!("{}.service cannot read this file", self.name);
@@ -51,7 +51,7 @@ impl ServiceUser {
     }
 }
 
-/// Returns how to let every user read a configuration, which has no secret; `None` if its modes already do.
+/// Returns how to make a configuration world-readable, or `None` if it is. It contains no secrets.
 pub(super) fn hint_to_open(configuration: &Path) -> Option<String> {
     let path = std::path::absolute(configuration).unwrap_or_default();
     let command = |part: &Path| {
@@ -61,6 +61,6 @@ pub(super) fn hint_to_open(configuration: &Path) -> Option<String> {
         is_closed.then(|| format!("`chmod {change} {}`", part.display()))
     };
     let commands: Vec<_> = path.ancestors().filter_map(command).collect();
-    // Short enough for a command in one line.
+    // The text is short, so that a command fits on one line.
     (!commands.is_empty()).then(|| format!("it has no secret: run {}", commands.join(" and ")))
 }

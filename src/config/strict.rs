@@ -1,7 +1,7 @@
 //! `strict` in `[filter]`: whose sockets may use the gossip port only through the tunnel.
 //!
-//! Version 0.3 refuses this key. So that it can still start after a rollback, the last good configuration is stored
-//! with the key commented out.
+//! Version 0.3 rejects this key. So that it can still start after a rollback, the last known good configuration is
+//! stored with the key commented out.
 
 use toml::de::{DeTable, DeValue};
 
@@ -42,7 +42,7 @@ impl Strict {
     }
 }
 
-/// Checks a user name or a uid.
+/// Validates a user name or a uid.
 pub(crate) fn user(text: &str) -> Result<String, ValueError> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-.@$".contains(c);
     let is_switch = ["yes", "no", "on", "off"].iter().any(|it| text.eq_ignore_ascii_case(it));

@@ -1,6 +1,6 @@
 //! Parses TOML, and explains the first error.
 //!
-//! The parser's messages are about TOML. Operators make a few mistakes again and again, and each has a hint of its own.
+//! The parser's messages are in TOML's terms. Each of the mistakes that operators commonly make has its own hint.
 
 use toml::de::{DeTable, Error};
 
@@ -8,7 +8,7 @@ use super::error::{Errors, Report, ValueError, holds_key};
 
 const WG_QUICK_HINT: &str =
     "write one file for all machines, with a block for each, this one included";
-/// Lines for wg-quick, and their counterparts.
+/// wg-quick settings and their equivalents.
 const WG_QUICK: [[&str; 2]; 8] = [
     ["[Peer]", "[[peer]]"],
     ["PublicKey = KEY", "public_key = \"KEY\""],
@@ -20,11 +20,11 @@ const WG_QUICK: [[&str; 2]; 8] = [
     ["PresharedKey = KEY", "preshared_key_file = \"FILE\" with the key in it"],
 ];
 
-/// Parses TOML. Reports only the first error, because the parser can misread everything behind it.
+/// Parses TOML. Reports only the first error, because the parser can misread everything after it.
 pub(super) fn document<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable<'a>, Errors> {
     let (document, errors) = DeTable::parse_recoverable(text);
     let start = |error: &Error| error.span().unwrap_or_default().start;
-    // The parser can report a late consequence of an error first. The cause has the smallest position.
+    // The parser can report a follow-up error first. The root cause has the lowest position.
     let Some(first) = errors.iter().min_by_key(|error| start(error)) else {
         return Ok(document.into_inner());
     };
@@ -41,7 +41,7 @@ pub(super) fn document<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable
     report.result(None)
 }
 
-/// Returns an error of the parser in the words of an operator, with its position.
+/// Returns a parser error in an operator's terms, with its position.
 fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
     let (before, after) = text.split_at_checked(at).unwrap_or((text, ""));
     let start_of_line = before.rfind('\n').map_or(0, |newline| newline + 1);
@@ -58,7 +58,7 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
             "finish the merge, and remove the markers",
         );
     }
-    // The parser takes each value that begins with t or f for a boolean.
+    // The parser treats every value that begins with t or f as a boolean.
     let word = after.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
     let is_boolean = ["true", "false"].into_iter().any(|it| word.eq_ignore_ascii_case(it));
     match problem {
@@ -72,7 +72,7 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
             error(at, problem, "write [[peer]], with two brackets, before each machine")
         }
         "duplicate key" => error(at, problem, "only [[peer]] may be in the file more than once"),
-        // If the end of the list is missing, the position is in the next line.
+        // If the list is unterminated, the position is on the next line.
         "missing comma between array elements" => {
             let hint = "write a comma between two values, and ] after the last";
             error(before.trim_end().len(), problem, hint)
@@ -114,7 +114,7 @@ fn are_numbers(text: &str) -> bool {
     numbers.clone().count() > 1 && numbers.all(is_number)
 }
 
-/// Returns the position of the first line that is written for wg-quick: its key, and a value without quotes.
+/// Returns the position of the first wg-quick line: a known key with an unquoted value.
 fn wg_quick_line(text: &str) -> Option<usize> {
     let is_for_wg_quick = |line: &str| {
         let Some((key, value)) = line.split_once('=') else { return false };

@@ -223,10 +223,10 @@ fn credential_comes_before_the_file_beside_the_configuration() {
         directory.load(&text).map(|(_, keys)| keys.private)
     };
     assert_eq!(load("private.key"), Ok(private(1)));
-    // systemd gives the files this mode, and other users cannot enter the directory.
+    // systemd gives credentials this mode, and other users cannot enter the directory.
     directory.write("credentials/private.key", &private(2).to_base64(), 0o440);
     assert_eq!(load("private.key"), Ok(private(2)));
-    // A path with `..` does not bypass the check of the mode.
+    // A path with `..` does not bypass the mode check.
     directory.write("open.key", &private(3).to_base64(), 0o440);
     assert!(load("../open.key").unwrap_err().contains("does not exist"));
     assert!(load("credentials/../open.key").unwrap_err().contains("mode 0440"));
@@ -279,7 +279,7 @@ fn shipped_example_loads_as_it_is_and_with_each_default_written_out() {
         .replace("machine2.psk", "2.psk");
     let (config, _) = directory.load(&example).unwrap();
     assert_eq!(config.interface.machine.as_deref(), Some("machine1"));
-    // A key that is commented out has no blank after the `#`, and other comments have one.
+    // A commented-out key has no space after the `#`; other comments have one.
     let line = |line: &str| match line.strip_prefix('#') {
         Some(key) if !key.starts_with(' ') => key.to_owned(),
         _ => line.to_owned(),

@@ -1,32 +1,32 @@
-//! The text of a configuration as editors, web pages and office programs write it.
+//! Normalizes configuration text as editors, web pages and word processors write it.
 //!
-//! TOML has one kind of quotes, and a space is a space. Other characters that look the same can mean nothing else here,
-//! so they are read as these. An operator could not see the difference. Every character keeps its line, so the place
-//! of an error is that in the operator's file.
+//! TOML has only ASCII quotes and spaces. Look-alike characters can mean nothing else here, and an operator could not
+//! see the difference, so they are read as their ASCII equivalents. Every character stays on its line, so error
+//! positions match the operator's file.
 
 use std::borrow::Cow;
 
 use toml::de::DeTable;
 
-/// The line around a text in Markdown, which is copied with it.
+/// A Markdown code fence, which is often copied along with the text.
 const FENCE: &str = "```";
 
-/// Returns the text in the bytes of a file, which is UTF-8 or UTF-16.
+/// Decodes the bytes of a file as UTF-8 or UTF-16.
 pub(super) fn decode(bytes: &[u8]) -> String {
     // The first character of a configuration is an ASCII character or a byte order mark.
     let unit = match bytes {
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => u16::from_be_bytes,
-        // Invalid UTF-8 does no harm in a comment. Elsewhere, no value may have the replacement character.
+        // Invalid UTF-8 is harmless in a comment. Elsewhere, no value accepts the replacement character.
         _ => return String::from_utf8_lossy(bytes).into_owned(),
     };
     let (units, _) = bytes.as_chunks();
     String::from_utf16_lossy(&units.iter().copied().map(unit).collect::<Vec<_>>())
 }
 
-/// Returns a configuration without characters that an operator cannot see or tell from those of TOML.
+/// Returns a configuration with invisible characters removed and look-alikes replaced.
 pub fn plain(text: &str) -> Cow<'_, str> {
-    // `\r` alone ended a line on old Macs.
+    // Classic Mac OS ends lines with a bare `\r`.
     let has_other_newlines = text.contains('\r') && !text.contains('\n');
     let is_fenced = text.trim_start().starts_with(FENCE);
     if text.is_ascii() && !has_other_newlines && !is_fenced {
@@ -40,7 +40,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
         let lines = visible.lines().map(|line| if line.starts_with(FENCE) { "" } else { line });
         visible = lines.collect::<Vec<_>>().join("\n");
     }
-    // These characters may be in a comment or in the path of a file.
+    // Valid TOML keeps these characters: they may be in a comment or a path.
     if DeTable::parse(&visible).is_err() {
         visible = visible.chars().map(ascii).collect();
     }
@@ -55,14 +55,14 @@ pub(crate) fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, hash) & 0xffff_ffff_ffff
 }
 
-/// Returns a value with the ASCII characters that it seems to have, and without quotes inside of the quotes.
+/// Returns a value with look-alikes replaced by ASCII, and nested quotes stripped.
 pub(super) fn plain_value(value: &str) -> String {
     let value: String = value.chars().map(ascii).collect();
     value.trim_matches(|c: char| c.is_whitespace() || "\"'".contains(c)).to_owned()
 }
 
-/// Returns true for a byte order mark and for characters without a width. Joined files can have a byte order mark in
-/// the middle.
+/// Returns true for a byte order mark or a zero-width character. Concatenated files can have a byte order mark in the
+/// middle.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{feff}' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{ad}')
 }
@@ -73,7 +73,7 @@ fn ascii(c: char) -> char {
         '\u{201c}'..='\u{201f}' | '«' | '»' | '″' => '"',
         '\u{2018}'..='\u{201b}' | '′' => '\'',
         '\u{2010}'..='\u{2015}' | '−' => '-',
-        // The wide characters of Chinese and Japanese keyboards, in the order of ASCII.
+        // The fullwidth forms of Chinese and Japanese keyboards, which are in ASCII order.
         '！'..='～' => char::from((c as u32 - '！' as u32) as u8 + b'!'),
         _ if c.is_whitespace() && !c.is_ascii() => ' ',
         _ => c,

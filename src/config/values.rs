@@ -1,6 +1,6 @@
 //! Parses single values: names, addresses, durations, rules and keys.
 //!
-//! The command line has the same values.
+//! The command line uses the same parsers.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -18,7 +18,7 @@ use crate::tunnel::{KEY_BASE64_LEN, PublicKey};
 /// Alertmanagers exchange their full state every 60 s, which makes older gossip useless.
 const RESEND_MAX: Duration = Duration::from_secs(600);
 
-/// The length of the longest DNS name (RFC 1035). Inventories of clouds have names of such a length.
+/// The maximum length of a DNS name (RFC 1035). Cloud inventories have names this long.
 const MACHINE_NAME_MAX: usize = 253;
 
 /// Packets that may pass through the overlay.
@@ -65,7 +65,7 @@ pub fn interface_name(text: &str) -> Result<String, ValueError> {
 /// Parses the name of a machine, which is also a value for Alertmanager's `--cluster.peer-name`.
 ///
 /// # Errors
-/// The name has characters with a meaning in a shell or a log line.
+/// The name contains characters that are special in a shell or a log line.
 pub fn machine_name(text: &str) -> Result<String, ValueError> {
     let is_good = |b: u8| b.is_ascii_alphanumeric() || b"_.-".contains(&b);
     let begins_well = text.starts_with(|c: char| c.is_ascii_alphanumeric());
@@ -83,7 +83,7 @@ pub fn machine_name(text: &str) -> Result<String, ValueError> {
 /// It is not the address of a single machine.
 pub fn overlay_address(text: &str) -> Result<IpNet, ValueError> {
     let net = prefix(text)?;
-    // In a network of two addresses, both belong to machines (RFC 3021 and RFC 6164).
+    // In a point-to-point subnet, both addresses are host addresses (RFC 3021 and RFC 6164).
     if net.addr() == net.network() && net.prefix_len() + 1 < net.max_prefix_len() {
         return Err(ValueError::new(format!("{net} is a network"))
             .allowed("the address of this machine, such as \"10.99.0.1/32\""));
@@ -94,7 +94,7 @@ pub fn overlay_address(text: &str) -> Result<IpNet, ValueError> {
 /// Parses the overlay addresses of one machine: `10.99.0.2/32`, `10.99.0.2` (the same), `fd00:99::/64`.
 ///
 /// # Errors
-/// A machine cannot have them, or the value can mean an address or a network.
+/// A machine cannot have them, or the value is ambiguous between an address and a subnet.
 pub fn allowed_ip(text: &str) -> Result<IpNet, ValueError> {
     let allowed = "an address of one machine, such as \"10.99.0.2/32\" or \"fd00::2\", or a network behind it";
     let net = prefix(text).map_err(|_| invalid("overlay address", text, allowed))?;
@@ -107,10 +107,10 @@ pub fn allowed_ip(text: &str) -> Result<IpNet, ValueError> {
     Ok(net)
 }
 
-/// Parses the network of all overlay addresses: `10.99.0.0/24`, `fd00:99::/64`.
+/// Parses the subnet of all overlay addresses: `10.99.0.0/24`, `fd00:99::/64`.
 ///
 /// # Errors
-/// It is no network, or so large that others have addresses in it.
+/// It is not a subnet, or is so large that it would contain foreign addresses.
 pub fn network(text: &str) -> Result<IpNet, ValueError> {
     let allowed = "the network of all overlay addresses, such as \"10.99.0.0/24\" or \
         \"fd00:99::/64\"; /16 (IPv6: /48) is the largest";
@@ -141,10 +141,10 @@ fn prefix(text: &str) -> Result<IpNet, ValueError> {
 /// Parses a public key in base64.
 ///
 /// # Errors
-/// The text is not a key, or no private key belongs to it.
+/// The text is not a key, or is a low-order point, which has no private key.
 pub fn public_key(text: &str) -> Result<PublicKey, ValueError> {
     let mut whole: String = text.split_whitespace().collect();
-    // A double click selects a key without the = at its end.
+    // A double click selects a key without the trailing =.
     if whole.len() + 1 == KEY_BASE64_LEN && !whole.ends_with('=') {
         whole.push('=');
     }
@@ -157,7 +157,7 @@ pub fn public_key(text: &str) -> Result<PublicKey, ValueError> {
         .hint("copy the line that `hushwire init` or `hushwire pubkey` printed on that machine"))
 }
 
-/// Parses the time for which gossip is kept: `"30s"`, `"500ms"`, `"2m"`, `"0s"`.
+/// Parses how long gossip is buffered for resending: `"30s"`, `"500ms"`, `"2m"`, `"0s"`.
 ///
 /// # Errors
 /// The text is not a duration, or is longer than ten minutes.
@@ -206,7 +206,7 @@ fn ports(text: &str) -> Option<RangeInclusive<u16>> {
 /// The text has another form.
 pub fn listen_address(text: &str) -> Result<SocketAddr, ValueError> {
     let address = match text.strip_prefix(':') {
-        // A socket on this address serves IPv4 as well.
+        // This socket is dual-stack: it serves IPv4 as well.
         Some(port) => port.parse().ok().map(|port| (Ipv6Addr::UNSPECIFIED, port).into()),
         None => text.parse().ok(),
     };
@@ -254,7 +254,7 @@ pub(super) fn invalid(kind: &str, given: &str, allowed: &str) -> ValueError {
     }
 }
 
-/// Returns a likely reason for a wrong value that is hard to see in it.
+/// Returns a hint for a mistake that is hard to see in the value.
 fn oversight(given: &str) -> Option<String> {
     if given.is_empty() {
         return Some("leave it out if there is no value".to_owned());
@@ -262,7 +262,7 @@ fn oversight(given: &str) -> Option<String> {
     if ["{{", "${", "{%", "<no value>"].iter().any(|mark| given.contains(mark)) {
         return Some("a template has not filled in this value".to_owned());
     }
-    // Some letters of other alphabets look like Latin ones. A path may have them.
+    // Some letters of other alphabets look like Latin ones. A path may contain them.
     let other = given.chars().find(|c| !c.is_ascii()).filter(|_| !given.contains('/'))?;
     Some(format!("{} is the character U+{:04X}", quoted(&other.to_string()), u32::from(other)))
 }
