@@ -1,4 +1,4 @@
-//! Interfaces without a declared overlay: that of a bare device, and what others have.
+//! Interfaces without a declared overlay: that of a bare device, and those of other programs.
 
 use std::io;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::sys::namespace::{self, Namespace};
 use crate::sys::netlink::Netlink;
 use crate::sys::tun::{self, Tun};
 
-/// The present state of an interface.
+/// The current state of an interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceState {
     pub name: String,
@@ -43,7 +43,7 @@ pub fn interface_state(tun: &Tun) -> io::Result<Option<InterfaceState>> {
     }
 }
 
-/// Returns the error that hushwire would get because another program has an interface of this name.
+/// Returns the error that a start would get if another program has an interface of this name.
 pub fn name_conflict(interface: &str) -> Option<Error> {
     let kernel = Netlink::route().ok()?;
     let present = Interface::read(&kernel, interface).ok()?;
@@ -59,7 +59,7 @@ pub fn name_conflict(interface: &str) -> Option<Error> {
     Some(Error::Busy { interface: name, owner: Some(owner) })
 }
 
-/// Makes a TUN for other tools to configure: without addresses, and down. An existing TUN keeps its state.
+/// Creates a TUN for other tools to configure: down, and without addresses. An existing TUN keeps its state.
 ///
 /// # Errors
 /// [`Error`].
@@ -69,7 +69,7 @@ pub fn make_bare(interface: &str, mtu: u16) -> Result<Tun, Error> {
     Ok(tun)
 }
 
-/// Runs `work` on the interface of a TUN in the namespace of the calling thread, also if it was renamed.
+/// Runs `work` on the interface of a TUN in the calling thread's namespace, even if it was renamed.
 pub(super) fn with_interface<T>(
     tun: Option<&Tun>,
     work: impl FnOnce(&Interface<'_>) -> Result<T, Error>,

@@ -18,15 +18,15 @@ pub enum Error {
     NotPermitted { interface: String, action: String },
     /// Another process holds the TUN.
     Busy { interface: String, owner: Option<Owner> },
-    /// The TUN driver refused for another reason.
+    /// The TUN driver failed for another reason.
     Tun { interface: String, error: io::Error },
     /// The network namespace at this path cannot be opened.
     Namespace { path: PathBuf, error: io::Error },
-    /// The kernel refused the firewall table.
+    /// The kernel rejected the firewall table.
     Firewall(io::Error),
     /// The interface was deleted.
     Gone(io::Error),
-    /// The kernel refused a change of the interface.
+    /// The kernel rejected a change to the interface.
     Interface { interface: String, action: String, error: io::Error },
     /// All addresses are IPv6, which is disabled.
     Ipv6Disabled { interface: String, network: IpNet },
@@ -65,7 +65,7 @@ impl fmt::Display for Error {
                         "CAP_SYS_ADMIN is needed to enter it: run as root, or see \
                          hushwire.service.d/container.conf"
                     }
-                    // A file in /proc needs the right to trace that process, also for user 0.
+                    // A file in /proc needs ptrace access to that process, even for root.
                     Some(libc::EACCES) => "name a file that hushwire may open, such as /run/netns/NAME",
                     _ => "name the file of a network namespace, such as /run/netns/NAME",
                 })
@@ -74,7 +74,7 @@ impl fmt::Display for Error {
                 Some(libc::EPERM) => {
                     write!(f, "cannot change the firewall table without CAP_NET_ADMIN: {}", Platform::detect().net_admin_fix())
                 }
-                // Lists of one interface (NETLINK_GET_STRICT_CHK) are the newest part that has no substitute.
+                // Filtered dumps (NETLINK_GET_STRICT_CHK) are the newest kernel feature that has no fallback.
                 Some(libc::ENOPROTOOPT) => f.write_str(
                     "this kernel is too old: hushwire needs Linux 4.20 or later; install a newer kernel",
                 ),
@@ -102,7 +102,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 impl Error {
-    /// Returns the error for a TUN that cannot be made.
+    /// Returns the error for a TUN that cannot be created.
     pub(super) fn of_tun(interface: &str, error: tun::CreateError) -> Self {
         let interface = interface.to_owned();
         match error {
@@ -120,7 +120,7 @@ impl Error {
         }
     }
 
-    /// Returns true if the error lasts until an operator changes something.
+    /// Returns true if the error persists until an operator intervenes.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::NoTunDevice(_) | Self::NotPermitted { .. } | Self::Ipv6Disabled { .. } => true,

@@ -1,6 +1,6 @@
 //! The addresses and routes of other interfaces, in the network namespace of the calling thread.
 //!
-//! The firewall closes no prefix that somebody else has.
+//! The firewall never blocks a prefix that another interface uses.
 
 use std::io;
 use std::net::IpAddr;
@@ -15,11 +15,13 @@ use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets,
 #[doc(hidden)]
 pub use misrouted as astray;
 
-/// Asks for the route itself instead of the next hop of a packet. Missing in the `libc` crate.
+/// Requests the matching route instead of the next hop of a packet. Missing in the `libc` crate.
 const RTM_F_FIB_MATCH: u32 = 0x2000;
 
-/// Returns the addresses of other interfaces that are up, except loopback and dummy interfaces, through which no
-/// packet arrives. `is_own` gets the name and group of an interface.
+/// Returns the addresses of other interfaces that are up.
+///
+/// Loopback and dummy interfaces are omitted, because no packet arrives through them. `is_own` gets the name and group
+/// of an interface.
 pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     interface::all(&kernel)
@@ -31,7 +33,7 @@ pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, S
         .collect()
 }
 
-/// Returns those of [`addresses_of_others`] that are in some networks. This stays cheap beside many interfaces.
+/// Like [`addresses_of_others`], limited to some subnets. This stays cheap on a host with many interfaces.
 pub(crate) fn addresses_of_others_in(
     networks: &[IpNet],
     is_own: impl Fn(&str, u32) -> bool,
@@ -44,14 +46,14 @@ pub(crate) fn addresses_of_others_in(
         .collect()
 }
 
-/// Returns true if hushwire made the interface and its name has not changed.
+/// Returns true if hushwire created the interface and it has not been renamed.
 pub fn is_hushwires(interface: &str, its_group: u32) -> bool {
     group(interface) == its_group
 }
 
-/// Returns an address in a network, or around it, and the interface that has it.
+/// Returns an interface address that overlaps a subnet, and the name of that interface.
 ///
-/// `overlay` has the names of the overlay interface, which does not count.
+/// `overlay` has the names of the overlay interface, which is ignored.
 pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
     let kernel = Netlink::route().ok()?;
     let overlaps = |address: &IpNet| {
@@ -62,8 +64,7 @@ pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
     owners.find(|(_, its, _)| !is_in(*its, overlay)).map(|(name, _, address)| (address, name))
 }
 
-/// Returns true if the machine has a network beside the overlay: an interface with a carrier, and an address that a router
-/// or an operator has given.
+/// Returns true if an interface other than the overlay's has a carrier and an address that is not link-local.
 pub fn have_network(overlay: &[String]) -> bool {
     let Ok(kernel) = Netlink::route() else { return true };
     let is_given = |address: &IpNet| match address.addr() {
@@ -74,7 +75,7 @@ pub fn have_network(overlay: &[String]) -> bool {
     running.any(|(_, its, _)| !is_in(its, overlay))
 }
 
-/// Returns true if packets to an address have a route of their own, other than the overlay or a default route.
+/// Returns true if an address has a specific route, other than the overlay or a default route.
 pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
     let find = || {
         let kernel = Netlink::route()?;
@@ -83,11 +84,11 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
         if !IpNet::new(address, length).is_ok_and(|prefix| is_specific(&prefix)) {
             return Ok(false);
         }
-        // A route with several ways has no single interface.
+        // A multipath route has no single interface.
         let egress = egress_interface(&kernel, &route);
         Ok::<_, io::Error>(!egress.is_some_and(|(_, its_group)| is_in(its_group, overlay)))
     };
-    // Without any route, the kernel answers with an error.
+    // Without any route, the kernel returns an error.
     find().unwrap_or(false)
 }
 
@@ -100,7 +101,7 @@ pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
     find().is_some_and(|(_, its_group)| is_hushwires(overlay, its_group))
 }
 
-/// Returns the addresses to which packets leave by another interface than the overlay's, each with the name of that one.
+/// Returns the addresses that are routed through another interface than the overlay's, each with its name.
 pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     let find = |address| {
@@ -121,7 +122,7 @@ fn route_to(kernel: &Netlink, address: IpAddr, flags: u32) -> io::Result<Vec<u8>
     Ok(kernel.request(&message(libc::RTM_GETROUTE, 0, &[&header, &wanted]))?.concat())
 }
 
-/// Returns name and group of a route's interface.
+/// Returns the name and group of a route's interface.
 fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
     let index = number(route.get(12..)?, libc::RTA_OIF)?;
     let link = [[0; 4], index.to_ne_bytes(), [0; 4], [0; 4]].concat();

@@ -20,30 +20,30 @@ const RTA_NH_ID: u16 = 30;
 const IFLA_INET_CONF: u16 = 1;
 const IFLA_TUN_TYPE: u16 = 3;
 const IFLA_TUN_MULTI_QUEUE: u16 = 7;
-/// The numbers of the settings `disable_xfrm` and `disable_policy` of an interface.
+/// The IDs of the per-interface settings `disable_xfrm` and `disable_policy`.
 const WITHOUT_IPSEC: [u16; 2] = [15, 16];
 
-/// Packets that the interface queues for the packet loop. The kernel's 500 last 4 ms in a flood of small packets,
-/// and a busy scheduler can delay the loop for longer.
+/// The length of the interface's transmit queue, in packets. The kernel's default of 500 lasts 4 ms in a flood of small
+/// packets, and a busy scheduler can delay the packet loop for longer.
 const QUEUE: u32 = 4096;
 
-/// Segments in one large packet. Encrypted, they stay just below 64 KiB and are sent with one system call.
+/// The maximum segments per GSO packet. Encrypted, they stay just below 64 KiB and are sent with one system call.
 const MAX_SEGMENTS: u32 = 44;
 
-/// A route, with all that the kernel compares before it deletes one.
+/// A route, with every field that the kernel compares on deletion.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Route {
-    /// The first bytes of its header in netlink.
+    /// The first bytes of its netlink header.
     header: [u8; 8],
     /// The number of its routing table, of which the header has only the last byte.
     table: u32,
     network: Vec<u8>,
     metric: u32,
-    /// The nexthop object (`ip nexthop`) that names the interface; without one, the route names it itself.
+    /// The nexthop object (`ip nexthop`) that names the interface; `None` if the route names it directly.
     nexthop: Option<u32>,
 }
 
-/// An address, with all that the kernel compares before it deletes one.
+/// An address, with every field that the kernel compares on deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Address {
     net: IpNet,
@@ -64,7 +64,7 @@ pub struct Interface<'k> {
     index: [u8; 4],
     flags: i32,
     attributes: Vec<u8>,
-    /// Its addresses, in the order of the kernel.
+    /// Its addresses, in the kernel's order.
     addresses: Vec<Address>,
     has_changed: Cell<bool>,
 }
@@ -100,7 +100,7 @@ impl<'k> Interface<'k> {
         Ok(())
     }
 
-    /// Returns its addresses, in the order of the kernel.
+    /// Returns its addresses, in the kernel's order.
     pub fn addresses(&self) -> Vec<IpNet> {
         self.addresses.iter().map(|address| address.net).collect()
     }
@@ -110,11 +110,11 @@ impl<'k> Interface<'k> {
         self.flags & libc::IFF_UP != 0
     }
 
-    /// Returns true if hushwire can take it over: a TUN with one queue. The kernel calls a TAP device `tun` as well.
+    /// Returns true if hushwire can adopt it: a single-queue TUN. The kernel reports a TAP device as `tun` too.
     pub fn is_tun(&self) -> bool {
         let info = value(&self.attributes, libc::IFLA_LINKINFO).unwrap_or_default();
         let data = value(info, libc::IFLA_INFO_DATA).unwrap_or_default();
-        // Linux before 4.17 does not have these two.
+        // Linux before 4.17 lacks these two attributes.
         let is = |setting, wanted| {
             value(data, setting).and_then(<[u8]>::first).is_none_or(|found| *found == wanted)
         };
@@ -206,12 +206,12 @@ impl<'k> Interface<'k> {
             let _ = self.change(&self.route_message(libc::RTM_DELROUTE, old));
         }
 
-        // Add addresses before deleting others: with the last address, the kernel deletes the routes.
+        // Add addresses before deleting others: deleting the last address also deletes the routes.
         let declared: Vec<_> = overlay.addresses.iter().map(Address::from).collect();
         for new in declared.iter().filter(|new| !self.addresses.contains(new)) {
             add(new.net, &|| self.add_address(new))?;
         }
-        // In reverse order: with an address, the kernel deletes later ones of the same network.
+        // In reverse order: deleting a primary address also deletes the later ones in its subnet.
         let old = self.addresses.iter().rev().filter(|address| !declared.contains(address));
         let old: Vec<_> = old.collect();
         for old in &old {
@@ -226,7 +226,7 @@ impl<'k> Interface<'k> {
         }
     }
 
-    /// Returns the routes of an overlay, each with its network, and corrects the rules that lead to them.
+    /// Returns the routes of an overlay, each with its prefix, and corrects the policy rules that select them.
     fn wanted_routes(&self, overlay: &Overlay) -> Result<BTreeMap<Route, IpNet>, Error> {
         let main = libc::RT_TABLE_MAIN.into();
         let mut wanted: BTreeMap<_, _> =
@@ -237,7 +237,7 @@ impl<'k> Interface<'k> {
                 .map_err(|error| self.refused("add its routing rule", error))?;
             let Some(has_changed) = corrected else { continue };
             self.has_changed.set(self.has_changed() | has_changed);
-            // A network stays in the main table, where a smaller one of another interface comes first.
+            // Subnet routes stay in the main table, where a longer prefix of another interface takes precedence.
             let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
             let singles = overlay.routes.iter().filter(is_single);
             let singles = singles.filter(|it| family(it.addr()) == its);
@@ -247,21 +247,21 @@ impl<'k> Interface<'k> {
         Ok(wanted)
     }
 
-    /// Corrects all settings of an interface, but does not set it up.
+    /// Corrects all settings of an interface, but does not bring it up.
     pub fn correct_settings(&self, overlay: &Overlay) -> Result<(), Error> {
         self.correct_group(overlay)?;
         self.turn_ipsec_off().map_err(|error| self.refused("turn IPsec off", error))?;
         self.prepare(overlay.mtu)
     }
 
-    /// Keeps IPsec policies from the IPv4 packets of the interface. The policy of a VPN can contain overlay addresses.
+    /// Exempts the interface's IPv4 packets from IPsec policies. A VPN's policy can cover overlay addresses.
     fn turn_ipsec_off(&self) -> io::Result<()> {
         let inet = libc::AF_INET as u16;
         let present = value(&self.attributes, libc::IFLA_AF_SPEC)
             .and_then(|families| value(families, inet))
             .and_then(|ipv4| value(ipv4, IFLA_INET_CONF))
             .unwrap_or_default();
-        // The kernel lists all settings, from number 1 on.
+        // The kernel lists all settings, starting with ID 1.
         let is_on = |setting: &u16| {
             bytes_at(present, 4 * (usize::from(*setting) - 1)).is_ok_and(|off| off == [0; 4])
         };
@@ -294,7 +294,7 @@ impl<'k> Interface<'k> {
         self.set(0, &attribute(attribute_number, &wanted.to_ne_bytes()))
     }
 
-    /// Keeps the kernel from adding an IPv6 address when the interface is set up.
+    /// Keeps the kernel from adding an IPv6 address when the interface comes up.
     fn correct_address_mode(&self) -> io::Result<()> {
         let inet6 = libc::AF_INET6 as u16;
         let mode = value(&self.attributes, libc::IFLA_AF_SPEC)
@@ -338,7 +338,7 @@ impl<'k> Interface<'k> {
 
     fn route_message(&self, kind: u16, route: &Route) -> Vec<u8> {
         let network = match route.network.as_slice() {
-            // The kernel refuses an empty destination.
+            // The kernel rejects an empty destination.
             [] => Vec::new(),
             network => attribute(libc::RTA_DST, network),
         };
@@ -356,7 +356,7 @@ impl<'k> Interface<'k> {
         let message = self.address_message(libc::RTM_NEWADDR, new);
         match self.change(&message) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                // The kernel has the address with another length or another end, and can only replace it.
+                // The address exists with another prefix length or peer address, and can only be replaced.
                 let is_same = |old: &&Address| old.net.addr() == new.net.addr();
                 self.addresses
                     .iter()
@@ -370,14 +370,14 @@ impl<'k> Interface<'k> {
 
     fn delete_address(&self, old: &Address) -> io::Result<()> {
         match self.change(&self.address_message(libc::RTM_DELADDR, old)) {
-            // The kernel has deleted it with an earlier one, or another program has.
+            // The kernel has deleted it along with an earlier one, or another program has.
             Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(()),
             deleted => deleted,
         }
     }
 
     fn address_message(&self, kind: u16, Address { net, other_end }: &Address) -> Vec<u8> {
-        // Without the search for duplicates, a program can use an IPv6 address at once.
+        // Without duplicate address detection, an IPv6 address is usable at once.
         let flags = if net.addr().is_ipv6() { libc::IFA_F_NODAD as u8 } else { 0 };
         let header = [[family(net.addr()), net.prefix_len(), flags, 0], self.index].concat();
         let local = attribute(libc::IFA_LOCAL, &octets(net.addr()));
@@ -413,7 +413,7 @@ fn addresses(kernel: &Netlink, index: [u8; 4]) -> io::Result<Vec<([u8; 4], Addre
             let ipv6 = bytes_at::<16>(ip, 0).map(IpAddr::from);
             ipv6.or_else(|_| bytes_at::<4>(ip, 0).map(IpAddr::from)).ok()
         };
-        // The kernel leaves out one of the two if they are equal.
+        // The kernel omits one of the two if they are equal.
         let (local, other_end) = (ip(libc::IFA_LOCAL), ip(libc::IFA_ADDRESS));
         let local = local.or(other_end).ok_or(io::ErrorKind::InvalidData)?;
         let net = IpNet::new(local, length).map_err(io::Error::other)?;

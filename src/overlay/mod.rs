@@ -1,7 +1,7 @@
 //! The overlay in the kernel: an interface with addresses and routes, and a firewall.
 //!
-//! [`Reconciler::apply`] compares the present state with the declared one and changes only the difference. The same
-//! call serves a first start, a reload, a deleted interface, a flushed firewall and a restarted container. It never
+//! [`Reconciler::apply`] compares the current state with the declared one and changes only the difference. The same
+//! call handles a first start, a reload, a deleted interface, a flushed firewall and a restarted container. It never
 //! touches another interface or firewall table.
 
 mod device;
@@ -47,21 +47,21 @@ pub struct Overlay {
     /// Name of a new interface. The firewall still works after a rename.
     pub interface: String,
     pub mtu: u16,
-    /// Overlay addresses of this machine, each with the length of its network's prefix.
+    /// Overlay addresses of this machine, each with its prefix length.
     pub addresses: BTreeSet<IpNet>,
     /// Overlay addresses of the peers.
     pub routes: BTreeSet<IpNet>,
-    /// More prefixes that only the overlay may carry, although it has no route to them.
+    /// Additional prefixes that are blocked outside the tunnel, although the overlay has no route to them.
     pub closed: BTreeSet<IpNet>,
-    /// Networks behind this machine, to which it forwards packets from the overlay.
+    /// Subnets behind this machine, to which it forwards packets from the overlay.
     pub behind: BTreeSet<IpNet>,
-    /// Networks behind any machine, this one included. Their hosts answer, and ask nothing.
+    /// Subnets behind any machine, including this one. Their hosts may reply, but never initiate.
     pub networks: BTreeSet<IpNet>,
-    /// The ports of gossip.
+    /// The gossip ports.
     pub gossip_ports: Vec<u16>,
     /// The traffic that may pass through the interface; `None` allows all.
     pub allow: Option<Vec<Rule>>,
-    /// Addresses of peers with rules of their own, which count instead of `allow`.
+    /// Addresses of peers with their own rules, which override `allow`.
     pub exceptions: Vec<(BTreeSet<IpNet>, Vec<Rule>)>,
 }
 
@@ -82,14 +82,14 @@ pub enum NetnsTarget {
     /// A container that Docker is starting, with its namespace at this path. Docker moves the interface and adds
     /// addresses and these routes; it fails if they already exist.
     Docker { sandbox: PathBuf, routes: BTreeSet<IpNet> },
-    /// The network namespace of a process. The text says why there is none after its end.
+    /// The network namespace of a process, and the reason to report once it has exited.
     Of(Process, String),
     /// No namespace: no container needs the interface.
     Nowhere,
-    /// No namespace, for this reason: the container that has the interface does not run.
+    /// No namespace, for this reason: the interface's container is not running.
     Absent(String),
-    /// The namespace is not known, for this reason. Without one, Docker was asked and has not answered yet. An interface
-    /// that is in another namespace than hushwire stays there, because its container may run.
+    /// The namespace is unknown, for this reason; `None` while a request to Docker is pending. An interface in another
+    /// namespace than hushwire's stays there, because its container may be running.
     Unknown(Option<String>),
 }
 
@@ -102,8 +102,7 @@ pub enum State {
     WithDocker,
     /// No container needs the interface.
     NoContainer,
-    /// The container that has the interface does not run, or is not known, for this reason. Without one, Docker was asked
-    /// and has not answered yet.
+    /// The interface's container is not running or is unknown, for this reason; `None` while a request to Docker is pending.
     Waiting(Option<String>),
     /// The machine is not as declared, for this reason.
     Down(Error),

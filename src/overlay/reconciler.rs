@@ -1,4 +1,4 @@
-//! Keeps an overlay as declared: compares the present state with it, and changes only the difference.
+//! Keeps an overlay as declared: compares the current state with it, and changes only the difference.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,7 +19,7 @@ use crate::sys::namespace::{self, Namespace};
 use crate::sys::netlink::Netlink;
 use crate::sys::tun::Tun;
 
-/// How often one call checks the interface after a change. Another program may change it as often.
+/// The maximum number of passes per call. Another program may change the interface after each one.
 const MAX_PASSES: usize = 4;
 
 /// Keeps one overlay as declared, and owns its TUN.
@@ -39,7 +39,7 @@ pub struct Reconciler {
 }
 
 impl Reconciler {
-    /// Declares an overlay. `tun` is an interface that an earlier hushwire has left.
+    /// Declares an overlay. `tun` is an interface inherited from a previous hushwire.
     pub fn new(overlay: Overlay, place: NetnsTarget, tun: Option<Tun>) -> Self {
         let firewall = Firewall::new(&overlay.interface);
         let own_firewall = firewall.clone();
@@ -66,7 +66,7 @@ impl Reconciler {
         (self.overlay, self.place) = (overlay, place);
     }
 
-    /// Declares other prefixes that only the overlay may carry.
+    /// Declares the additional prefixes that are blocked outside the tunnel.
     pub fn close(&mut self, closed: BTreeSet<IpNet>) {
         if closed != self.overlay.closed {
             self.overlay.closed = closed;
@@ -87,7 +87,7 @@ impl Reconciler {
         self.overlay.mtu = mtu;
     }
 
-    /// Declares another place, where the interface is made again.
+    /// Declares another namespace, in which the interface is recreated.
     pub fn set_place(&mut self, place: NetnsTarget) {
         self.discard_tun();
         self.place = place;
@@ -100,7 +100,7 @@ impl Reconciler {
         &self.overlay
     }
 
-    /// Returns the declared place of the interface.
+    /// Returns the declared namespace of the interface.
     pub fn place(&self) -> &NetnsTarget {
         &self.place
     }
@@ -134,12 +134,12 @@ impl Reconciler {
         &self.corrected
     }
 
-    /// Changes the machine to the declared state, as far as that is possible now. The call can be repeated at any time.
+    /// Brings the machine to the declared state, as far as currently possible. The call is idempotent.
     pub fn apply(&mut self) -> State {
         self.corrected.clear();
         let state = self.correct().unwrap_or_else(State::Down);
         if !std::mem::replace(&mut self.is_settled, matches!(state, State::Up)) {
-            // The state was not reached before, so no other program has changed it.
+            // The state had not been reached before, so these changes were not another program's.
             self.corrected.clear();
         }
         state
@@ -224,7 +224,7 @@ impl Reconciler {
     /// address.
     fn correct_in(&mut self, target: &Namespace) -> Result<bool, Error> {
         let Self { overlay, tun, firewall, corrected, .. } = self;
-        // A container can have the machine's network.
+        // A container can use the host network.
         let is_own = target.is(&open_namespace(Path::new(namespace::OWN))?);
         let mut correct = || {
             with_interface(tun.as_ref(), |interface| {
@@ -246,7 +246,7 @@ impl Reconciler {
         if is_own { correct() } else { inside(target, correct) }
     }
 
-    /// Makes the interface that Docker will move into a container, without addresses.
+    /// Creates the interface that Docker will move into a container, without addresses.
     fn make_for_docker(&mut self, own: &Namespace) -> Result<(), Error> {
         if self.tun.is_none() {
             self.tun = Some(make(&self.overlay.interface, own)?);
@@ -256,7 +256,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Installs the firewall in a container's namespace, where Docker works on the interface.
+    /// Installs the firewall in a container's namespace, while Docker configures the interface.
     fn install_firewall_in(&mut self, namespace: &Namespace) -> Result<(), Error> {
         let Self { overlay, firewall, .. } = self;
         inside(namespace, || {
@@ -299,7 +299,7 @@ impl Reconciler {
         self.firewall.renew();
     }
 
-    /// Returns the overlay addresses of peers to which packets leave by another interface, each with its name.
+    /// Returns the peers' overlay addresses that are routed through another interface, each with its name.
     pub fn misrouted(&self) -> Vec<(IpAddr, String)> {
         let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
         let singles = self.overlay.routes.iter().filter(is_single).map(IpNet::addr);
@@ -317,7 +317,7 @@ impl Reconciler {
     /// Runs `work` in the namespace of the interface, if there is one.
     pub(crate) fn in_its_namespace<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
         let there = Namespace::from(self.tun.as_ref()?.namespace().ok()?);
-        // Entering a namespace takes a capability, also if it is our own.
+        // Entering a namespace needs a capability, even if it is our own.
         match Namespace::open(Path::new(namespace::OWN)) {
             Ok(own) if own.is(&there) => Some(work()),
             _ => there.inside(work).ok(),
@@ -351,8 +351,9 @@ impl Reconciler {
     }
 }
 
-/// Makes a TUN in the namespace of the calling thread and moves it. A TUN made inside a container's namespace would
-/// keep that alive after the container has ended.
+/// Creates a TUN in the calling thread's namespace, and moves it to `target`.
+///
+/// A TUN created inside a container's namespace would keep that alive after the container has exited.
 fn make(interface: &str, target: &Namespace) -> Result<Tun, Error> {
     let tun = Tun::create(interface).map_err(|error| Error::of_tun(interface, error))?;
     if !target.is(&open_namespace(Path::new(namespace::OWN))?) {

@@ -1,7 +1,7 @@
-//! The part of the firewall for packets through the interface: what `[filter]` allows, and answers to it.
+//! The firewall rules for packets through the interface: what `[filter]` allows, and replies to it.
 //!
-//! `allowed_ips` can also have a network behind a machine. Its hosts answer, and ask nothing, so that none of them can
-//! join the cluster. Gossip passes between overlay addresses alone.
+//! `allowed_ips` can also contain a subnet behind a machine. Its hosts may reply but never initiate, so that none of
+//! them can join the cluster. Gossip passes only between overlay addresses.
 //!
 //! ```text
 //! chain ask     { oifgroup 9094 update @asked4 { ip daddr . udp dport . udp sport } accept; accept }
@@ -30,11 +30,11 @@ use super::{is_single, own_addresses};
 use crate::config::Rule;
 use crate::overlay::Overlay;
 
-/// The sets of UDP questions that left through the interface, and the time in which an answer may come.
+/// The sets of UDP requests that left through the interface, and how long a reply is accepted.
 const ASKED: &str = "asked";
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// All ports, for hosts that may only answer.
+/// All ports, for hosts that may only reply.
 const EVERYTHING: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
 
 /// How the table recognises the reply to a UDP request. Gossip does not depend on it.
@@ -48,7 +48,7 @@ pub(super) enum UdpReplies {
     Dropped,
 }
 
-/// Adds the chain `gossip`, and those that it needs. `clear` must be there.
+/// Adds the chain `gossip` and its dependencies. `clear` must already exist.
 pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], replies: UdpReplies) {
     add_question_chains(table, group, replies);
     let networks = || overlay.networks.iter().copied();
@@ -72,8 +72,9 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
     });
 }
 
-/// Adds a chain with the rules of the filter, and one for each list of peers with rules of their own. `begin` adds rules
-/// before all others.
+/// Adds a chain with the filter's rules, and one for each group of peers with their own.
+///
+/// `begin` adds the rules that precede all others.
 fn add_chain(
     table: &mut Table,
     overlay: &Overlay,
@@ -96,8 +97,10 @@ fn add_chain(
     add_rules(table, overlay.allow.as_deref());
 }
 
-/// Adds the chains for UDP packets to and from an allowed port. An answer passes if its question has left through the
-/// interface: a source port alone would let a peer reach any port.
+/// Adds the chains for UDP packets to and from an allowed port.
+///
+/// A reply passes only if its request left through the interface: matching the source port alone would let a peer reach
+/// any port.
 fn add_question_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     let leaves = is(OIFGROUP, group);
     table.chain("ask", None);
@@ -110,7 +113,7 @@ fn add_question_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     }
     table.rule(&[], ACCEPT);
     table.chain("answer", None);
-    // The peer knows what it has asked.
+    // The peer tracks its own requests.
     table.rule(&[leaves], ACCEPT);
     match replies {
         UdpReplies::Set => {
@@ -130,12 +133,12 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
         match rule {
             Rule::All => {
                 if !overlay.networks.is_empty() {
-                    // Their hosts may answer only what was asked.
+                    // Track requests, because hosts in these subnets may only reply.
                     allow_udp(table, &(1..=u16::MAX), &overlay.gossip_ports);
                 }
                 table.rule(&[], ACCEPT);
             }
-            // Echo requests. The replies are answers.
+            // Echo requests. The replies are allowed below.
             Rule::Icmp => [(ICMP, 8, 8), (ICMP6, 128, 128)]
                 .into_iter()
                 .for_each(|(protocol, first, last)| allow_icmp(table, protocol, first, last)),
@@ -146,7 +149,7 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
             Rule::Udp(ports) => allow_udp(table, ports, &overlay.gossip_ports),
         }
     }
-    // Last, so that gossip meets fewer rules.
+    // Replies come last, so that gossip traverses fewer rules.
     for rule in rules {
         match rule {
             Rule::Icmp => allow_echo_replies(table),
@@ -157,7 +160,7 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
     allow_errors(table);
 }
 
-/// Accepts answers from what these rules allow, and drops all other packets.
+/// Accepts replies to what these rules allow, and drops all other packets.
 fn allow_answers(table: &mut Table, rules: Option<&[Rule]>) {
     let rules = rules.filter(|rules| !rules.contains(&Rule::All)).unwrap_or(&EVERYTHING);
     for rule in rules {
@@ -179,7 +182,7 @@ fn allow_tcp_answers(table: &mut Table, ports: &RangeInclusive<u16>) {
 
 fn allow_udp(table: &mut Table, ports: &RangeInclusive<u16>, gossip_ports: &[u16]) {
     let udp = is(L4PROTO, &[UDP as u8]);
-    // Gossip has the same port at both ends, so that nothing need be remembered for its answers.
+    // Gossip has the same port at both ends, so its replies need no tracking.
     for port in gossip_ports.iter().filter(|port| ports.contains(port)) {
         let both = [port.to_be_bytes(); 2].concat();
         table.rule(&[udp.clone(), is(PORTS, &both)], ACCEPT);
@@ -196,7 +199,7 @@ fn allow_echo_replies(table: &mut Table) {
     allow_icmp(table, ICMP6, 129, 129);
 }
 
-/// Errors are always allowed, because path MTU discovery needs them.
+/// Accepts ICMP errors, which path MTU discovery always needs.
 fn allow_errors(table: &mut Table) {
     for (protocol, first, last) in [(ICMP, 3, 3), (ICMP, 11, 12), (ICMP6, 1, 4)] {
         allow_icmp(table, protocol, first, last);

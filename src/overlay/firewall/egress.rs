@@ -1,6 +1,7 @@
-//! The part of the firewall for gossip that local sockets send outside the tunnel.
+//! The firewall rules for gossip that local sockets send outside the tunnel.
 //!
-//! It is in the `output` hook, because `reject` is not available later. A reset stays on this machine and quotes no payload.
+//! They are in the `output` hook, because `reject` is not available later. A reset stays on this machine and quotes no
+//! payload.
 //!
 //! ```text
 //! chain no_tunnel { ip saddr { ours } accept; tcp dport 9094 reject with tcp reset }
@@ -54,8 +55,9 @@ impl Egress<'_> {
         };
         let ours = || self.ours.iter().copied();
 
-        // A connection that began with the interface succeeds by retransmission when that is back. One that began without
-        // has another source address, which the peer will never accept: waiting would only delay Alertmanager's start.
+        // A connection opened while the interface existed succeeds by retransmission once it is back. One opened
+        // without it has another source address, which the peer will never accept: waiting would only delay
+        // Alertmanager's start.
         table.chain("no_tunnel", None);
         table.rules_for(SADDR, ours(), ACCEPT);
         reset(table);

@@ -3,12 +3,12 @@
 //! A packet from or to an overlay address passes through the interface or is dropped, and only allowed traffic passes
 //! through the interface. The table also protects while the interface is missing or hushwire is not running.
 //!
-//! Another interface can have such an address itself, by a mistake in the configuration or a network that came later.
-//! There the rules close the ports of gossip alone, so that the machine stays reachable. A neighbour gains nothing by
-//! that: an address belongs to the interface that has it, whatever the packet says.
+//! Another interface can have such an address too, through a misconfiguration or a network that was added later. On
+//! that interface the rules block only the gossip ports, so that the machine stays reachable. A neighbour cannot
+//! exploit this: the rules check which interface owns the address, whatever the packet claims.
 //!
-//! Operators save the rules of all programs with `nft list ruleset`, and load them later. So `nft` must be able to
-//! load the table, and a loaded one, which can be old, is replaced at once.
+//! Operators save the entire ruleset with `nft list ruleset`, and restore it later. So `nft` must be able to load the
+//! table, and a restored table, which may be stale, is replaced at once.
 //!
 //! ```text
 //! table inet hushwire_hush0 {          # 9094 stands for the interface's group, and for each port of gossip
@@ -60,24 +60,24 @@ use nftables::{
     RETURN, SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
 
-/// The beginning of the names.
+/// The prefix of the table names.
 const PREFIX: &str = "hushwire_";
 
-/// The beginning of the names of all tables, those of earlier versions included.
+/// The common prefix of all table names, including those of earlier versions.
 pub const ALL_TABLES: &str = "hushwire";
 
 /// The table of version 0.1.
 const OLD_TABLE: &str = "hushwire";
-/// The beginning of the names in version 0.2.
+/// The prefix of the table names in version 0.2.
 const OLD_PREFIX: &str = "hushwire-";
 
-/// How often an installation is repeated while another program changes its own tables.
+/// The maximum number of installation attempts while another program changes its own tables.
 const INSTALLATIONS: usize = 3;
 
 /// The two counters of packets through the interface that no rule allows.
 const REFUSED: [&str; 2] = ["refused_in", "refused_out"];
 
-/// The optional parts of a kernel: `CONFIG_NFT_FIB_INET`, `CONFIG_NFT_REJECT_INET`, and dynamic sets or `CONFIG_NFT_CT`.
+/// Optional kernel features: `CONFIG_NFT_FIB_INET`, `CONFIG_NFT_REJECT_INET`, and dynamic sets or `CONFIG_NFT_CT`.
 #[derive(Clone, Copy)]
 struct Features {
     has_fib: bool,
@@ -106,7 +106,7 @@ pub struct Firewall {
     confined: Confined,
     /// The kernel's listing of the table after the last installation.
     installed: Option<Vec<Vec<u8>>>,
-    /// The last generation of nftables in which the table was intact, and no stale one was there.
+    /// The last nftables generation in which the table was intact and no stale table existed.
     generation: Option<u32>,
 }
 
@@ -123,7 +123,7 @@ impl Firewall {
 
     /// Installs the table unless it is intact, and deletes stale ones. Returns true if another program had changed it.
     ///
-    /// `present` returns the addresses of the interface: a former overlay address stays closed while it exists.
+    /// `present` returns the addresses of the interface: a former overlay address stays blocked while it is assigned.
     ///
     /// # Errors
     /// The kernel's error.
@@ -140,7 +140,7 @@ impl Firewall {
         }
         let was_there = self.installed.is_some();
         let is_intact = match nftables::listing(kernel, &self.table) {
-            // Other programs change their tables without a pause. The next call retries.
+            // Other programs are changing their tables continuously. The next call retries.
             Err(error) if was_there && error.kind() == io::ErrorKind::Interrupted => {
                 return Ok(false);
             }
@@ -167,7 +167,7 @@ impl Firewall {
             let mut installed = Ok(());
             for features in Features::all() {
                 installed = table(features).install(kernel);
-                // The errors for an expression that the kernel lacks, and for a set that it refuses.
+                // The errors for an expression that the kernel lacks, and for a set that it rejects.
                 let code = installed.as_ref().err().and_then(io::Error::raw_os_error);
                 if !matches!(code, Some(libc::ENOENT | libc::EOPNOTSUPP)) {
                     break;
@@ -176,7 +176,7 @@ impl Firewall {
             installed?;
             let listing = nftables::listing(kernel, &self.table);
             let generation = nftables::generation(kernel)?;
-            // The listing counts only if no other program has changed a table in the meantime.
+            // The listing is valid only if no other program has changed a table in the meantime.
             if generation == before.wrapping_add(1) {
                 (self.installed, self.generation) = (Some(listing?), Some(generation));
                 break;
@@ -198,12 +198,12 @@ impl Firewall {
         nftables::packets(kernel, &self.table, STRAY)
     }
 
-    /// Makes the next correction install the table in any case.
+    /// Forces the next correction to reinstall the table.
     pub fn renew(&mut self) {
         self.installed = None;
     }
 
-    /// Returns how many packets were refused since the table was made.
+    /// Returns how many packets were refused since the table was created.
     ///
     /// # Errors
     /// The kernel's error.
@@ -215,10 +215,10 @@ impl Firewall {
 
 /// Deletes the table of one interface, or of all. Returns the names of the tables.
 ///
-/// `is_managed` returns true if a running hushwire would install the table of an interface again.
+/// `is_managed` returns true if a running hushwire would reinstall the table of an interface.
 ///
 /// # Errors
-/// Fails if a table cannot be deleted; the others are deleted all the same.
+/// Fails if a table cannot be deleted; the others are still deleted.
 pub fn remove(
     kernel: &Netlink,
     interface: Option<&str>,
@@ -247,19 +247,19 @@ pub fn remove(
     result.map(|()| tables)
 }
 
-/// Returns true if this version gives a table such a name.
+/// Returns true if the table name follows this version's scheme.
 pub fn is_ours(table: &str) -> bool {
     table.starts_with(PREFIX)
 }
 
-/// Returns true if version 0.1 or 0.2 gave a table such a name.
+/// Returns true if the table name follows the scheme of version 0.1 or 0.2.
 pub fn is_old(table: &str) -> bool {
     table == OLD_TABLE || table.starts_with(OLD_PREFIX)
 }
 
 /// Returns the name of an interface's table.
 ///
-/// `nft` cannot read `=` and `+` in it. No interface has a `/` in its name.
+/// `nft` cannot parse `=` and `+` in it, so they are escaped with `/`, which no interface name contains.
 pub fn table_name(interface: &str) -> String {
     format!("{PREFIX}{}", interface.replace('=', "/e").replace('+', "/p"))
 }
@@ -270,7 +270,7 @@ pub fn interface_of(table: &str) -> String {
     name.unwrap_or_default().replace("/e", "=").replace("/p", "+")
 }
 
-/// Returns the overlay addresses of this machine, or of all machines if it is not known which one this is.
+/// Returns the overlay addresses of this machine, or of all machines if its block is unknown.
 pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
     match overlay.addresses.is_empty() {
         true => overlay.routes.iter().filter(|route| is_single(route)).copied().collect(),
@@ -278,7 +278,7 @@ pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
     }
 }
 
-/// Returns the table for `overlay`. Without `fib` expressions, it also closes addresses that another interface has.
+/// Returns the table for `overlay`. Without `fib` expressions, it also blocks addresses that another interface has.
 fn table(
     name: &str,
     overlay: &Overlay,
@@ -295,7 +295,7 @@ fn table(
     // packet, perhaps unencrypted.
     let ours = own_addresses(overlay);
     let addresses = present.iter().chain(&overlay.addresses).map(single);
-    // While the machine has no network yet, nobody knows which of the networks it gets itself.
+    // Until the machine's network is up, it is unknown which of the subnets will be local.
     let is_certain = |route: &&IpNet| !overlay.addresses.is_empty() || is_single(route);
     let others = overlay.routes.iter().filter(is_certain).chain(&overlay.closed).copied();
     let closed: BTreeSet<IpNet> = addresses.chain(others).collect();
@@ -323,7 +323,7 @@ fn table(
     if has_fib {
         table.rule(&[is(DADDR_OF_IIF, &local)], ACCEPT);
     }
-    // Answers on their way to the overlay, which `forward` looks at.
+    // Replies bound for the overlay, which `forward` checks.
     table.rules_for(SADDR, overlay.behind.iter().copied(), jump("onward"));
     table.rule(&[], DROP);
     table.chain("own", None);
@@ -349,11 +349,11 @@ fn table(
     table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
     table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
 
-    // Source routes and address translation change the destination after `arrive`.
+    // Source routing and NAT change the destination after `arrive`.
     table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
     table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
     table.rule(&[is_not(IIFGROUP, &group)], ACCEPT);
-    // Peers reach the overlay addresses and the networks behind the machine, and no other address of it.
+    // Peers may reach the overlay addresses and the subnets behind the machine, but none of its other addresses.
     let behind = || overlay.behind.iter().copied();
     table.rules_to(ours.into_iter().chain(behind()), jump("gossip"));
     table.rule(&[counter(REFUSED[0])], DROP);
@@ -362,7 +362,7 @@ fn table(
     table.rules_to(behind(), jump("gossip"));
     table.rule(&[], DROP);
     table.chain("outward", None);
-    // No neighbour speaks for this machine.
+    // Keep neighbours from spoofing this machine's overlay addresses.
     table.rules_for(SADDR, own_addresses(overlay), DROP);
     table.rules_for(SADDR, behind(), jump("gossip"));
     table.rule(&[], DROP);
@@ -387,7 +387,7 @@ fn multicast() -> [IpNet; 2] {
     [v4.into(), v6.into()]
 }
 
-/// Returns the address without the prefix of its network.
+/// Returns the address as a host prefix, /32 or /128.
 fn single(address: &IpNet) -> IpNet {
     address.addr().into()
 }

@@ -13,7 +13,7 @@ use libc::{NFT_PAYLOAD_NETWORK_HEADER as NETWORK, NFT_PAYLOAD_TRANSPORT_HEADER a
 
 use crate::sys::netlink::{Netlink, attribute, bytes_at, message, octets, text, value};
 
-/// Priority of the chains: before defragmentation, which joins fragments of all interfaces.
+/// The priority of the chains: before defragmentation, which reassembles fragments across interfaces.
 const PRIORITY: i32 = -450;
 
 const IPV4: u8 = libc::NFPROTO_IPV4 as u8;
@@ -22,16 +22,16 @@ const IPV6: u8 = libc::NFPROTO_IPV6 as u8;
 /// The register that passes a value from one expression to the next.
 const REGISTER: i32 = 1;
 
-/// The register of four bytes at the beginning of [`REGISTER`]. More of them follow.
+/// The first 32-bit register, which aliases the start of [`REGISTER`]. The others follow it.
 const FIRST_WORD: i32 = 8;
 
 /// The type of a counter among the named objects.
 const COUNTER: i32 = 1;
 
-/// The largest number of elements that a set remembers, as in a set of `nft` without a size.
+/// The maximum number of elements in a dynamic set, which is `nft`'s default.
 const MAX_SET_SIZE: i32 = 65_535;
 
-/// A field of a packet: the expression that loads it, and its attributes behind the register.
+/// A packet field: the expression that loads it, and the attributes that follow the register.
 pub type Field = (&'static str, &'static [i32]);
 pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
 pub const IIFNAME: Field = ("meta", &[libc::NFT_META_IIFNAME]);
@@ -48,23 +48,23 @@ pub const DPORT: Field = ("payload", &[TRANSPORT, 2, 2]);
 pub const PORTS: Field = ("payload", &[TRANSPORT, 0, 4]);
 pub const ICMP_TYPE: Field = ("payload", &[TRANSPORT, 0, 1]);
 const NFPROTO: Field = ("meta", &[libc::NFT_META_NFPROTO]);
-/// Fields with an address: that of IPv4, and that of IPv6.
+/// An address field, for IPv4 and for IPv6.
 pub type Address = [Field; 2];
 pub const SADDR: Address = [("payload", &[NETWORK, 12, 4]), ("payload", &[NETWORK, 8, 16])];
 pub const DADDR: Address = [("payload", &[NETWORK, 16, 4]), ("payload", &[NETWORK, 24, 16])];
-/// The kind of the destination, as seen by the interface through which the packet arrives: `fib daddr . iif type`.
+/// The address type of the destination, as seen from the ingress interface: `fib daddr . iif type`.
 pub const DADDR_OF_IIF: Field = ("fib", &[3, 0x2 | 0x8]);
-/// The kind of the source, as seen by the interface through which the packet leaves: `fib saddr . oif type`.
+/// The address type of the source, as seen from the egress interface: `fib saddr . oif type`.
 pub const SADDR_OF_OIF: Field = ("fib", &[3, 0x1 | 0x10]);
 /// `ct direction`: 1 for a reply. Using it enables connection tracking in the namespace.
 pub const CT_DIRECTION: Field = ("ct", &[libc::NFT_CT_DIRECTION]);
 const TCP_FLAGS: Field = ("payload", &[TRANSPORT, 13, 1]);
 
-/// The end of a rule: its code and, for a jump, the chain.
+/// The verdict of a rule: its code and, for a jump, the target chain.
 pub type Verdict<'a> = (i32, Option<&'a str>);
 pub const ACCEPT: Verdict<'_> = (libc::NF_ACCEPT, None);
 pub const DROP: Verdict<'_> = (libc::NF_DROP, None);
-/// Continues behind the jump to this chain.
+/// Continues after the jump to this chain.
 pub const RETURN: Verdict<'_> = (libc::NFT_RETURN, None);
 
 /// Returns the verdict that continues in another chain and returns after its end.
@@ -72,7 +72,7 @@ pub fn jump(chain: &str) -> Verdict<'_> {
     (libc::NFT_JUMP, Some(chain))
 }
 
-/// Returns the verdict that continues in another chain, and leaves the present one.
+/// Returns the verdict that continues in another chain without returning to the current one.
 pub fn goto(chain: &str) -> Verdict<'_> {
     (libc::NFT_GOTO, Some(chain))
 }
@@ -91,7 +91,7 @@ impl Table {
         Self { name: text(name), chain: Vec::new(), messages: Vec::new() }
     }
 
-    /// Adds a counter. It keeps its count when the table is installed again.
+    /// Adds a counter. It keeps its count when the table is reinstalled.
     pub fn counter(&mut self, name: &str) {
         self.add(libc::NFT_MSG_NEWOBJ, &[&text(name), &number(COUNTER), &list(&[&[0; 8]])]);
     }
@@ -149,7 +149,7 @@ impl Table {
         }
     }
 
-    /// Adds a set. Returns the expression that searches it for the loaded value.
+    /// Adds a set. Returns the expression that looks up the loaded value in it.
     fn set(&mut self, kind: i32, width: usize, elements: &[Vec<u8>]) -> Vec<u8> {
         // The kernel chooses the name. The identifier only has to be unique.
         let (name, id) = (b"__set%d\0", number(self.messages.len() as i32));
@@ -165,7 +165,7 @@ impl Table {
         expression("lookup", &[name, &number(REGISTER), &[], &id])
     }
 
-    /// Adds a set for [`remember`], one for each address family. It forgets an element after this time.
+    /// Adds a set for [`remember`], one for each address family. Elements expire after `time`.
     pub fn memory(&mut self, name: &str, time: Duration) {
         for is_ipv6 in [false, true] {
             let name = text(&of_family(name, is_ipv6));
@@ -182,18 +182,18 @@ impl Table {
         }
     }
 
-    /// Installs the table in one transaction, so that a packet meets either all old rules or all new ones.
+    /// Installs the table atomically, so that a packet sees either all old rules or all new ones.
     ///
     /// # Errors
     /// The kernel's error; the old rules stay.
     pub fn install(&self, kernel: &Netlink) -> io::Result<()> {
         let name = &self.name;
-        // The table has no owner (flag 0x2): a saved rule set with such a table could not be loaded.
+        // The table has no owner (flag 0x2): a saved ruleset with an owned table could not be restored.
         let add = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name, &number(0)]);
         let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[name]);
         let empty = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
         let refilled = [&add[..], &empty, &self.messages].concat();
-        // Refilling fails if another program has changed a chain's hook. A renewed table has new counters.
+        // Refilling fails if another program has changed a chain's hook. Recreating the table resets its counters.
         let plain = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
         let renewed = [&plain[..], &delete, &add, &self.messages].concat();
         commit(kernel, &refilled).or_else(|_| commit(kernel, &renewed))
@@ -240,7 +240,7 @@ pub fn is_not(field: Field, value: &[u8]) -> Vec<u8> {
     [load(field), cmp(libc::NFT_CMP_NEQ, value)].concat()
 }
 
-/// Returns the expressions that match a packet if the field is in a range, both ends included.
+/// Returns the expressions that match a packet if the field is in an inclusive range.
 pub fn is_between(field: Field, first: &[u8], last: &[u8]) -> Vec<u8> {
     if first == last {
         return is(field, first);
@@ -266,20 +266,20 @@ pub fn is_later_fragment() -> Vec<u8> {
     [is(NFPROTO, &[IPV6]), offset, and(&[0xff, 0xf8]), cmp(libc::NFT_CMP_NEQ, &[0, 0])].concat()
 }
 
-/// Returns the expressions that remember an address and two ports of a UDP packet in a set. They match unless it is full.
+/// Returns the expressions that add a UDP packet's address and ports to a set. They match unless it is full.
 pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
     let (set, update) = (text(&of_family(set, is_ipv6)), number(1));
     let update = expression("dynset", &[&set, &[], &update, &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), update].concat()
 }
 
-/// Returns the expressions that match a UDP packet if a set has its address and its two ports.
+/// Returns the expressions that match a UDP packet if a set contains its address and ports.
 pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
     let lookup = expression("lookup", &[&text(&of_family(set, is_ipv6)), &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), lookup].concat()
 }
 
-/// Loads an address and two ports of a UDP packet side by side.
+/// Loads an address and two ports of a UDP packet into adjacent registers.
 fn load_flow(is_ipv6: bool, [ipv4, ipv6]: Address, [one, other]: [Field; 2]) -> Vec<u8> {
     let (family, address, words) = if is_ipv6 { (IPV6, ipv6, 4) } else { (IPV4, ipv4, 1) };
     let port = FIRST_WORD + words;
@@ -338,12 +338,11 @@ fn number(value: i32) -> [u8; 4] {
     value.to_be_bytes()
 }
 
-/// Returns the chains and rules of a table as the kernel describes them, without packet counts, and whether the table is
-/// disabled.
+/// Returns the kernel's listing of a table: its dormant flag, chains and rules, without packet counts.
 pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let table = text(table);
     let about = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
-    // The last bit of the flags. The others depend on whether the owner's socket is open.
+    // The lowest bit of the flags. The others depend on whether the owner's socket is open.
     let is_dormant = value(&about, 2).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
     let mut listing = vec![vec![is_dormant]];
     for kind in [libc::NFT_MSG_GETCHAIN, libc::NFT_MSG_GETRULE] {
@@ -354,7 +353,7 @@ pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     Ok(listing)
 }
 
-/// Returns the chains, rules and elements of sets of a table as the kernel describes them.
+/// Returns the kernel's listing of a table's chains, rules and set elements.
 pub fn contents(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let mut contents = listing(kernel, table)?;
     let table = text(table);
@@ -374,7 +373,7 @@ pub fn generation(kernel: &Netlink) -> io::Result<u32> {
     Ok(u32::from_be_bytes(bytes_at(value(&answers, 1).unwrap_or_default(), 0)?))
 }
 
-/// Returns the packets of a counter.
+/// Returns the packet count of a counter.
 pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> {
     let values: [&[u8]; 3] = [&text(table), &text(counter), &number(COUNTER)];
     let answers = request(kernel, &nft_message(libc::NFT_MSG_GETOBJ, 0, &values))?.concat();
@@ -383,10 +382,10 @@ pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> 
     Ok(u64::from_be_bytes(bytes_at(count, 0)?))
 }
 
-/// Asks a question. Returns the attributes of the answers, without the header: that changes with each generation.
+/// Sends a request. Returns the attributes of the responses without the header, which changes with each generation.
 fn request(kernel: &Netlink, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     let answers = kernel.request(messages).map_err(|error| match error.raw_os_error() {
-        // The kernel has no nf_tables, so the question is unknown to it.
+        // A kernel without nf_tables does not know the request.
         Some(libc::EINVAL) => io::Error::from_raw_os_error(libc::EOPNOTSUPP),
         _ => error,
     })?;

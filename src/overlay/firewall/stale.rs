@@ -1,7 +1,7 @@
-//! Deletes firewall tables that no hushwire keeps.
+//! Deletes firewall tables that no hushwire manages.
 //!
-//! They come from earlier versions, from a start with another interface name, and from rule sets that an operator saved
-//! and loaded again. Their rules are old, and would drop the gossip of the present overlay.
+//! They come from earlier versions, from a start with another interface name, and from rulesets that an operator saved
+//! and restored. Their rules are outdated, and would drop the gossip of the current overlay.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,7 +12,7 @@ use crate::control::uapi;
 use crate::overlay::{Overlay, interface, is_hushwires};
 use crate::sys::netlink::{Netlink, octets};
 
-/// Deletes the stale tables beside that of `overlay`. Returns true if none is left.
+/// Deletes stale tables, keeping that of `overlay`. Returns true if none is left.
 ///
 /// # Errors
 /// The tables cannot be listed.
@@ -21,19 +21,19 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
     for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
         let name = interface_of(table);
         let is_stale = is_old(table) || blocks(kernel, table, overlay)?;
-        // Another running hushwire would install its table again, without an end.
+        // Another running hushwire would reinstall its table endlessly.
         if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
-            // The `nft` that loads a table of version 0.2 owns it until it ends.
+            // An `nft` process that loads a version 0.2 table owns it until it exits.
             is_done &= nftables::delete(kernel, table).is_ok();
         }
     }
     Ok(is_done)
 }
 
-/// Returns true if a table closes addresses of the overlay for an interface that is not in this namespace.
+/// Returns true if a table blocks overlay addresses for an interface that is not in this namespace.
 fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> {
     let name = interface_of(table);
-    // Without addresses, this is the table for a later start, beside which the other one does no harm.
+    // Without addresses, this table only prepares a later start, and the other one does no harm.
     if name == overlay.interface || overlay.addresses.is_empty() {
         return Ok(false);
     }

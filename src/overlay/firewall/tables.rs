@@ -1,4 +1,4 @@
-//! The firewall tables on their own: at boot, while hushwire does not run, and when it is removed.
+//! The firewall tables without a daemon: at boot, while hushwire is stopped, and on uninstall.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,7 +22,7 @@ pub fn install_firewall(overlay: &Overlay) -> Result<(), Error> {
     install_confining(overlay, Confined::default())
 }
 
-/// Does the same as [`install_firewall`], with the rules for `strict`.
+/// Like [`install_firewall`], with the rules for `strict`.
 pub(crate) fn install_confining(overlay: &Overlay, confined: Confined) -> Result<(), Error> {
     let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
     let mut firewall = Firewall::new(&overlay.interface);
@@ -68,8 +68,9 @@ pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
     })
 }
 
-/// Removes the leftovers of hushwire 0.1 in the kernel, and routing rules of interfaces that are gone: in hushwire's own
-/// namespace and the interface's.
+/// Removes kernel state left by hushwire 0.1, and routing rules of deleted interfaces.
+///
+/// This covers hushwire's own namespace and the interface's.
 ///
 /// # Errors
 /// The kernel's error.
@@ -79,7 +80,7 @@ pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
     remove().and(there).map_err(Error::Firewall)
 }
 
-/// Returns the namespace of an interface if it is another one, and its container has not ended.
+/// Returns the interface's namespace, unless that is our own or its container has exited.
 fn elsewhere(place: &NetnsTarget) -> Option<Namespace> {
     match place {
         NetnsTarget::At(path) => Namespace::open(path).ok(),
@@ -101,10 +102,10 @@ pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
 
 /// Deletes all firewall tables of hushwire, in this namespace and in that of the interface. Returns their names.
 ///
-/// `is_running` returns true if a hushwire runs for an interface.
+/// `is_running` returns true if a hushwire is running for an interface.
 ///
 /// # Errors
-/// Fails if a table belongs to a running hushwire; the others are deleted all the same.
+/// Fails if a table belongs to a running hushwire; the others are still deleted.
 pub fn remove_firewalls(
     there: Option<Namespace>,
     is_running: impl Fn(&str) -> bool + Sync,

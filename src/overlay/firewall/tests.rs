@@ -11,8 +11,9 @@ fn run(command: &str) {
     assert!(Command::new("sh").args(["-ec", command]).status().unwrap().success(), "{command}");
 }
 
-/// Installs the table as a kernel does that refuses some features. Returns whether a reply passes, and a datagram that
-/// only has the source port of one.
+/// Installs the table as on a kernel that lacks some features.
+///
+/// Returns whether a reply passes, and whether an unsolicited datagram with the same source port does.
 fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
     let overlay = Overlay {
         interface: "hush0".to_owned(),
@@ -46,7 +47,7 @@ fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
     let build = |features: Features| {
         let mut table = table(&name, &overlay, &[], &Confined::default(), features);
         if refused.contains(&features.udp_replies) {
-            // The kernel answers EOPNOTSUPP, as an old one does for the set: no such hook exists.
+            // No such hook exists, so the kernel returns EOPNOTSUPP, as an old one does for the set.
             table.chain("refused", Some(31));
         }
         table

@@ -1,8 +1,8 @@
-//! IPsec policies that let the packets of the overlay pass.
+//! IPsec bypass policies for the packets of the overlay.
 //!
-//! The policy of a VPN can contain overlay addresses, and then takes their packets. For IPv4, a setting of the interface
-//! prevents that. For IPv6, the kernel has none for packets that leave. So while a program uses IPsec, each IPv6 address
-//! of this machine's overlay has two policies of its own, which come before those of a VPN:
+//! A VPN's policy can cover overlay addresses, and then captures their packets. For IPv4, an interface setting prevents
+//! that. For outgoing IPv6 packets, the kernel has no such setting. So while a program uses IPsec, each IPv6 overlay
+//! address of this machine has two bypass policies, which take precedence over those of a VPN:
 //!
 //! ```text
 //! src fd99::1/128 dst ::/0 uid 14646411 dir out priority 0       # the uid stands for the interface
@@ -20,12 +20,12 @@ use crate::sys::netlink::{Netlink, bytes_at, message, octets};
 const XFRM_MSG_NEWPOLICY: u16 = 0x13;
 const XFRM_MSG_DELPOLICY: u16 = 0x14;
 const XFRM_MSG_GETPOLICY: u16 = 0x15;
-/// Length of a selector, which says whose packets a policy is for.
+/// The length of a selector, which defines the packets that a policy matches.
 const SELECTOR: usize = 56;
-/// Places of the family and the user in a selector. The kernel keeps the user, and compares it with nothing.
+/// Offsets of the family and the user in a selector. The kernel stores the user, but never matches on it.
 const FAMILY: usize = 40;
 const USER: usize = 52;
-/// NetnsTarget of the direction in a policy.
+/// Offset of the direction in a policy.
 const DIRECTION: usize = 160;
 const IN: u8 = 0;
 const OUT: u8 = 1;
@@ -66,7 +66,7 @@ impl Policy {
     }
 
     fn add(&self, kernel: &Netlink) -> io::Result<()> {
-        // No limit in bytes or packets, and none in time. The lowest priority number comes first. Action 0 is to allow.
+        // No byte, packet or time limits. The lowest priority number wins. Action 0 is allow.
         let (limits, times_and_use, priority_and_index) = ([0xff; 32], [0; 64], [0; 8]);
         let end = [self.direction, 0, 0, 0, 0, 0, 0, 0];
         let parts: [&[u8]; 5] =
@@ -117,7 +117,7 @@ fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
     ours.iter().filter(|it| !wanted.contains(it)).try_for_each(|old| old.delete(&kernel))
 }
 
-/// Returns true if the kernel has its part for policies. Opening a socket would load it on a machine without IPsec.
+/// Returns true if the kernel's XFRM module is loaded. Opening a socket would load it on a machine without IPsec.
 fn is_in_use() -> bool {
     let protocol = libc::NETLINK_XFRM.to_string();
     let sockets = fs::read_to_string("/proc/thread-self/net/netlink").unwrap_or_default();

@@ -1,7 +1,6 @@
 //! Removes the leftovers of hushwire 0.1 in the kernel: policy rules and `unreachable` routes.
 //!
-//! After an upgrade, they would stay until the machine restarts. This file stays as long as upgrades from 0.1 are
-//! supported.
+//! After an upgrade, they would remain until the next reboot. This file stays as long as upgrades from 0.1 are supported.
 
 use std::io;
 
@@ -29,7 +28,7 @@ pub fn remove() -> io::Result<()> {
 fn remove_rules(kernel: &Netlink, family: u8) -> io::Result<()> {
     let list = message(libc::RTM_GETRULE, libc::NLM_F_DUMP, &[&[family], &[0; 11]]);
     let mut rules = match kernel.request(&list) {
-        // The kernel has no policy rules, or not this address family.
+        // The kernel lacks policy routing or this address family.
         Err(error)
             if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT)) =>
         {

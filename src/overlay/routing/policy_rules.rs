@@ -1,8 +1,8 @@
-//! The routing rule that puts the overlay before the routes of any VPN.
+//! The policy routing rule that gives the overlay precedence over the routes of any VPN.
 //!
-//! A VPN brings rules that stand before the main routing table, and its routes can contain overlay addresses. So the
-//! routes to single overlay addresses also stand in a table of their own, which the kernel looks at first. It has no
-//! other route, and packets to all other addresses go on to the next rule.
+//! A VPN adds rules ahead of the main routing table, and its routes can cover overlay addresses. So the host routes to
+//! overlay addresses are also in a dedicated table, which the kernel consults first. It has no other routes, so packets
+//! to all other addresses fall through to the next rule.
 //!
 //! ```text
 //! 0:      from all lookup local
@@ -16,7 +16,7 @@ use std::io;
 use crate::overlay::group;
 use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, value};
 
-/// The protocol number of the rules (`FRA_PROTOCOL`), which no other program has.
+/// The protocol number of the rules (`FRA_PROTOCOL`), which no other program uses.
 const PROTOCOL: u8 = 108;
 /// The highest priority number of a rule. The rules of Tailscale begin at 5210.
 const PRIORITY: u32 = 5000;
@@ -44,7 +44,7 @@ impl Rule {
         self.0.get(HEADER..).unwrap_or_default()
     }
 
-    /// Returns its priority number. The kernel leaves out 0.
+    /// Returns its priority number. The kernel omits 0.
     fn priority(&self) -> u32 {
         number(self.attributes(), FRA_PRIORITY).unwrap_or_default()
     }
@@ -53,7 +53,7 @@ impl Rule {
         number(self.attributes(), FRA_TABLE)
     }
 
-    /// Returns true if a hushwire made the rule.
+    /// Returns true if a hushwire created the rule.
     fn is_hushwires(&self) -> bool {
         value(self.attributes(), FRA_PROTOCOL) == Some(&[PROTOCOL])
     }
@@ -67,8 +67,7 @@ impl Rule {
     }
 }
 
-/// Returns the rules of an address family in the order in which the kernel follows them. Returns `None` if the kernel
-/// has no rules, or not this family.
+/// Returns the rules of an address family in evaluation order; `None` if the kernel lacks policy routing or this family.
 fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
     let list = message(libc::RTM_GETRULE, libc::NLM_F_DUMP, &[&[family], &[0; HEADER - 1]]);
     match kernel.request(&list) {
@@ -80,11 +79,12 @@ fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
     }
 }
 
-/// Puts the rule for an interface before those of all other programs. Returns true if this changed anything, and `None`
-/// if the kernel has no rules, or not this address family.
+/// Puts the rule for an interface ahead of those of all other programs.
 ///
-/// A rule that is added without a number gets the place before all others, as those of `wg-quick` do. So this must be
-/// called again when rules have changed.
+/// Returns true if this changed anything, and `None` if the kernel lacks policy routing or this address family.
+///
+/// A rule that is added without a priority, as `wg-quick` does, goes ahead of all others. So this must be called again
+/// when rules have changed.
 ///
 /// # Errors
 /// The kernel's error.
@@ -92,7 +92,7 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
     let Some(rules) = rules(kernel, family)? else { return Ok(None) };
     let table = table(interface);
     let (ours, others): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.is_hushwires());
-    // Number 0 is for the machine's own addresses.
+    // Priority 0 is the rule for the machine's local addresses.
     let first = others.iter().map(|rule| rule.priority()).filter(|priority| *priority > 0).min();
     let wanted = first.map_or(PRIORITY, |first| PRIORITY.min(first - 1));
     let ours = ours.into_iter().filter(|rule| rule.table() == Some(table));
@@ -112,7 +112,7 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
     Ok(Some(right.is_empty() || !former.is_empty()))
 }
 
-/// Deletes the rules for an interface, or with `None` all that lead to no route any more.
+/// Deletes the rules for an interface or, with `None`, all whose table is empty.
 ///
 /// # Errors
 /// The kernel's error.
