@@ -1,8 +1,8 @@
 //! `hushwire NAME`: a WireGuard device that `wg` and `ip` configure.
 //!
-//! It makes the TUN and the control socket, carries packets while the interface is up, and follows its MTU. It
-//! ends when the interface is deleted, the file of the socket is removed, or a signal arrives. It does not set
-//! addresses or routes, and does not bring the interface up.
+//! It creates the TUN and the control socket, carries packets while the interface is up, and follows its MTU. It exits
+//! when the interface is deleted, the socket file is removed, or a signal arrives. It does not set addresses or routes,
+//! and does not bring the interface up.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -32,17 +32,17 @@ use crate::sys::udp::Udp;
 use crate::sys::{inherit, readable};
 use crate::tunnel::{Device, Event};
 
-/// The first MTU of every WireGuard interface: a path of 1500 bytes over IPv6 carries such packets.
+/// The initial MTU of every WireGuard interface, which fits a 1500-byte path over IPv6.
 const MTU: u16 = 1420;
-/// Interval of checks of the interface and the control socket: the kernel sends no notifications from another
-/// network namespace.
+/// The poll interval for the interface and the control socket: the kernel sends no notifications from another network
+/// namespace.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Capabilities that `wg` and `ip` commands can need at any time: for a firewall mark and the buffers of new
 /// sockets, for a port below 1024, and to read an interface that was moved to another namespace.
 const CAPABILITIES: CapabilitySet =
     CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE).union(CapabilitySet::SYS_ADMIN);
 
-/// The name of the device, and parts of it that another program has opened.
+/// The name of the device, and the descriptors that another program has opened for it.
 #[derive(Clone, Debug)]
 pub struct BareOptions {
     /// Name of the interface. The name of an adopted TUN takes precedence.
@@ -58,7 +58,7 @@ pub struct BareOptions {
 /// # Errors
 /// [`Error`] if it cannot start or continue.
 pub fn run_bare(options: &BareOptions, ready: impl FnOnce()) -> Result<(), Error> {
-    // Before hushwire opens descriptors of its own, which could get these numbers.
+    // Adopt them before opening other descriptors, which could get these numbers.
     let tun =
         adopt("WG_TUN_FD", options.tun, |fd| inherit::take_descriptor(fd).and_then(Tun::from_fd))?;
     let socket = adopt("WG_UAPI_FD", options.control, |fd| {
@@ -66,7 +66,7 @@ pub fn run_bare(options: &BareOptions, ready: impl FnOnce()) -> Result<(), Error
     })?;
     let name = tun.as_ref().map_or(options.name.as_str(), Tun::name).to_owned();
     block_on(async {
-        // Before the socket and the interface are made: a signal must not end the process without removing them.
+        // Handle signals before creating the socket and the interface, so that an exit always removes them.
         let signals = Signals::listen()?;
         let (file, socket) = match socket {
             Some(socket) => (file_of(&socket), socket),
@@ -99,9 +99,9 @@ fn adopt<T>(
     number.map(open).transpose().map_err(|error| Error::Adopt(variable, error))
 }
 
-/// Gives up the rights that a bare device does not need.
+/// Drops the privileges that a bare device does not need.
 fn confine(socket: Option<&SocketFile>) -> Result<Rights, Error> {
-    // The file of the socket is removed at the end.
+    // The socket file is removed on exit.
     let directory = socket.and_then(|socket| socket.path().parent()).map(Path::to_owned);
     sandbox::drop_rights(CAPABILITIES).map_err(Error::Sandbox)?;
     let files = Files { sockets: directory };
@@ -116,7 +116,7 @@ struct Bare {
     packets: Handle,
     notices: mpsc::UnboundedReceiver<Notice>,
     calls: mpsc::Receiver<Call>,
-    /// The file of the control socket, whose removal ends the device. `None` for an adopted socket.
+    /// The control socket's file, whose removal stops the device. `None` for an adopted socket.
     file: Option<SocketFile>,
     monitor: AsyncFd<LinkMonitor>,
     rights: Rights,
@@ -143,7 +143,7 @@ impl Bare {
         let rights = confine(file.as_ref())?;
         let copy = tun.try_clone().map_err(|error| Error::Start("the TUN", error))?;
         let (notify, notices) = mpsc::unbounded_channel();
-        // The port is bound when the interface is set up, as in the kernel and wireguard-go.
+        // The port is bound when the interface comes up, as in the kernel and wireguard-go.
         let packets = packets::start(new_device(None)?, None, Some(tun), notify)
             .map_err(|error| Error::Start("the packet loop", error))?;
         let (call, calls) = mpsc::channel(16);
@@ -202,7 +202,7 @@ impl Bare {
                         ready.clear_ready();
                     }
                 }
-                // The monitor reports changes in this network namespace alone.
+                // The monitor reports changes only in this network namespace.
                 _ = check.tick() => may_have_changed = !is_here,
                 Some(call) = self.calls.recv() => self.answer(call).await,
                 notice = self.notices.recv() => match notice {
@@ -219,7 +219,7 @@ impl Bare {
         Ok(())
     }
 
-    /// Answers a request on the control socket.
+    /// Handles a request on the control socket.
     async fn answer(&mut self, call: Call) {
         let reply = match call.request {
             Request::Set(changes) => match self.set(changes).await {
@@ -250,7 +250,7 @@ impl Bare {
                 }
                 Err(_) => Reply::Refused(Errno::Io),
             },
-            // It has no configuration that names other machines, and no record.
+            // A bare device has no configuration that names other machines, and no outage log.
             Request::Cluster | Request::Outages(..) => Reply::Refused(Errno::Invalid),
             Request::Reload => Reply::Reload(crate::control::uapi::ReloadOutcome::Refused(
                 "a bare device has no configuration; change it with `wg`, or run `hushwire up`"
@@ -261,7 +261,7 @@ impl Bare {
         let _ = call.reply.send(reply);
     }
 
-    /// Applies the changes of `wg set`: all, or none if the sockets cannot be opened.
+    /// Applies the changes of `wg set` atomically: none apply if the sockets cannot be opened.
     async fn set(&mut self, changes: Vec<Change>) -> io::Result<()> {
         let (mut port, mut fwmark) = (None, self.fwmark);
         for change in &changes {
@@ -297,12 +297,11 @@ impl Bare {
             info!(interface = interface.name, mtu, "MTU changed");
             self.mtu = mtu;
         }
-        // In another namespace, up to a second passes until a change is noticed, and the first packets would be
-        // lost.
+        // In another namespace, a change goes unnoticed for up to a second, and the first packets would be lost.
         self.set_up(interface.up || !interface.here).await;
     }
 
-    /// Opens the sockets when the interface is set up, and closes them when it is set down.
+    /// Opens the sockets when the interface comes up, and closes them when it goes down.
     async fn set_up(&mut self, is_up: bool) {
         if std::mem::replace(&mut self.is_up, is_up) == is_up {
             return;

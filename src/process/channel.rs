@@ -1,8 +1,7 @@
 //! The socket between parent and worker, and its messages.
 //!
 //! The worker can name its `[[peer]]` block, a peer, an MTU, and a container that Docker has named. No message contains
-//! an address, a prefix or an interface: a worker that an attacker controls cannot pull other traffic into the
-//! tunnel.
+//! an address, a prefix or an interface: a compromised worker cannot divert other traffic into the tunnel.
 
 use std::io;
 use std::net::IpAddr;
@@ -21,13 +20,13 @@ use crate::container::driver::Endpoint;
 use crate::health::status::{ConfigurationStatus, ParentStatus, Refused};
 use crate::sys::{fd_passing, readable};
 
-/// Bytes of the longest message: errors of a configuration.
+/// The maximum size of a message, in bytes. The longest ones carry configuration errors.
 const MESSAGE: usize = 64 << 10;
 
-/// The most characters of text in a message. JSON may write each as six bytes.
+/// The maximum number of text characters in a message. JSON may encode each as six bytes.
 const TEXT: usize = 10_000;
 
-/// Returns the errors of a configuration as text that fits into a message; later ones may be missing.
+/// Returns configuration errors as text, truncated to fit into a message.
 pub(super) fn errors(errors: &impl ToString) -> String {
     errors.to_string().chars().take(TEXT).collect()
 }
@@ -37,19 +36,19 @@ pub(super) fn errors(errors: &impl ToString) -> String {
 pub enum FromWorker {
     /// The keys were read, and this `[[peer]]` block is our own. Accepted once, before the worker has a socket.
     Machine(Option<usize>),
-    /// The path with the smallest MTU carries packets of this size.
+    /// The packet size that fits the smallest path MTU.
     Mtu(u16),
     /// Packets can pass. The text says how many peers are up; a change is sent again.
     Ready(String),
     /// The packet loop is running.
     Alive,
-    /// No peer answers: requests sockets with another source port.
+    /// No peer responds: requests sockets with another source port.
     ChangePort,
     /// The TUN has failed: the parent should check the interface.
     TunFailed,
-    /// Requests the addresses of a peer's name.
+    /// Requests a DNS lookup of a peer's host name.
     Resolve(NameOf),
-    /// Requests a socket for a TCP connection to a peer. The answer has the same number.
+    /// Requests a socket for a TCP connection to a peer. The response has the same number.
     OpenTcp { number: usize, is_ipv4: bool },
     /// Requests the number of packets that the firewall has refused, which changes without an event.
     Count,
@@ -64,38 +63,38 @@ pub enum FromWorker {
 /// A message to the worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToWorker {
-    /// The first message, with the text of the configuration, the last endpoints of the peers and the changes of `wg set`
-    /// as files. No peer may use the revoked keys.
+    /// The first message. Its descriptors hold the configuration text, the peers' last endpoints and the changes of
+    /// `wg set`. No peer may use the revoked keys.
     Start { path: PathBuf, revoked: Revoked },
-    /// Makes the worker serve, with these sockets.
+    /// Tells the worker to start serving on these sockets.
     Serve { sockets: Vec<Socket> },
-    /// The interface was made again: this message has its TUN.
+    /// The interface was recreated: this message carries its TUN.
     Tun,
-    /// The answer to [`FromWorker::ChangePort`]: this message has sockets with this port.
+    /// The response to [`FromWorker::ChangePort`]: this message carries sockets bound to this port.
     Port { port: u16, sockets: Vec<Socket> },
-    /// The file of a listening socket was made again: this message has the new socket.
+    /// The file of a listening socket was recreated: this message carries the new socket.
     Listen(Socket),
     /// The state of the machine. It comes after [`ToWorker::Serve`], and after each change.
     State(Box<State>),
-    /// The answer to [`FromWorker::Resolve`], with the output of `hushwire resolve-endpoint`. Without a descriptor, that
-    /// could not be started.
+    /// The response to [`FromWorker::Resolve`], with the output of `hushwire resolve-endpoint`. It has no descriptor if
+    /// that could not be started.
     Resolving(NameOf),
-    /// The answer to [`FromWorker::OpenTcp`], with the socket. Without a descriptor, it could not be opened.
+    /// The response to [`FromWorker::OpenTcp`], with the socket. It has no descriptor if that could not be opened.
     Tcp(usize),
-    /// The answer to [`FromWorker::Count`]. Everything that happened before the request is in the last state.
-    /// The number is that of datagrams to members outside the overlay.
+    /// The response to [`FromWorker::Count`]. The last state reflects everything that happened before the request. The
+    /// number counts datagrams to members outside the overlay.
     Counted(Refused, u64),
     /// The gossip port has a new listener, which now joins its peers.
     AlertmanagerStarted,
-    /// The answer to [`FromWorker::Docker`]; an error says why the container cannot have the interface.
+    /// The response to [`FromWorker::Docker`]; an error says why the container cannot have the interface.
     Docker(Result<(), String>),
-    /// The answer to [`FromWorker::Reload`] if nothing was changed.
+    /// The response to [`FromWorker::Reload`] if the reload was refused.
     ReloadRefused(String),
-    /// Ends the worker, because another one takes over.
+    /// Stops the worker, because another one takes over.
     End,
 }
 
-/// The place of a name in the configuration. Both count from 0.
+/// The position of a host name in the configuration. Both indices start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameOf {
     pub peer: usize,
@@ -108,14 +107,14 @@ pub enum Socket {
     Tun,
     Udp4,
     Udp6,
-    /// Accepts connections of peers.
+    /// Accepts connections from peers.
     Tcp,
-    /// Returns the MTU of a path.
+    /// Queries the path MTU.
     Path,
     Control,
     Docker,
     Metrics,
-    /// The file with the record of earlier outages.
+    /// The file of the outage log.
     Record,
 }
 
@@ -128,7 +127,7 @@ pub struct State {
     pub detail: String,
     /// Addresses that the interface cannot have.
     pub missing: Vec<IpNet>,
-    /// Overlay addresses of peers to which packets leave by another interface.
+    /// Overlay addresses of peers that are routed through another interface.
     pub misrouted: Vec<IpAddr>,
     pub mtu: u16,
     pub parent: ParentStatus,
@@ -142,20 +141,20 @@ pub struct State {
 pub struct Link(AsyncFd<OwnedFd>);
 
 impl Link {
-    /// Makes both ends. Must run inside a tokio runtime.
+    /// Creates both ends. Must run inside a tokio runtime.
     pub fn pair() -> io::Result<(Self, OwnedFd)> {
         let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
         let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
         Ok((Self::new(ours)?, theirs))
     }
 
-    /// Wraps an end that another process has made. Must run inside a tokio runtime.
+    /// Wraps an end that another process has created. Must run inside a tokio runtime.
     pub fn new(socket: OwnedFd) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&socket, true)?;
         Ok(Self(readable(socket)?))
     }
 
-    /// Sends a message with descriptors. It fails instead of waiting for a process that does not read.
+    /// Sends a message with descriptors. It fails instead of blocking on a process that does not read.
     pub fn send(&self, message: &impl Serialize, fds: &[BorrowedFd<'_>]) -> io::Result<()> {
         fd_passing::send(self.0.get_ref(), &serde_json::to_vec(message)?, fds)
     }
@@ -169,7 +168,7 @@ impl Link {
 
     /// Waits for the next message and its descriptors; `None` if the other end is closed.
     ///
-    /// Dropping the future loses no message.
+    /// Cancel safe.
     ///
     /// # Errors
     /// Fails if the other end sends an invalid message.

@@ -1,10 +1,10 @@
-//! The clocks of the process: converts the device's instants into times of day, which `wg` shows.
+//! The clocks of the process: converts the device's instants into wall-clock times, which `wg` shows.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant, SystemTime};
 
-/// The smallest difference that counts as a change of the system clock. The two clocks drift apart by a few
-/// milliseconds an hour, and correcting that would change the displayed time of a handshake again and again.
+/// The smallest difference that counts as a step of the system clock. The two clocks drift apart by a few milliseconds
+/// an hour, and correcting that would keep changing the displayed time of a handshake.
 const CLOCK_CHANGE: Duration = Duration::from_millis(500);
 
 /// One moment on both clocks, from which other times are converted.
@@ -31,7 +31,7 @@ impl Clock {
         Self { started, anchor: Cell::new((started, SystemTime::now())) }
     }
 
-    /// Returns a function that converts instants into times of the system clock.
+    /// Returns a function that converts instants into wall-clock times.
     #[expect(clippy::disallowed_methods, reason = "other files get the time here")]
     pub(super) fn wall(&self) -> impl Fn(Instant) -> SystemTime + use<> {
         let anchor = follow(self.anchor.get(), Instant::now(), SystemTime::now());
@@ -40,7 +40,7 @@ impl Clock {
     }
 }
 
-/// Returns the present moment if the system clock was changed, else the old anchor.
+/// Returns a new anchor if the system clock was stepped, or else the old one.
 fn follow(anchor: (Instant, SystemTime), now: Instant, wall: SystemTime) -> (Instant, SystemTime) {
     let expected = convert(anchor, now);
     let off = wall.duration_since(expected).unwrap_or_else(|error| error.duration());

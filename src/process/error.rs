@@ -1,4 +1,4 @@
-//! The errors with which hushwire ends. Each names the failure, its reason and a remedy.
+//! The errors with which hushwire exits. Each names the failure, its cause and a fix.
 
 use std::fmt;
 use std::io;
@@ -23,40 +23,41 @@ pub enum Error {
     Worker(ExitStatus),
     /// The worker has not read its keys within this time.
     Silent(Duration),
-    /// The control socket cannot be made.
+    /// The control socket cannot be created.
     Control(BindError),
-    /// The underlay port cannot be opened. The error names the port and the remedy.
+    /// The underlay port cannot be opened. The error names the port and the fix.
     Underlay(io::Error),
-    /// The port for Prometheus cannot be opened. The error names it and the remedy.
+    /// The metrics port cannot be opened. The error names the port and the fix.
     Metrics(io::Error),
-    /// The network driver's socket cannot be made.
+    /// The network driver's socket cannot be created.
     Driver(BindError),
-    /// The overlay interface or its firewall cannot be made.
+    /// The overlay interface or its firewall cannot be created.
     Overlay(overlay::Error),
     /// The interface belongs in another network namespace, but a capability for that is missing.
     NoRightToEnter,
-    /// The same for the network driver of Docker.
+    /// Docker's network driver needs a capability that is missing.
     NoRightForDocker,
-    /// A right cannot be given up.
+    /// Privileges cannot be dropped.
     Sandbox(SandboxError),
     /// The descriptor in this environment variable is not of the right kind.
     Adopt(&'static str, io::Error),
     /// The system refused a basic resource, such as a thread.
     Start(&'static str, io::Error),
-    /// The last interface of the network namespace was removed, because its container has ended.
+    /// The last interface of the network namespace was removed, because its container has exited.
     Stranded(String),
-    /// The packet loop has ended, which is a bug.
+    /// The packet loop has stopped, which is a bug.
     PacketLoop,
 }
 
 impl Error {
-    /// Returns true if the configuration file has errors, or takes a right that this process can never get. After another
-    /// error, the same file may work later.
+    /// Returns true if the configuration file is invalid, or needs a capability that this process can never get.
+    ///
+    /// After any other error, the same file may work later.
     pub fn is_of_file(&self) -> bool {
         self.takes_right() || matches!(self, Self::Configuration(_) | Self::Refused(_))
     }
 
-    /// Returns true if another process has the port or the socket. It may be about to end.
+    /// Returns true if another process has the port or the socket. It may be about to exit.
     pub fn is_in_use(&self) -> bool {
         match self {
             Self::Underlay(error) => error.kind() == io::ErrorKind::AddrInUse,
@@ -65,7 +66,7 @@ impl Error {
         }
     }
 
-    /// Returns true if this process lacks a right for what the configuration file says.
+    /// Returns true if this process lacks a capability that the configuration file needs.
     pub fn takes_right(&self) -> bool {
         matches!(self, Self::NoRightToEnter | Self::NoRightForDocker)
     }

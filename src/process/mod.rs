@@ -1,8 +1,8 @@
 //! The processes of hushwire.
 //!
-//! `hushwire up` has two: the [`parent`] may change the machine, and never reads a byte from outside; the
-//! [`worker`] has no capability, and reads keys and packets. They communicate over a [`channel`]. A bare device
-//! (`hushwire wg0`, [`bare`]) has one process.
+//! `hushwire up` has two: the [`parent`] is privileged, and never reads untrusted input; the [`worker`] has no
+//! capabilities, and reads keys and packets. They communicate over a [`channel`]. A bare device (`hushwire wg0`,
+//! [`bare`]) has one process.
 
 mod bare;
 mod channel;
@@ -48,7 +48,7 @@ pub fn declared_for_all(config: &Config) -> Overlay {
     parent::declared(config, None)
 }
 
-/// Runs a process on a tokio runtime with one thread.
+/// Runs a process on a single-threaded tokio runtime.
 fn block_on(process: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -60,7 +60,7 @@ fn block_on(process: impl Future<Output = Result<(), Error>>) -> Result<(), Erro
     })
 }
 
-/// The signals that end or reload a process. Without a handler, they would kill it.
+/// The signals that stop or reload a process. Without a handler, they would kill it.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,4 +1,4 @@
-//! Notices the end of the container that shares its network namespace with hushwire.
+//! Detects the exit of the container that shares its network namespace with hushwire.
 //!
 //! Docker then removes the interfaces, and gives the next container another namespace. hushwire keeps the old
 //! one alive and is alone in it. A network card that was unplugged returns to the same namespace, so its loss
@@ -15,8 +15,8 @@ use tracing::{error, info, warn};
 use crate::sys::netlink::{Link, LinkMonitor};
 use crate::sys::readable;
 
-/// Time from the loss of the last interface to the end of hushwire. Docker needs half a second to restart the
-/// container. It starts hushwire only once, and that fails if the container is not running yet.
+/// The delay between losing the last interface and exiting. Docker needs half a second to restart the container. It
+/// starts hushwire only once, and that fails if the container is not running yet.
 const EXIT_DELAY: Duration = Duration::from_secs(2);
 
 /// Watches the interfaces through which datagrams can leave.
@@ -24,7 +24,7 @@ pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications.
     monitor: Option<AsyncFd<LinkMonitor>>,
     known: BTreeMap<u32, Link>,
-    /// The last interface after its removal, and when hushwire ends unless there is another one by then.
+    /// The last interface once it is removed, and when hushwire exits unless another one appears.
     lost: Option<(String, Instant)>,
 }
 
@@ -37,9 +37,9 @@ impl NetnsWatcher {
         Self { monitor, known: BTreeMap::new(), lost: None }
     }
 
-    /// Waits until the container has ended, and returns the name of its last interface.
+    /// Waits until the container has exited, and returns the name of its last interface.
     ///
-    /// Dropping the future loses no notification.
+    /// Cancel safe.
     pub(super) async fn orphaned(&mut self) -> String {
         while let Some(monitor) = &self.monitor {
             let ready = match &self.lost {

@@ -30,7 +30,7 @@ use crate::sys::udp::Paths;
 /// A worker that sends no message for this long is replaced.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What each start or reload replaces as a whole.
+/// The state that each start or reload replaces as a unit.
 pub(super) struct Generation {
     pub(super) loaded: Rc<LoadedConfig>,
     /// The configuration of this machine.
@@ -38,7 +38,7 @@ pub(super) struct Generation {
     pub(super) sockets: Sockets,
 }
 
-/// What a change leaves to be shut down.
+/// What remains to be shut down after a change.
 #[derive(Default)]
 pub(super) struct Replaced {
     pub(super) worker: Option<Child>,
@@ -121,7 +121,7 @@ impl Active {
         }
     }
 
-    /// Returns true if this is another reading than the one in service, and so no restart of a crashed worker.
+    /// Returns true if this is a newly loaded configuration, as opposed to a restart of a crashed worker.
     pub(super) fn is_reload(&self, loaded: &Rc<LoadedConfig>) -> bool {
         !Rc::ptr_eq(&self.current.loaded, loaded)
     }
@@ -277,7 +277,7 @@ impl Active {
 
     /// Reports to the service manager. A start ends when packets can pass, or no container needs the interface yet.
     ///
-    /// Returns true the first time that this configuration has got so far.
+    /// Returns true the first time that this configuration becomes ready.
     pub(super) fn report(&mut self, service: &mut Service, is_being_replaced: bool) -> bool {
         let may_be_ready = self.overlay.status().can_end_start || service.has_started();
         if self.summary.is_empty() || is_being_replaced || !may_be_ready {
@@ -288,7 +288,7 @@ impl Active {
         !std::mem::replace(&mut self.is_proven, true)
     }
 
-    /// Saves the configuration as the last known good one, unless it is that.
+    /// Saves the configuration as the last known good one, unless it was loaded from that copy.
     pub(super) fn save(&mut self, source: &ConfigSource) {
         if self.loaded().problem().is_some() {
             return;
@@ -300,7 +300,7 @@ impl Active {
         self.unsaved = problem;
     }
 
-    /// Repeats [`Self::save`] if it has failed.
+    /// Retries [`Self::save`] if it has failed.
     pub(super) fn retry_save(&mut self, source: &ConfigSource) {
         if self.unsaved.is_some() {
             self.save(source);

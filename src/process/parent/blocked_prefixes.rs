@@ -1,7 +1,7 @@
 //! The prefixes that the firewall blocks outside the tunnel, although no machine in the configuration has them.
 //!
-//! Alertmanagers tell each other about members. So each of them also talks to a machine that was removed from the file
-//! here, or that is not in it yet.
+//! Alertmanagers tell each other about members. So each of them also sends to machines that were removed from the local
+//! file, or are not in it yet.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +20,9 @@ pub(super) struct BlockedPrefixes {
     removed: Removed,
     /// The names that the overlay interface has had. A reload to another name keeps the old interface for a moment.
     interfaces: Vec<String>,
-    /// The networks of the overlay.
+    /// The subnets of the overlay.
     networks: Vec<IpNet>,
-    /// The networks among them that stay open, each with the reason.
+    /// The reason for each of those subnets that is not blocked.
     open: Vec<String>,
     /// `None` if the kernel sends no notifications: then each poll counts as a change.
     changes: Option<ChangeMonitor>,
@@ -41,7 +41,7 @@ impl BlockedPrefixes {
         }
     }
 
-    /// Returns the prefixes that are closed with another configuration.
+    /// Switches to another configuration, and returns the prefixes to block.
     pub(super) fn declare(&mut self, config: &Config) -> BTreeSet<IpNet> {
         if !self.interfaces.contains(&config.interface.name) {
             self.interfaces.push(config.interface.name.clone());
@@ -55,12 +55,12 @@ impl BlockedPrefixes {
         &self.removed
     }
 
-    /// Returns the reasons why networks of the overlay stay open.
+    /// Returns the reasons why subnets of the overlay are not blocked.
     pub(super) fn open(&self) -> &[String] {
         &self.open
     }
 
-    /// Returns to a configuration and its removed machines, after another one was refused.
+    /// Rolls back to a configuration and its removed machines, after another one was refused.
     pub(super) fn restore(&mut self, config: &Config, removed: Removed) -> BTreeSet<IpNet> {
         self.removed = removed;
         self.close(config)
@@ -72,7 +72,7 @@ impl BlockedPrefixes {
         self.present()
     }
 
-    /// Returns the closed prefixes if an address or a route of the machine has changed.
+    /// Returns the blocked prefixes if an address or a route of the machine has changed.
     pub(super) fn poll(&mut self) -> Option<BTreeSet<IpNet>> {
         let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
         has_changed.then(|| self.present())
@@ -99,7 +99,7 @@ impl BlockedPrefixes {
     }
 }
 
-/// Returns the networks that are closed, and the reasons why others are not.
+/// Returns the subnets that are blocked, and the reasons why the others are not.
 fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<String>) {
     let (mut closed, mut open) = (Vec::new(), Vec::new());
     for network in networks {
@@ -114,12 +114,12 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<String>)
     (closed, open)
 }
 
-/// Returns the reasons why networks of the overlay are not closed. `interfaces` has the names of the overlay interface.
+/// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of the overlay interface.
 pub fn open_networks(config: &Config, interfaces: &[String]) -> Vec<String> {
     split(&config.network, interfaces).1
 }
 
-/// Returns the prefixes that are closed while hushwire does not run. Writes nothing.
+/// Returns the prefixes that are blocked while hushwire is stopped. Writes nothing.
 pub fn blocked_while_stopped(config: &Config, last_known_good: &LastKnownGood) -> BTreeSet<IpNet> {
     let mut removed = Removed::read(last_known_good);
     removed.update(config);

@@ -26,20 +26,20 @@ pub(super) struct Child {
     published: Option<State>,
 }
 
-/// The time without a message, as far as the parent could have read one.
+/// The time since the last message, excluding time in which the parent could not read.
 #[derive(Debug, Default)]
 struct Silence(Duration);
 
 impl Silence {
-    /// Counts the time between two checks.
+    /// Adds the time between two checks.
     ///
-    /// After a pause of the whole machine, or a change of the interface that took long, a message may be waiting. The
-    /// parent reads it before its next check, so no pause counts for more than one interval.
+    /// After a pause of the entire machine, or a slow change to the interface, a message may be waiting. The parent
+    /// reads it before its next check, so no pause counts for more than one interval.
     fn add(&mut self, time: Duration) {
         self.0 += time.min(CHECK_INTERVAL);
     }
 
-    /// Counts from zero again, after a message.
+    /// Resets the time after a message.
     fn reset(&mut self) {
         self.0 = Duration::ZERO;
     }
@@ -66,7 +66,7 @@ impl Child {
         }
         // Only the parent talks to the service manager.
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
-        // It also ends by itself, unless it is stopped: then it would keep the control socket from the next hushwire.
+        // It also exits by itself, unless it is suspended: then it would keep the control socket from the next hushwire.
         let process = end_with_starter(&mut command).spawn()?;
         let worker = Self { process, link, silence: Silence::default(), published: None };
         let mut file = File::from(rustix::fs::memfd_create("configuration", MemfdFlags::CLOEXEC)?);
@@ -95,7 +95,7 @@ impl Child {
         self.silence.exceeds(timeout)
     }
 
-    /// Waits for the next message; without a worker, forever. Returns `None` once the worker has ended.
+    /// Waits for the next message; without a worker, forever. Returns `None` once the worker has exited.
     pub(super) async fn next(this: Option<&Self>) -> Option<FromWorker> {
         let Some(worker) = this else { return std::future::pending().await };
         match worker.link.receive().await {
@@ -107,8 +107,8 @@ impl Child {
         }
     }
 
-    /// Sends a message. Returns false after an error, which is logged: a worker that does not read is soon replaced for
-    /// its silence.
+    /// Sends a message. Returns false after an error, which is logged: a worker that does not read soon times out and
+    /// is replaced.
     pub(super) fn send(&self, message: &ToWorker, fds: &[BorrowedFd<'_>]) -> bool {
         let sent = self.link.send(message, fds);
         sent.inspect_err(|error| warn!(%error, "cannot send a message to the worker")).is_ok()

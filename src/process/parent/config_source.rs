@@ -21,7 +21,7 @@ pub(super) struct ConfigSource {
 }
 
 impl ConfigSource {
-    /// `watch` tells where the key files are, if changes are to be noticed.
+    /// `watch` locates the key files, if changes are to be detected.
     pub(super) fn new(
         path: PathBuf,
         last_known_good: LastKnownGood,

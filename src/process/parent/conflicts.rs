@@ -1,6 +1,6 @@
 //! Conflicts of the running overlay with other software on the host, which come and go.
 //!
-//! None is fatal: the overlay leaves out what it cannot have. The log and `status` name them.
+//! None is fatal: the overlay omits what conflicts. The log and `status` report them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ const MAX_MISROUTED: usize = 500;
 #[derive(Default)]
 pub(super) struct Conflicts {
     messages: Vec<String>,
-    /// Overlay addresses of peers whose packets leave by another interface.
+    /// Overlay addresses of peers that are routed through another interface.
     misrouted: Vec<IpAddr>,
     last_scan: Option<Instant>,
 }
@@ -51,7 +51,7 @@ impl Conflicts {
     }
 }
 
-/// Returns one message for each other interface by which packets to peers leave.
+/// Returns one message for each other interface through which peers are routed.
 pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str) -> Vec<String> {
     let mut by_interface = BTreeMap::new();
     for (address, other) in misrouted {

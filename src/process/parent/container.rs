@@ -1,6 +1,6 @@
 //! The container that has the interface, with Docker's network driver.
 //!
-//! A file remembers it, so that a restarted hushwire finds it without asking Docker.
+//! It is stored in a file, so that a restarted hushwire finds it without querying Docker.
 
 use std::fs;
 use std::io;
@@ -11,7 +11,7 @@ use crate::sys::file;
 use crate::sys::namespace::Namespace;
 use crate::sys::tun::Tun;
 
-/// The file that remembers the container.
+/// The file that stores the container.
 const FILE: &str = "/run/hushwire/container.json";
 
 /// Returns the path of the container's network namespace.
@@ -27,7 +27,7 @@ pub(super) fn is_plain(container: &Endpoint) -> bool {
     !sandbox.is_empty() && sandbox.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns the container that had the interface when hushwire ended. `tun` is the interface if it is still there.
+/// Returns the container that had the interface when hushwire exited. `tun` is the interface if it still exists.
 pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
     let text = file::read(Path::new(FILE), file::MAX_LEN).ok();
     let remembered = text.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_plain);
@@ -40,7 +40,7 @@ pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
     }
 }
 
-/// Returns the container in whose namespace an interface is. Docker is not asked, because it may wait for hushwire.
+/// Returns the container whose namespace has an interface. Docker is not queried: it may be waiting for hushwire.
 fn with_interface(tun: &Tun) -> Option<Endpoint> {
     let there = Namespace::from(tun.namespace().ok()?);
     let files = fs::read_dir(SANDBOXES).ok()?.flatten();
@@ -52,7 +52,7 @@ fn with_interface(tun: &Tun) -> Option<Endpoint> {
     })
 }
 
-/// Remembers the container for the next start of hushwire.
+/// Stores the container for the next start of hushwire.
 ///
 /// # Errors
 /// The error of the file system.
@@ -61,7 +61,7 @@ pub(super) fn remember(container: &Endpoint) -> io::Result<()> {
     fs::write(FILE, serde_json::to_vec(container)?)
 }
 
-/// Forgets the container. The file may stay if it cannot be deleted: its namespace is gone.
+/// Deletes the file. Failure is harmless, because the namespace that it names is gone.
 pub(super) fn forget() {
     let _ = fs::remove_file(FILE);
 }

@@ -1,7 +1,7 @@
-//! The process that asks Docker for the container of `netns`, as the parent sees it.
+//! The helper process that queries Docker for the container of `netns`, as the parent sees it.
 //!
-//! The parent never talks to Docker, which may answer late. It gets a descriptor of the container's first process, and opens
-//! the network namespace of that.
+//! The parent never talks to Docker, which may respond slowly. It gets a descriptor of the container's init process,
+//! and opens that process's network namespace.
 
 use std::future::pending;
 use std::io;
@@ -20,7 +20,7 @@ use crate::process::channel::Link;
 use crate::sys::end_with_starter;
 use crate::sys::namespace::Process;
 
-/// Time from a failure of the process to the next start.
+/// The delay before a failed helper is restarted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs a helper process for the container of `netns`, and restarts it if it exits.
@@ -80,11 +80,11 @@ struct Helper {
     container: Container,
     process: Child,
     link: Link,
-    /// True once it has found out anything.
+    /// True once it has sent a report.
     has_worked: bool,
 }
 
-/// The starts of the process that have failed since it last worked. The log has the first one alone.
+/// The last failed start since the helper last worked. Only the first failure is logged.
 #[derive(Debug, Default)]
 struct Failures(Option<Instant>);
 
@@ -94,7 +94,7 @@ impl Failures {
         self.0.is_none_or(|last| now >= last + RETRY_INTERVAL)
     }
 
-    /// Handles another failure. Returns true if it is the first one.
+    /// Records a failure. Returns true if it is the first one.
     fn add(&mut self, now: Instant) -> bool {
         self.0.replace(now).is_none()
     }

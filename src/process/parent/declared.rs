@@ -33,9 +33,9 @@ pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay
     }
 }
 
-/// Returns the routes of a configuration, except to networks in which another interface has an address.
+/// Returns the routes of a configuration, except to subnets in which another interface has an address.
 ///
-/// Such a route would cut the host off from that network. A host route cuts off nothing else, and always stays.
+/// Such a route would cut the host off from that subnet. A host route cuts off nothing else, and always stays.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
     let foreign = foreign_addresses(config, tun, |_, _| true);
     let is_usable = |route: &IpNet| {
@@ -65,7 +65,7 @@ fn routes(config: &Config) -> impl Iterator<Item = IpNet> {
     config.peers.iter().flat_map(|peer| &peer.allowed_ips).map(IpNet::trunc)
 }
 
-/// Returns the addresses of peers with rules of their own, grouped by those rules.
+/// Returns the addresses of peers with their own rules, grouped by those rules.
 fn exceptions(config: &Config) -> Vec<(BTreeSet<IpNet>, Vec<Rule>)> {
     let mut exceptions: Vec<(BTreeSet<IpNet>, Vec<Rule>)> = Vec::new();
     for peer in &config.peers {

@@ -1,6 +1,6 @@
-//! Starts the processes that find the addresses of peers' names, because the worker may start none.
+//! Spawns the processes that resolve peers' host names, because the worker may not spawn any.
 //!
-//! The worker reads their output. It comes from the network, so the parent reads no byte of it.
+//! The worker reads their output. It is untrusted input from the network, so the parent never reads it.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -14,23 +14,23 @@ use crate::config::{Host, PeerEndpoint};
 use crate::process::channel::{NameOf, ToWorker};
 use crate::process::resolver::{self, Question};
 
-/// The most processes at once. The worker asks for fewer.
+/// The maximum number of concurrent lookups. The worker requests fewer.
 const MAX_PROCESSES: usize = 64;
 
 /// The running processes.
 #[derive(Default)]
 pub(super) struct Resolvers {
-    /// Each with the time at which it is killed.
+    /// Each with the deadline at which it is killed.
     running: Vec<(Question, Instant)>,
-    /// The process id of the worker that has asked last.
+    /// The process ID of the worker that sent the last request.
     worker: u32,
 }
 
 impl Resolvers {
-    /// Starts a process for the name of a peer, and gives its output to the worker.
+    /// Starts a lookup of a peer's host name, and passes its output to the worker.
     pub(super) fn resolve(&mut self, active: &Active, worker: &Child, name: NameOf) {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
-            // Nobody reads the answers to the last worker any more.
+            // Nobody will read the results of the previous worker's lookups.
             let now = Instant::now();
             self.running.iter_mut().for_each(|(_, end)| *end = now);
         }
@@ -49,7 +49,7 @@ impl Resolvers {
             return Err(io::Error::other("it has none"));
         };
         let now = Instant::now();
-        // Those that were killed may not have ended yet.
+        // Those that were killed may not have exited yet.
         if self.running.iter().filter(|(_, end)| *end > now).count() >= MAX_PROCESSES {
             return Err(io::Error::other("too many DNS lookups are pending"));
         }
@@ -59,7 +59,7 @@ impl Resolvers {
         Ok(answer)
     }
 
-    /// Kills the processes that take too long, and forgets those that have ended.
+    /// Kills the processes that have timed out, and reaps those that have exited.
     pub(super) fn reap(&mut self) {
         self.running.retain_mut(|(question, end)| {
             if *end <= Instant::now() {

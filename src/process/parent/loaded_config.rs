@@ -11,7 +11,7 @@ use crate::config::strict::Strict;
 use crate::config::{self, Config, Errors, Revoked};
 use crate::process::clock;
 
-/// One reading of the configuration. A worker that replaces a crashed one gets the same instance.
+/// One load of the configuration. A worker that replaces a crashed one gets the same instance.
 pub(super) struct LoadedConfig {
     text: String,
     config: Config,
@@ -32,7 +32,7 @@ impl LoadedConfig {
     /// Parses the text of the file at `path`.
     ///
     /// # Errors
-    /// All errors, except those of keys.
+    /// All errors, except those in key files.
     pub(super) fn parse(text: String, path: &Path) -> Result<Self, Errors> {
         let (config, config::Additions { strict, key_files, .. }) =
             config::parse_with_additions(&text, path)?;
@@ -52,7 +52,7 @@ impl LoadedConfig {
         })
     }
 
-    /// Marks this as the stand-in for an unusable file.
+    /// Marks this as the fallback for an unusable file.
     pub(super) fn into_fallback(self, problem: String, revoked: Revoked) -> Self {
         Self { problem: Some(problem), revoked, ..self }
     }
@@ -70,7 +70,7 @@ impl LoadedConfig {
         &self.key_files
     }
 
-    /// Returns why the file is not in use, if this stands in for it.
+    /// Returns why the file is not in use, if this is its fallback.
     pub(super) fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }

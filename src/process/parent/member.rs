@@ -19,7 +19,7 @@ const STRAY_TTL: Duration = Duration::from_secs(60);
 pub(super) struct MemberWatch {
     /// The listening sockets at the last poll; `None` before the first.
     listeners: Option<Vec<u64>>,
-    /// The firewall's count of stray datagrams at the last poll, and when it last rose.
+    /// The firewall's count of stray datagrams at the last poll, and when it last increased.
     strays: Option<u64>,
     last_stray: Option<Instant>,
 }
@@ -31,7 +31,7 @@ impl MemberWatch {
         before.is_some_and(|before| listeners.iter().any(|socket| !before.contains(socket)))
     }
 
-    /// Returns true if the count of stray datagrams has risen recently.
+    /// Returns true if the count of stray datagrams has increased recently.
     pub(super) fn has_strays(&mut self, count: u64) -> bool {
         if self.strays.replace(count).is_some_and(|before| count > before) {
             self.last_stray = Some(Instant::now());

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`] through [`Startup`] to
-//! [`Active`]. The parent never reads a key, a byte from a peer or a byte from the control socket.
+//! [`Active`]. The parent never reads a key, or any input from a peer or the control socket.
 
 mod active;
 mod blocked_prefixes;
@@ -118,9 +118,9 @@ pub fn run(options: Options, service: Service) -> Result<(), Error> {
     run_as(Mode::default(), options, service)
 }
 
-/// Does the same as [`run`], with more options.
+/// Like [`run`], with more options.
 pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(), Error> {
-    // First of all: a program that this process starts must not regain capabilities.
+    // Do this first: a child process must not regain capabilities.
     sandbox::drop_rights(BASE_CAPABILITIES | NETNS_CAPABILITIES).map_err(Error::Sandbox)?;
     let docker = service.copy_stored(sockets::DOCKER);
     block_on(async {
@@ -152,9 +152,9 @@ pub fn netns_capabilities(config: &Config, given: &[String]) -> Result<Capabilit
     }
 }
 
-/// Tells Docker for a moment why hushwire cannot start. Without a response, it would wait on systemd's socket.
+/// Briefly serves Docker the reason why hushwire cannot start. Otherwise Docker would hang on systemd's socket.
 async fn refuse_docker(socket: OwnedFd, error: &Error) {
-    // This process is about to exit, and must not read outside input with the parent's capabilities.
+    // This process is about to exit, and must not read untrusted input with the parent's capabilities.
     if let (Ok(()), Ok(socket)) =
         (sandbox::drop_rights(CapabilitySet::empty()), inherit::listener(socket))
     {
@@ -570,7 +570,7 @@ impl Parent {
             return Ok(());
         };
         let status = worker.reap().await;
-        // A worker that exits with an error has logged it, and the next one would fail alike.
+        // A worker that exits with an error has logged it, and the next one would fail the same way.
         if status.code().is_some_and(|code| code != 0) {
             return Err(Error::Worker(status));
         }

@@ -26,7 +26,7 @@ pub(super) struct OverlayStatus {
 }
 
 impl OverlayStatus {
-    /// Returns what follows from the state that a reconciler has returned.
+    /// Derives the status from the state that a reconciler has returned.
     pub(super) fn of(state: &State, reconciler: &Reconciler) -> Self {
         let (detail, poll_interval, can_end_start) = match state {
             State::Up => (String::new(), CHECK_INTERVAL, true),

@@ -16,9 +16,9 @@ use crate::sys::notify::Notifier;
 /// The environment variables of a service manager, see systemd.exec(5) and sd_notify(3).
 #[derive(Clone, Debug, Default)]
 pub struct ServiceEnvironment {
-    /// `$NOTIFY_SOCKET`: the address for reports.
+    /// `$NOTIFY_SOCKET`: the address for notifications.
     pub notify_socket: Option<OsString>,
-    /// `$WATCHDOG_USEC`: the longest time between two signs of life, in microseconds.
+    /// `$WATCHDOG_USEC`: the maximum time between two watchdog pings, in microseconds.
     pub watchdog_usec: Option<String>,
     /// `$WATCHDOG_PID`: the process that must send them; ours if it is not set.
     pub watchdog_pid: Option<String>,
@@ -34,7 +34,7 @@ pub struct ServiceEnvironment {
 #[derive(Debug)]
 pub struct Service {
     notifier: Option<Notifier>,
-    /// The interval of signs of life, a quarter of the allowed time, and the time of the last one.
+    /// The interval of watchdog pings, a quarter of the timeout, and the time of the last one.
     watchdog: Option<(Duration, Instant)>,
     /// Descriptors that it has stored for this start.
     stored: Vec<(String, OwnedFd)>,
@@ -90,7 +90,7 @@ impl Service {
         stored.try_clone().ok()
     }
 
-    /// Stores a descriptor for the next start, in place of the one with the same name.
+    /// Stores a descriptor for the next start, replacing the one with the same name.
     pub fn store(&self, name: &str, fd: impl AsFd) {
         if let Some(notifier) = &self.notifier
             && let Err(error) = notifier.store(name, fd.as_fd())
@@ -106,7 +106,7 @@ impl Service {
         }
     }
 
-    /// Reports the end of the start, or only the status line after it.
+    /// Reports readiness, or only the status line once started.
     pub fn ready(&mut self, status: String) {
         match self.phase {
             Phase::Starting => self.end(status),
@@ -114,12 +114,12 @@ impl Service {
         }
     }
 
-    /// Returns true if the start has ended.
+    /// Returns true if startup has completed.
     pub fn has_started(&self) -> bool {
         self.phase != Phase::Starting
     }
 
-    /// Reports the beginning of a reload. systemd refuses every later one until [`Service::reloaded`].
+    /// Reports the beginning of a reload. systemd refuses further reloads until [`Service::reloaded`].
     pub fn reloading(&mut self) {
         if self.phase == Phase::Starting {
             return;
@@ -144,7 +144,7 @@ impl Service {
         (self.phase, self.status) = (Phase::Ready, status);
     }
 
-    /// Reports that hushwire is ending.
+    /// Reports that hushwire is stopping.
     pub fn stopping(&self) {
         self.send("STOPPING=1\nSTATUS=");
     }
@@ -157,7 +157,7 @@ impl Service {
         }
     }
 
-    /// Sends a sign of life to the watchdog, if it is time. The worker's packet loop must be running.
+    /// Pings the watchdog if a ping is due. The worker's packet loop must be running.
     pub fn alive(&mut self) {
         if let Some((interval, last)) = &mut self.watchdog
             && last.elapsed() >= *interval

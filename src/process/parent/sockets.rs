@@ -35,20 +35,20 @@ pub(in crate::process) type Listener = (SocketFile, UnixListener);
 #[derive(Clone)]
 pub(super) struct Sockets {
     udp: Rc<Udp>,
-    /// The reason why `udp` has another port than the configuration. Only the network driver goes on then.
+    /// Why `udp` is not bound to the configured port. Only the network driver continues in that case.
     port_problem: Option<String>,
     control: Rc<Listener>,
     docker: Option<Rc<Listener>>,
     metrics: Option<Rc<TcpListener>>,
-    /// The reason why there are no metrics, although the configuration has an address for them.
+    /// Why metrics are not served, although the configuration has an address for them.
     metrics_problem: Option<String>,
-    /// The reason why a removed socket cannot be made again.
+    /// Why a removed socket cannot be recreated.
     problem: Option<String>,
     tcp: TcpPorts,
 }
 
 impl Sockets {
-    /// Opens the sockets of a configuration, and keeps the present ones that it still needs, unchanged.
+    /// Opens the sockets of a configuration, and reuses the current ones that it still needs.
     ///
     /// # Errors
     /// [`Error`] if a port or a file is in use.
@@ -75,7 +75,7 @@ impl Sockets {
                 (present.udp.clone(), None)
             }
             _ => match bind_underlay(service, wanted.listen_port, wanted.fwmark, time).await {
-                // A container needs its address to start, and no tunnel.
+                // To start, a container needs only its address, not a working tunnel.
                 Err(Error::Underlay(error))
                     if config.docker_plugin && may_wait && is_in_use(&error) =>
                 {
@@ -91,7 +91,7 @@ impl Sockets {
             None => docker_of_manager(service),
         };
         let docker = match docker {
-            // Docker waits at this socket also if the hushwire that runs is no driver.
+            // Docker waits on this socket even if the running hushwire is not the driver.
             Some(docker) if config.docker_plugin || docker.0.is_of_manager() => Some(docker),
             _ if !config.docker_plugin => None,
             _ => Some(Rc::new(driver::listen().map_err(Error::Driver)?)),
@@ -101,7 +101,7 @@ impl Sockets {
         Ok(Self { udp, port_problem, control, docker, metrics, metrics_problem, problem, tcp })
     }
 
-    /// Changes the firewall mark of the underlay sockets. After an error, they have the present one.
+    /// Changes the firewall mark of the underlay sockets. After an error, they keep the current one.
     pub(super) fn change_fwmark(&self, present: u32, wanted: u32) -> Result<(), Error> {
         if present == wanted {
             return Ok(());
@@ -118,7 +118,7 @@ impl Sockets {
         }
     }
 
-    /// Makes the listening sockets again whose files another program has removed, and sends them to the worker.
+    /// Recreates listening sockets whose files another program has removed, and sends them to the worker.
     ///
     /// Returns their paths. Without the control socket, `hushwire status` and `wg` find no hushwire.
     pub(super) fn restore(&mut self, interface: &str, worker: Option<&Child>) -> Vec<PathBuf> {
@@ -139,7 +139,7 @@ impl Sockets {
                     restored.push(new.0.path().to_owned());
                     *present = Rc::new(new);
                 }
-                // systemd made the directory for the user of its service, who cannot make another one.
+                // systemd created the directory for the service's user, which cannot recreate it.
                 Err(BindError::System(path, error))
                     if error.kind() == io::ErrorKind::PermissionDenied =>
                 {
@@ -156,8 +156,7 @@ impl Sockets {
         restored
     }
 
-    /// Opens the socket for Prometheus if another program had its port at the start, and sends it to the worker. Returns its
-    /// address.
+    /// Opens the metrics socket if its port was in use at startup, and sends it to the worker. Returns its address.
     pub(super) fn restore_metrics(
         &mut self,
         config: &Config,
@@ -173,8 +172,7 @@ impl Sockets {
         Some(address)
     }
 
-    /// Opens the port of the configuration if another program had it at the start, and sends it to the worker. Returns
-    /// true if that succeeds.
+    /// Binds the configured port if it was in use at startup, and sends it to the worker. Returns true on success.
     pub(super) fn restore_port(
         &mut self,
         config: &Config,
@@ -192,19 +190,19 @@ impl Sockets {
         true
     }
 
-    /// Opens the TCP ports that another program had before, and sends them to the worker.
+    /// Opens the TCP ports that were in use before, and sends them to the worker.
     pub(super) fn restore_tcp(&mut self, fwmark: u32, worker: Option<&Child>) {
         self.tcp.restore(fwmark, worker);
     }
 
-    /// Tells a new worker if its sockets have another port than the configuration, for `status`.
+    /// Tells a new worker if its sockets are not bound to the configured port, for `status`.
     pub(super) fn report_port(&self, worker: &Child) {
         if self.port_problem.is_some() {
             send_port(worker, &self.udp);
         }
     }
 
-    /// Returns the reasons why ports of the configuration are missing.
+    /// Returns the reasons why configured ports are not open.
     pub(super) fn problems(&self) -> impl Iterator<Item = &String> {
         self.metrics_problem.iter().chain(&self.port_problem).chain(self.tcp.problems())
     }
@@ -225,7 +223,7 @@ impl Sockets {
 pub(super) fn send_tcp(worker: &Child, number: usize, is_ipv4: bool, fwmark: u32) {
     let family = if is_ipv4 { Family::V4 } else { Family::V6 };
     let socket = tcp::open(family, fwmark);
-    // A machine without IPv6 may have a peer with it, and the worker asks twice a second.
+    // A machine without IPv6 may have an IPv6 peer, and the worker retries twice a second.
     let socket = socket.inspect_err(|error| debug!(%error, "cannot open a TCP socket")).ok();
     let fds: Vec<_> = socket.iter().map(AsFd::as_fd).collect();
     worker.send(&ToWorker::Tcp(number), &fds);
@@ -258,7 +256,7 @@ fn underlay(udp: &Udp) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
     })
 }
 
-/// Makes the control socket of an interface. Retries for some `time`, until a killed predecessor has released it.
+/// Creates the control socket of an interface. Retries for `time`, until a killed predecessor has released it.
 pub(in crate::process) async fn bind_control(
     interface: &str,
     time: Duration,
@@ -288,8 +286,9 @@ async fn bind_underlay(
     retry(time, is_in_use, || Udp::bind(port, fwmark)).await.map_err(Error::Underlay)
 }
 
-/// Returns the socket for Prometheus, or the reason why there is none yet. Gossip does not depend on it: only a reload to
-/// an address that this machine cannot have fails.
+/// Returns the metrics socket, or the reason why there is none yet.
+///
+/// Gossip does not depend on it, so only a reload to an address that this machine cannot bind fails.
 async fn bind_metrics(
     config: &Config,
     present: Option<(&Config, &Sockets)>,
@@ -308,7 +307,7 @@ async fn bind_metrics(
     }
 }
 
-/// Returns the problem of a configuration whose address for Prometheus cannot be had.
+/// Describes the problem of a metrics address that cannot be bound.
 pub fn without_metrics(error: &io::Error) -> String {
     format!("there are no metrics yet: {error}")
 }
@@ -317,7 +316,7 @@ fn is_in_use(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrInUse
 }
 
-/// Repeats `bind` for some `time` while the address is in use.
+/// Retries `bind` for `time` while the address is in use.
 async fn retry<T, E>(
     time: Duration,
     is_in_use: impl Fn(&E) -> bool,

@@ -27,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(super) struct Attempt {
     pub(super) loaded: Rc<LoadedConfig>,
-    /// True if nobody has requested it: it tests whether an invalid file was repaired.
+    /// True if nobody has requested it: it tests whether an invalid file was fixed.
     pub(super) is_speculative: bool,
 }
 
@@ -84,7 +84,7 @@ impl Startup {
         })
     }
 
-    /// Starts a worker, in place of one that is still starting.
+    /// Starts a worker, replacing one that is still starting.
     pub(super) fn spawn(&mut self, attempt: Attempt) -> Result<(), Error> {
         self.delayed = None;
         let log_level = self.log_level.as_deref();
@@ -132,7 +132,7 @@ impl Startup {
         }
     }
 
-    /// Hands out the worker, which has read its keys.
+    /// Takes the worker, which has read its keys.
     pub(super) fn take_ready(&mut self) -> Option<(Child, Attempt)> {
         self.starting.take().map(|starting| (starting.worker, starting.attempt))
     }
@@ -148,7 +148,7 @@ impl Startup {
         Some((error, attempt))
     }
 
-    /// Schedules another try if a port or socket is in use, as by a hushwire that is exiting. Returns false otherwise.
+    /// Schedules a retry if a port or socket is in use, such as by an exiting hushwire. Returns false otherwise.
     pub(super) fn delay(&mut self, attempt: &Attempt, error: &Error) -> bool {
         if !error.is_in_use() {
             return false;
@@ -162,7 +162,7 @@ impl Startup {
         self.delayed.is_some()
     }
 
-    /// Repeats a start that [`Self::delay`] has scheduled.
+    /// Retries a start that [`Self::delay`] has scheduled.
     pub(super) fn spawn_delayed(&mut self) -> Result<(), Error> {
         self.delayed.take().map_or(Ok(()), |attempt| self.spawn(attempt))
     }

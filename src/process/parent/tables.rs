@@ -1,4 +1,4 @@
-//! Notices at once when another program changes a firewall table of hushwire, as `nft flush ruleset` does.
+//! Detects at once when another program changes a firewall table of hushwire, as `nft flush ruleset` does.
 
 use std::future::pending;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use crate::overlay::ALL_TABLES;
 use crate::sys::netlink::TableMonitor;
 use crate::sys::readable;
 
-/// Minimum time between two readings: another program can change thousands of rules in a second.
+/// The minimum interval between two reads: another program can change thousands of rules in a second.
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// The firewall tables in hushwire's own network namespace.
 pub(super) struct Tables {
     /// `None` if the kernel sends no notifications.
     monitor: Option<AsyncFd<TableMonitor>>,
-    /// The time of the next reading.
+    /// The time of the next read.
     next: Instant,
 }
 
@@ -31,7 +31,7 @@ impl Tables {
         Self { monitor, next: Instant::now() }
     }
 
-    /// Waits until a table of hushwire has changed. Dropping the future loses no notification.
+    /// Waits until a table of hushwire has changed. Cancel safe.
     pub(super) async fn change(&mut self) {
         while let Some(monitor) = &self.monitor {
             sleep_until(self.next).await;

@@ -1,6 +1,6 @@
-//! The TCP ports to which peers connect while UDP does not pass.
+//! The listening ports of the TCP fallback.
 //!
-//! Another program can have such a port. UDP does not depend on it, so hushwire goes on and tries again.
+//! Such a port can be in use by another program. UDP does not depend on it, so hushwire continues and retries.
 
 use std::io;
 use std::net::TcpListener;
@@ -23,7 +23,7 @@ pub(super) struct TcpPorts {
 }
 
 impl TcpPorts {
-    /// Opens the ports of a configuration, and keeps the present ones that it still needs.
+    /// Opens the ports of a configuration, and reuses the current ones that it still needs.
     pub(super) fn open(interface: &Interface, present: Option<&Self>) -> Self {
         let mut ports = Self::default();
         for &port in &interface.tcp_ports {
@@ -39,7 +39,7 @@ impl TcpPorts {
         ports
     }
 
-    /// Opens the ports that another program had before, and sends them to the worker.
+    /// Opens the ports that were in use before, and sends them to the worker.
     pub(super) fn restore(&mut self, fwmark: u32, worker: Option<&Child>) {
         self.closed.retain(|(port, _)| {
             let Ok(listener) = tcp::listen(*port, fwmark) else { return true };
@@ -68,7 +68,7 @@ impl TcpPorts {
     }
 }
 
-/// Returns the problem of a configuration whose TCP port cannot be had.
+/// Describes the problem of a TCP port that cannot be bound.
 pub fn without_tcp(error: &io::Error) -> String {
     format!("no peer can connect by TCP yet: {error}")
 }

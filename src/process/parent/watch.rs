@@ -1,4 +1,4 @@
-//! Notices changes of the configuration file and of the key files, for `hushwire up --watch`.
+//! Detects changes to the configuration file and the key files, for `hushwire up --watch`.
 //!
 //! It polls their metadata. That follows the symbolic links which the kubelet swaps, and reads no key.
 
@@ -28,7 +28,7 @@ impl Watch {
         watch
     }
 
-    /// Takes the files as they are now for loaded. Call this before reading them.
+    /// Records the current state of the files as loaded. Call this before reading them.
     pub(super) fn reset(&mut self) {
         let parse = |text: String| config::parse_with_additions(&text, &self.config);
         let parsed = config::read(&self.config).and_then(parse);

@@ -16,9 +16,9 @@ use crate::sys::timed_stream::TimedStream;
 
 /// The timeout per query. It is short, because the next server may be the one that works.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Types of records with an address (RFC 1035 section 3.2.2, RFC 3596 section 2.1).
+/// The record types A and AAAA (RFC 1035 section 3.2.2, RFC 3596 section 2.1).
 const RECORD_TYPES: [u16; 2] = [1, 28];
-/// The class of all records on the internet.
+/// The record class IN.
 const CLASS_IN: u16 = 1;
 /// The header flag TC.
 const TRUNCATED: u16 = 0x0200;
@@ -39,7 +39,7 @@ fn parse(text: &str) -> (Vec<SocketAddr>, Vec<&str>) {
             Some("nameserver") => {
                 servers.extend(words.next().and_then(|word| super::address(word, 53)));
             }
-            // The last line counts.
+            // The last line wins.
             Some("search" | "domain") => search = words.collect(),
             _ => {}
         }
@@ -47,7 +47,7 @@ fn parse(text: &str) -> (Vec<SocketAddr>, Vec<&str>) {
     (servers, search)
 }
 
-/// Returns the names to ask for, in this order.
+/// Returns the fully qualified names to query, in order.
 fn full_names(name: &str, search: &[&str]) -> Vec<String> {
     if let Some(full) = name.strip_suffix('.') {
         return vec![full.to_owned()];
@@ -134,7 +134,7 @@ pub fn parse_response(response: &[u8], id: u16, kind: u16) -> Option<Vec<IpAddr>
         let data = at + 10;
         let end = data + usize::from(number(response, at + 8)?);
         let address = response.get(data..end)?;
-        // There may be other records before those with the address, such as the name that an alias stands for.
+        // Other records, such as a CNAME, may precede the addresses.
         if number(response, at)? == kind && number(response, at + 2)? == CLASS_IN {
             let ipv4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
             found.extend(ipv4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from)).ok());
@@ -163,7 +163,7 @@ fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// The response to a question: an alias, then an IPv4 address if the server knows the name.
+    /// The response to a query: a CNAME, then an A record if the server knows the name.
     fn response(question: &[u8], knows_it: bool) -> Vec<u8> {
         let mut bytes = question.to_vec();
         let is_known = knows_it && question[question.len() - 3] == 1;

@@ -1,8 +1,8 @@
-//! Finds the addresses of a name as every other program on the machine does, by `getent ahosts`.
+//! Resolves host names with `getent ahosts`, so that results match those of other programs on the machine.
 //!
-//! The C library's resolver knows several name servers, mDNS and the other sources of nsswitch.conf(5). The packaged
-//! program is static and has none of that. A name server can also answer late or never, or with a datagram that attacks the
-//! resolver. So each question has a process of its own, which has no key and no capability.
+//! The C library's resolver supports several name servers, mDNS and the other sources of nsswitch.conf(5). The packaged
+//! binary is static and has none of that. A name server can also respond late, never, or with a malicious datagram. So
+//! each lookup runs in its own process, which has no keys and no capabilities.
 
 pub mod dns;
 
@@ -19,15 +19,15 @@ use crate::sys::end_with_starter;
 /// The time after which a lookup counts as hung. glibc waits up to 30 s for silent name servers, for each search domain,
 /// before it tries the next source of nsswitch.conf(5).
 pub const LIMIT: Duration = Duration::from_secs(120);
-/// The most bytes of an answer that are read.
+/// The maximum number of bytes read from the output of a lookup.
 pub const MAX_OUTPUT_LEN: u64 = 16 << 10;
 // The name of version 0.3.
 #[doc(hidden)]
 pub use self::MAX_OUTPUT_LEN as MOST;
-/// The status of `getent` for a name without an address. It is the same if no name server answers.
+/// The exit status of `getent` for a name without an address. It is the same if no name server responds.
 const NOT_FOUND: i32 = 2;
 
-/// A process that finds the addresses of one name. It is killed when this is dropped, without waiting for its end.
+/// A process that resolves one host name. Dropping this kills it, without waiting for its exit.
 #[derive(Debug)]
 pub struct Question(Child);
 
@@ -40,7 +40,7 @@ impl Question {
         Self::start_hiding(&[], name, output)
     }
 
-    /// Does the same as [`Question::start`], and hides key files from the process even outside of the usual directories.
+    /// Like [`Question::start`], but also hides key files outside the usual directories from the process.
     pub(crate) fn start_hiding(
         key_files: &[PathBuf],
         name: &str,
@@ -56,14 +56,14 @@ impl Question {
         end_with_starter(&mut command).spawn().map(Self)
     }
 
-    /// Returns true if the process has ended.
+    /// Returns true if the process has exited.
     pub fn has_ended(&mut self) -> bool {
         !matches!(self.0.try_wait(), Ok(None))
     }
 
     /// Kills the process, and `getent` with it.
     pub fn kill(&mut self) {
-        // It may have ended.
+        // It may have exited already.
         let _ = self.0.kill();
     }
 }
@@ -77,14 +77,14 @@ impl Drop for Question {
 /// Returns the addresses in the output of `hushwire resolve-endpoint`, in order of preference.
 pub fn addresses(output: &[u8], port: u16) -> Vec<SocketAddr> {
     let text = String::from_utf8_lossy(output);
-    // The last line may be cut.
+    // The last line may be truncated.
     let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let first_words = lines.filter_map(|line| line.split_whitespace().next());
     let mut seen = BTreeSet::new();
     first_words.filter_map(|word| address(word, port)).filter(|it| seen.insert(*it)).collect()
 }
 
-/// Parses an address. A link-local one has the number of its interface, such as `fe80::1%2`.
+/// Parses an address. A link-local one has a zone index, such as `fe80::1%2`.
 fn address(text: &str, port: u16) -> Option<SocketAddr> {
     match text.parse::<IpAddr>() {
         Ok(address) => Some(SocketAddr::new(address.to_canonical(), port)),
@@ -92,7 +92,7 @@ fn address(text: &str, port: u16) -> Option<SocketAddr> {
     }
 }
 
-/// Prints the addresses of a name to standard output, by `getent` or, where there is none, by this program's own C library.
+/// Prints the addresses of a name to standard output, using `getent` or else this binary's own C library.
 ///
 /// Returns false if there are none.
 pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
@@ -105,7 +105,7 @@ pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
         _ => {}
     }
     let found = (name, 0).to_socket_addrs().map(Vec::from_iter).unwrap_or_default();
-    // An address without its port, but with the number of its interface.
+    // An address without its port, but with its zone index.
     let text = |address: &SocketAddr| {
         let text = address.to_string();
         let address = text.rsplit_once(':').map_or("", |(address, _)| address);

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::underlay::read_memfd;
 use crate::tunnel::PendingGossip;
 
-/// Begins the line of a packet: the peer's key, the packet's time in milliseconds of the monotonic clock, and its bytes.
+/// The prefix of a packet's line, which has the peer's key, the monotonic time in milliseconds, and the packet.
 const PREFIX: &str = "\ngossip ";
 
 /// The file that outlives the worker.

@@ -52,13 +52,13 @@ use underlay::{EndpointCache, Underlay, read_memfd};
 /// Interval of polls, and of messages to the parent that the packet loop is running.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs a worker until its parent ends or replaces it. The socket to the parent is standard input.
+/// Runs a worker until its parent exits or replaces it. The socket to the parent is standard input.
 ///
 /// # Errors
 /// [`Error`] if it cannot start or continue.
 pub fn run(environment: &Environment) -> Result<(), Error> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Error::Sandbox)?;
-    // The program is /proc/self/exe, so `ps` and `ss` would show the name `exe`.
+    // The binary is /proc/self/exe, so `ps` and `ss` would show the name `exe`.
     let _ = rustix::thread::set_name(c"hushwire");
     block_on(async {
         // Ignore signals: a terminal sends them to both processes, and the parent handles them.
@@ -77,7 +77,7 @@ type Notices = mpsc::UnboundedReceiver<Notice>;
 
 struct Worker {
     parent: Arc<Link>,
-    /// The state of the machine, as the parent has published it last.
+    /// The state of the machine, as last published by the parent.
     state: State,
     config: Config,
     settings: Settings,
@@ -91,7 +91,7 @@ struct Worker {
 }
 
 impl Worker {
-    /// Reads configuration and keys, and waits for the sockets; `None` if the parent ends the worker before that.
+    /// Reads the configuration and keys, and waits for the sockets; `None` if the parent stops the worker first.
     async fn start(
         link: Link,
         environment: &Environment,
@@ -181,7 +181,7 @@ impl Worker {
         let mut netns = NetnsWatcher::watch();
         // The changes of `wg set` that an earlier worker has accepted.
         for change in self.settings.changes() {
-            // `set` logs the reason, such as a port that is taken by now.
+            // `set` logs the reason, such as a port that is now in use.
             let _ = self.set(vec![change]).await;
         }
         self.underlay.update_mtu(&self.config).await;
@@ -217,7 +217,7 @@ impl Worker {
                 resolved = self.underlay.next_resolved() => {
                     self.underlay.update_endpoints(&self.config, resolved).await;
                 }
-                // The packet loop should not end before the worker.
+                // The packet loop should not stop before the worker.
                 notice = notices.recv() => match notice.ok_or(Error::PacketLoop)? {
                     Notice::TunGone => self.parent.notify(&FromWorker::TunFailed),
                     Notice::Peer(event) => self.handle_event(event).await.map_err(|_| Error::PacketLoop)?,
@@ -303,7 +303,7 @@ impl Worker {
             Event::Established { peer, endpoint } => {
                 self.underlay.remember_endpoint(peer, endpoint);
                 self.poll().await?;
-                // There may have been no route to the peer before, and so no MTU of its path.
+                // There may have been no route to the peer before, and so no path MTU.
                 self.underlay.update_mtu(&self.config).await;
             }
             Event::Unanswered { peer } => self.underlay.resolve_again(&peer),
@@ -368,12 +368,12 @@ impl Worker {
         Reply::Status(Box::new(status))
     }
 
-    /// Applies the changes of `wg set`: all, or none.
+    /// Applies the changes of `wg set` atomically.
     async fn set(&mut self, request: Vec<Change>) -> Result<(), Errno> {
         let device = self.packets.snapshot().await.map_err(|_| Errno::Io)?;
         let port = self.underlay.port();
         let mut changes = self.settings.validate(request, &self.config, port, device)?;
-        // First the only change that can fail.
+        // Apply the only change that can fail first.
         for change in &mut changes {
             if let Change::ListenPort(port) = change {
                 *port = self.underlay.set_listen_port(*port).await.map_err(|error| {
@@ -410,7 +410,7 @@ impl Worker {
     }
 }
 
-/// Replies to a client when a query to the peers has finished. The worker goes on meanwhile.
+/// Replies to a client when a query to the peers has finished. The worker continues meanwhile.
 fn reply_later<T: 'static>(
     client: oneshot::Sender<Reply>,
     query: Result<impl Future<Output = Result<T, Ended>> + Send + 'static, Ended>,

@@ -23,7 +23,7 @@ use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
 use crate::tunnel::{Device, Health, PublicKey, Trouble};
 
-/// The most unknown keys to log a warning about: anyone can generate keys.
+/// The maximum number of unknown keys to warn about: anyone can generate keys.
 const MAX_UNKNOWN_KEYS: usize = 100;
 /// The size of a response with outages, which fits into one packet at every MTU.
 const MAX_OUTAGES_LEN: usize = 1000;
@@ -297,7 +297,7 @@ impl Monitor {
         }
     }
 
-    /// Returns this machine's outages between two Unix times, each with the present key of its peer.
+    /// Returns this machine's outages between two Unix times, each with the current key of its peer.
     fn outages(&self, config: &Config, from: u64, to: u64) -> Option<Record> {
         let mut record = self.outage_log.as_ref()?.between(from, to)?;
         // Other machines no longer know a key that was rotated since.

@@ -1,6 +1,6 @@
 //! Sends one request to all peers through the tunnel, and collects their responses.
 //!
-//! A machine that is down here, or does not respond in time, is asked through a peer that reaches it. Queries run one
+//! A machine that is down here, or does not respond in time, is queried through a peer that reaches it. Queries run one
 //! at a time, so a response has the type of the running query. Responses are only displayed, and change no state.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +82,7 @@ impl QueryRunner {
     }
 }
 
-/// What the running query has to itself.
+/// The state that the running query holds exclusively.
 struct Fanout {
     packets: Arc<Handle>,
     received: mpsc::Receiver<(PublicKey, Response<Vec<u8>>)>,
@@ -92,7 +92,7 @@ struct Fanout {
 
 impl Fanout {
     async fn collect<T>(&mut self, query: &Query<T>) -> Result<Responses<T>, Ended> {
-        // Late responses to earlier queries.
+        // Discard late responses to earlier queries.
         while self.received.try_recv().is_ok() {}
         let (mut pending, mut needs_relay) = (BTreeSet::new(), BTreeSet::new());
         for (peer, health) in self.packets.with(|device, now| device.health(now)).await? {

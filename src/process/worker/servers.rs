@@ -74,7 +74,7 @@ impl Servers {
         }
     }
 
-    /// Serves a listening socket, in place of the earlier one for the same purpose.
+    /// Serves a listening socket, replacing the earlier one for the same purpose.
     pub(super) fn serve(&mut self, purpose: Socket, socket: OwnedFd) -> io::Result<()> {
         match purpose {
             Socket::Control => {

@@ -1,10 +1,10 @@
-//! The changes of `wg set`, which hold until the next reload or restart.
+//! The changes of `wg set`, which last until the next reload or restart.
 //!
-//! The worker accepts what it can change alone. A new peer or address needs a route and a rule of the firewall, which
-//! only the configuration gives.
+//! The worker accepts what it can change without privileges. A new peer or address needs a route and a firewall rule,
+//! which only the configuration can add.
 //!
-//! A memory file has the changes for the worker that replaces this one after a crash. The parent keeps it for one
-//! configuration, and does not read it: there may be keys in it.
+//! A memory file holds the changes for the worker that replaces this one after a crash. The parent keeps it for one
+//! configuration, and does not read it: it may contain keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -36,7 +36,7 @@ impl Settings {
     pub(super) fn new(file: File) -> Self {
         let mut settings = Self { file, changes: Vec::new(), removed: Vec::new() };
         let mut bytes = Zeroizing::new(vec![0; settings.length()]);
-        // The processes that have the file open share its position, which stays as it is.
+        // The file offset is shared between processes, so leave it unchanged.
         if settings.file.read_exact_at(&mut bytes, 0).is_ok()
             && let Ok(text) = str::from_utf8(&bytes)
             && let Ok(Request::Set(changes)) = parse_request(text, |_| None)
@@ -92,7 +92,7 @@ impl Settings {
     pub(super) fn add(&mut self, changes: Vec<Change>) {
         changes.into_iter().for_each(|change| merge(&mut self.changes, change));
         let text = render_set(&self.changes);
-        // The request ends with an empty line. More of them overwrite what is left of a longer one.
+        // The request ends with an empty line. Pad with more of them to overwrite the rest of a longer request.
         let rest = vec![b'\n'; self.length().saturating_sub(text.len())];
         let write = |bytes: &[u8], at: usize| self.file.write_all_at(bytes, at as u64);
         if let Err(error) = write(text.as_bytes(), 0).and_then(|()| write(&rest, text.len())) {
@@ -105,7 +105,7 @@ impl Settings {
     }
 }
 
-/// Adds a change to others. It replaces earlier ones of the same value.
+/// Merges a change into a list, replacing earlier changes to the same setting.
 fn merge(changes: &mut Vec<Change>, mut new: Change) {
     changes.retain(|earlier| match (earlier, &mut new) {
         (Change::Peer(earlier), Change::Peer(new)) if earlier.public_key == new.public_key => {
@@ -123,11 +123,11 @@ fn merge(changes: &mut Vec<Change>, mut new: Change) {
     changes.push(new);
 }
 
-/// What does the same as a change that only the parent could make.
+/// The alternative to a change that only the parent could make.
 enum Instead {
-    /// These lines of the configuration.
+    /// Add these lines to the configuration.
     Write(String),
-    /// The configuration as it is.
+    /// Reload the unchanged configuration.
     Reload,
 }
 

@@ -52,7 +52,7 @@ impl HistoryFile {
 
     fn write(&self, state: RunState) {
         if let Some(file) = &self.file {
-            // Without it, the last heartbeat of the worker counts.
+            // If this fails, the worker's last heartbeat applies.
             let _ = Heartbeat { state, at: unix_time() as u64 }.write(file);
         }
     }

@@ -1,6 +1,6 @@
-//! A copy of the last configuration that worked, for a start with an invalid file.
+//! A copy of the last known good configuration, for a start with an invalid file.
 //!
-//! Otherwise, one invalid file on all machines would end the cluster at their next reboot.
+//! Otherwise, one invalid file on all machines would take down the cluster at their next reboot.
 
 use std::fs;
 use std::io;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::config::strict;
 use crate::sys::file;
 
-/// The directory of the copy without systemd, which passes its own.
+/// The default directory of the copy. systemd passes its own.
 const DIRECTORY: &str = "/var/lib/hushwire";
 
 /// The copy of a configuration file.
@@ -30,24 +30,24 @@ impl LastKnownGood {
         &self.0
     }
 
-    /// Returns the last configuration that worked, if there is one.
+    /// Returns the last known good configuration, if there is one.
     pub fn read(&self) -> Option<String> {
         let text = file::read(&self.0, file::MAX_LEN).ok()?;
         str::from_utf8(&text).ok().map(strict::reveal)
     }
 
-    /// Replaces the copy by a configuration that works.
+    /// Replaces the copy with a configuration that works.
     ///
     /// # Errors
-    /// The configuration was not copied. An older copy is gone then, unless its directory cannot be written to.
+    /// The configuration was not copied. An older copy is then deleted, unless its directory is not writable.
     pub fn write(&self, text: &str) -> io::Result<()> {
         if self.read().as_deref() == Some(text) {
             return Ok(());
         }
         let text = &strict::hide(text);
         replace(&self.0, text).or_else(|error| {
-            // On a full disk, there is still the space of the older copy. That must not stay: it may have the key of a
-            // machine that was removed.
+            // On a full disk, reuse the space of the older copy. That copy must not stay: it may contain the key of a
+            // removed machine.
             overwrite(&self.0, text.as_bytes()).map_err(|_| {
                 let _ = fs::remove_file(&self.0);
                 error
@@ -56,20 +56,20 @@ impl LastKnownGood {
     }
 }
 
-/// Writes a file of the state directory, which is never incomplete.
+/// Atomically replaces a file in the state directory.
 ///
 /// # Errors
-/// Fails if the directory cannot be written to, or the disk is full. The file is as before.
+/// Fails if the directory is not writable, or the disk is full. The file is then unchanged.
 pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
     // The file contains no secret, and the boot unit reads it as another user.
     file::replace(path, text.as_bytes(), 0o644)
 }
 
-/// Writes over the bytes of a file, which takes no space if the new text is not longer.
+/// Overwrites a file in place, which needs no free space unless the new text is longer.
 fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let file = fs::File::options().write(true).open(path)?;
     let Some((first, rest)) = text.split_first() else { return file.set_len(0) };
-    // With this byte, the file is no TOML: if the machine fails now, nothing reads half of a configuration.
+    // This byte makes the file invalid TOML, so that a crash leaves no partial configuration to load.
     file.write_all_at(b"\0", 0)?;
     file.sync_data()?;
     file.write_all_at(rest, 1)?;

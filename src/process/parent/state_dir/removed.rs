@@ -1,7 +1,7 @@
-//! The overlay addresses of removed machines, in a file beside the last configuration that worked.
+//! The overlay addresses of removed machines, in a file next to the last known good configuration.
 //!
-//! Alertmanager remembers a member for hours, and goes on sending to it. Nothing for these addresses may leave
-//! unencrypted, also after a restart of the machine.
+//! Alertmanager remembers a member for hours, and keeps sending to it. Traffic to these addresses must never be sent
+//! unencrypted, even after a reboot.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,9 +14,9 @@ use super::last_known_good::{self, LastKnownGood};
 use crate::config::{self, Config};
 use crate::sys::file;
 
-/// The oldest addresses beyond this number are opened.
+/// Beyond this number, the oldest addresses are unblocked.
 const MAX_ADDRESSES: usize = 1000;
-/// No list is longer, in bytes.
+/// The maximum size of the list, in bytes.
 const MAX_FILE_LEN: usize = 64 << 10;
 const HEADER: &str = "\
 # Overlay addresses that no machine in the configuration has any more. The firewall drops packets for them,
@@ -32,12 +32,12 @@ pub struct Removed {
     addresses: Vec<IpAddr>,
     /// The overlay addresses of the last configuration.
     earlier: Vec<IpNet>,
-    /// True if the file has the list. Then the file counts, which an operator may change.
+    /// True if the file has the list. The file is then authoritative, because an operator may edit it.
     is_written: bool,
 }
 
 impl Removed {
-    /// Reads the list, and the last configuration that worked: a machine may be removed while hushwire is stopped.
+    /// Reads the list and the last known good configuration: a machine may be removed while hushwire is stopped.
     pub(crate) fn read(last_known_good: &LastKnownGood) -> Self {
         let parse = |text: String| config::parse_for_all(&text, last_known_good.path());
         let last = last_known_good.read().and_then(|text| parse(text).ok());
@@ -86,15 +86,15 @@ impl Removed {
         self.addresses.drain(..self.addresses.len().saturating_sub(MAX_ADDRESSES));
     }
 
-    /// Deletes the addresses that others have. Returns them.
+    /// Removes and returns the addresses that other interfaces use.
     pub(crate) fn release(&mut self, is_of_others: impl Fn(IpAddr) -> bool) -> Vec<IpAddr> {
         self.addresses.extract_if(.., |address| is_of_others(*address)).collect()
     }
 
-    /// Writes the list, unless the file has it.
+    /// Writes the list, unless the file is up to date.
     ///
     /// # Errors
-    /// Fails if the directory cannot be written to. The list then counts until the process ends.
+    /// Fails if the directory is not writable. The list in memory then applies until the process exits.
     pub(crate) fn write(&mut self) -> io::Result<()> {
         self.is_written = read(&self.path) == self.addresses;
         if !self.is_written {

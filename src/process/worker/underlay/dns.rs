@@ -23,11 +23,11 @@ use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::resolver;
 use crate::tunnel::{Candidate, Origin, PublicKey};
 
-/// Time between the first two lookups of a name. It doubles each time.
+/// The delay between the first two lookups of a name. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest backoff. After a power cut, the name server can be the last machine that starts.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// The most names that are resolved at once. Each takes a process.
+/// The maximum number of concurrent lookups. Each needs a process.
 const MAX_CONCURRENT: usize = 32;
 
 /// The addresses of one name.
@@ -51,7 +51,7 @@ struct Name {
     addresses: Vec<SocketAddr>,
     /// Requests another lookup.
     again: Arc<Notify>,
-    /// Takes the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
+    /// Receives the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
     outputs: UnboundedSender<Option<OwnedFd>>,
     task: AbortHandle,
 }
@@ -85,7 +85,7 @@ impl Dns {
         Self { names, results }
     }
 
-    /// Resolves the names of a peer again, if it has some: they may have other addresses.
+    /// Resolves the host names of a peer again: their addresses may have changed.
     pub(super) fn resolve_again(&self, peer: &PublicKey) {
         self.names
             .iter()
@@ -98,15 +98,15 @@ impl Dns {
         self.names.retain(|name| name.peer != *peer);
     }
 
-    /// Takes the output of `hushwire resolve-endpoint` for a name.
+    /// Receives the output of `hushwire resolve-endpoint` for a name.
     pub(super) fn receive_output(&self, at: NameOf, output: Option<OwnedFd>) {
         if let Some(name) = self.names.iter().find(|name| name.at == at) {
-            // Fails only when the worker is ending.
+            // Fails only when the worker is exiting.
             let _ = name.outputs.send(output);
         }
     }
 
-    /// Waits until a name has other addresses than before. Cancel safe.
+    /// Waits until the addresses of a name have changed. Cancel safe.
     pub(super) async fn next_change(&mut self) -> Resolved {
         while let Some(resolved) = self.results.recv().await {
             if self.update(&resolved) {
@@ -167,7 +167,7 @@ async fn keep_resolved(
         match addresses {
             Ok(addresses) if is_found => {
                 is_reported = false;
-                // Fails only when the worker is ending.
+                // Fails only when the worker is exiting.
                 let _ = results.send(Resolved { peer, name: lookup.at, addresses });
             }
             Ok(_) if !std::mem::replace(&mut is_reported, true) => {
@@ -185,7 +185,7 @@ async fn keep_resolved(
         };
         if is_found || has_changed {
             backoff = MIN_BACKOFF;
-            // Other programs can change routes all the time.
+            // Limit the rate: other programs can change routes continuously.
             sleep_until(began + backoff).await;
         } else {
             backoff = (backoff * 2).min(MAX_BACKOFF);
@@ -215,7 +215,7 @@ impl Lookup {
             let output = Receiver::from_owned_fd(output)?;
             output.take(resolver::MAX_OUTPUT_LEN).read_to_end(&mut bytes).await
         };
-        // Addresses that have arrived by then count.
+        // After a timeout, use the addresses that have arrived.
         if let Ok(Err(error)) = timeout(resolver::LIMIT, read).await {
             return Err(error);
         }

@@ -51,7 +51,7 @@ impl EndpointCache {
     }
 }
 
-/// Returns the text of a memory file. The processes that have it open share its position, which stays as it is.
+/// Returns the text of a memory file, without moving the offset that other processes share.
 pub(crate) fn read_memfd(file: &File) -> io::Result<String> {
     let length = file.metadata()?.len().try_into().map_err(io::Error::other)?;
     let mut bytes = vec![0; length];
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(endpoints.read(), [(peer(1), at(7)), (peer(2), at(51820))]);
     }
 
-    /// systemd keeps the file over an upgrade.
+    /// systemd keeps the file across an upgrade.
     #[test]
     fn file_of_version_0_2_is_read_and_written() {
         let (mut file, at) = (file(), "[fe80::1%2]:51820".parse().unwrap());

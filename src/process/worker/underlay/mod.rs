@@ -136,7 +136,7 @@ impl Underlay {
     pub(super) async fn set_source_port(&mut self, udp: Arc<Udp>) {
         self.port = udp.port();
         debug!("sending from UDP port {}", self.port);
-        // The worker's loop notices if the packet loop has ended.
+        // The worker's loop notices if the packet loop has stopped.
         let _ = self.packets.set_udp(Some(udp)).await;
     }
 
@@ -171,7 +171,7 @@ impl Underlay {
         self.dns.resolve_again(peer);
     }
 
-    /// Takes the output of a resolver process that the parent has started.
+    /// Receives the output of a resolver process that the parent has started.
     pub(super) fn receive_resolver_output(&self, name: NameOf, output: Option<OwnedFd>) {
         self.dns.receive_output(name, output);
     }
@@ -194,17 +194,17 @@ impl Underlay {
         self.update_mtu(config).await;
     }
 
-    /// Accepts TCP connections of peers on a listening socket.
+    /// Accepts TCP connections from peers on a listening socket.
     pub(super) fn listen_tcp(&self, socket: OwnedFd) -> io::Result<()> {
         self.tcp.listen(socket)
     }
 
-    /// Takes a TCP socket that the parent has opened; `None` if that failed.
+    /// Receives a TCP socket that the parent has opened; `None` if that failed.
     pub(super) fn receive_tcp_socket(&self, dialer: usize, socket: Option<OwnedFd>) {
         self.tcp.receive_socket(dialer, socket);
     }
 
-    /// Sets the configured MTU, or else that of the narrowest path to a peer.
+    /// Sets the configured MTU, or else derives it from the smallest path MTU to a peer.
     pub(super) async fn update_mtu(&mut self, config: &Config) {
         let mtu = match config.interface.mtu {
             Mtu::Fixed(mtu) => Some(mtu),

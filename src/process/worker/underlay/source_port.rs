@@ -3,7 +3,7 @@
 //! A NAT router keeps the mapping of each flow while packets use it. After a change of provider that mapping is stale,
 //! and our own datagrams keep it alive. Another source port begins another flow.
 //!
-//! Some firewalls let only the configured port out. So every second try is that one.
+//! Some firewalls allow only the configured port outbound, so every second attempt uses it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ pub(super) enum Next {
 }
 
 impl SourcePort {
-    /// Returns true if all connections begin on this machine. Otherwise, a peer may connect to the configured port.
+    /// Returns true if this machine initiates all sessions. Otherwise, a peer may connect to the configured port.
     pub(super) fn is_needed(config: &Config) -> bool {
         !config.interface.has_endpoint
             && config.peers.iter().any(|peer| peer.udp_endpoints().next().is_some())

@@ -1,7 +1,7 @@
-//! TCP connections with the peers, which carry datagrams where UDP does not pass.
+//! The TCP fallback: connections to peers that carry datagrams while UDP is blocked.
 //!
-//! This machine connects to each peer with an endpoint for TCP, and keeps the connection open while UDP works. So it costs
-//! no time to open one when UDP dies, and both ends learn over it in which direction that happens.
+//! This machine connects to each peer that has a TCP endpoint, and keeps the connection open while UDP works. So
+//! failover needs no new connection, and both ends use it to learn in which direction UDP fails.
 
 use std::collections::HashMap;
 use std::io;
@@ -26,13 +26,13 @@ use crate::process::clock::Clock;
 use crate::sys::tcp;
 use crate::tunnel::PublicKey;
 
-/// Time before the first connection. The first handshake by UDP comes before it.
+/// The delay before the first connection, so that the first UDP handshake precedes it.
 const START_DELAY: Duration = Duration::from_millis(100);
-/// The shortest time between two connections. A restarted peer is heard again before Alertmanager misses it.
+/// The minimum interval between connection attempts. A restarted peer is reached before Alertmanager marks it as failed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Time for a connection to one address.
+/// The timeout for connecting to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most unauthenticated connections of one source.
+/// The maximum number of unauthenticated connections per source.
 const MAX_PER_SOURCE: usize = 8;
 
 /// The connections that this machine opens and accepts.
@@ -49,7 +49,7 @@ pub(super) struct TcpTransport {
 struct DialerTask {
     number: usize,
     addresses: watch::Sender<Vec<SocketAddr>>,
-    /// Takes sockets that the parent has opened.
+    /// Receives sockets that the parent has opened.
     sockets: UnboundedSender<Option<OwnedFd>>,
     handle: AbortHandle,
 }
@@ -71,7 +71,7 @@ impl TcpTransport {
         }
     }
 
-    /// Sets the addresses of a peer for TCP, and connects to them in turn.
+    /// Sets the TCP addresses of a peer, and connects to them in turn.
     pub(super) fn set_addresses(&mut self, peer: PublicKey, addresses: Vec<SocketAddr>) {
         if addresses.is_empty() {
             return;
@@ -94,18 +94,18 @@ impl TcpTransport {
         self.dialers.remove(peer);
     }
 
-    /// Takes a socket that the parent has opened; `None` if that failed.
+    /// Receives a socket that the parent has opened; `None` if that failed.
     pub(super) fn receive_socket(&self, number: usize, socket: Option<OwnedFd>) {
         if let Some(task) = self.dialers.values().find(|task| task.number == number) {
-            // Fails only when the worker is ending.
+            // Fails only when the worker is exiting.
             let _ = task.sockets.send(socket);
         }
     }
 
-    /// Accepts connections of peers.
+    /// Accepts connections from peers.
     ///
     /// # Errors
-    /// The runtime cannot wait for the socket.
+    /// The socket cannot be registered with the runtime.
     pub(super) fn listen(&self, socket: OwnedFd) -> io::Result<()> {
         let listener = TcpListener::from_std(socket.into())?;
         let (unauthenticated, packets) = (self.unauthenticated.clone(), self.packets.clone());
@@ -128,7 +128,7 @@ struct Dialer {
 }
 
 impl Dialer {
-    /// Keeps a connection open, unless the peer has opened one. Ends with the packet loop.
+    /// Keeps a connection open, unless the peer has opened one. Returns when the packet loop stops.
     async fn keep_connected(
         mut self,
         addresses: watch::Receiver<Vec<SocketAddr>>,
@@ -167,9 +167,9 @@ impl Dialer {
         Ok(tcp_transport::dialed(packets, self.peer, socket, address).await?.run().await)
     }
 
-    /// Connects to an address, with a socket of the parent: setting a firewall mark needs a capability.
+    /// Connects to an address with a socket from the parent: setting a firewall mark needs a capability.
     async fn connect(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
-        // A late one may be of the other family.
+        // Discard late sockets, which may be of the other address family.
         while self.opened.try_recv().is_ok() {}
         let request = FromWorker::OpenTcp { number: self.number, is_ipv4: address.is_ipv4() };
         self.link.send(&request, &[])?;
@@ -181,7 +181,7 @@ impl Dialer {
     }
 }
 
-/// Returns this time or up to half of it more or less, so that two machines do not dial each other in step.
+/// Returns the duration with ±50% jitter, so that two machines do not dial each other in lockstep.
 fn jitter(time: Duration) -> Duration {
     time.mul_f64(0.5 + fastrand::f64())
 }
@@ -192,7 +192,7 @@ async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, pe
     }
     if let Ok(Some(accepted)) = tcp_transport::accepted(&packets, socket, from).await {
         drop(permit);
-        // A task of its own: that of the listener is evicted by newer unauthenticated connections.
+        // Use a separate task: the listener's is evicted by newer unauthenticated connections.
         tokio::spawn(accepted.run());
     }
 }
@@ -205,7 +205,7 @@ struct Unauthenticated(Arc<Mutex<HashMap<IpAddr, usize>>>);
 struct Permit(Unauthenticated, IpAddr);
 
 impl Unauthenticated {
-    /// Accepts the next connection, and closes those of a source that has too many: the others need the room.
+    /// Accepts the next connection, and closes those of a source over its limit, to leave room for others.
     fn accept(
         &self,
         listener: &TcpListener,
@@ -245,7 +245,7 @@ impl Drop for Permit {
     }
 }
 
-/// Returns the source of an address: whoever has one of IPv6 usually has its whole /64.
+/// Returns the source that an address counts against: an IPv6 host usually controls its entire /64.
 fn source(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,

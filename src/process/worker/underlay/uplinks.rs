@@ -1,8 +1,8 @@
-//! Notices that the route to a peer has moved to another interface, such as with the default route.
+//! Detects that the route to a peer has moved to another interface, such as when the default route changes.
 //!
-//! hushwire replies from the address that the peer has reached. At another uplink, that address leads nowhere, while the
-//! peer still sends to it. A route that always leaves by another interface is no change: a floating address works like
-//! that.
+//! hushwire replies from the address that the peer has reached. On another uplink, that address is unroutable, while
+//! the peer still sends to it. A route that always leaves through another interface is not a change: a floating address
+//! works like that.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,9 +10,9 @@ use std::net::IpAddr;
 use crate::sys::netlink::{Netlink, attribute, message, number, octets};
 use crate::tunnel::{Endpoint, PublicKey};
 
-/// The interfaces by which datagrams to the peers leave.
+/// The egress interfaces of datagrams to the peers.
 pub(super) struct Uplinks {
-    /// `None` if the kernel cannot be asked.
+    /// `None` if the kernel cannot be queried.
     kernel: Option<Netlink>,
     fwmark: u32,
     /// For each peer its address, our address and the index of the interface.
@@ -25,8 +25,7 @@ impl Uplinks {
         Self { kernel: Netlink::route().ok(), fwmark, seen: HashMap::new() }
     }
 
-    /// Returns the peers to which datagrams leave by another interface than at the last call, and not by the one at which
-    /// the peer was heard.
+    /// Returns the peers whose egress interface has changed since the last call, and differs from their ingress interface.
     ///
     /// `has_changed` is false if the machine has the same routes as at the last call.
     pub(super) fn moved(
@@ -53,7 +52,7 @@ impl Uplinks {
         moved
     }
 
-    /// Returns the index of the interface by which a datagram leaves; `None` without a route.
+    /// Returns the index of a datagram's egress interface; `None` without a route.
     fn interface(&self, to: IpAddr, from: IpAddr) -> Option<u32> {
         let (family, length) =
             if to.is_ipv4() { (libc::AF_INET, 32) } else { (libc::AF_INET6, 128) };
