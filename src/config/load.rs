@@ -66,9 +66,6 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Conf
     parse_with_standby_keys(text, path, environment).map(|(config, (keys, _))| (config, keys))
 }
 
-/// The keys in use, and the second preshared keys of a rotation.
-type AllKeys = (Keys, StandbyKeys);
-
 /// Reads a configuration as [`parse`] does, with the second preshared keys of a rotation.
 pub(crate) fn parse_with_standby_keys(
     text: &str,

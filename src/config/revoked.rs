@@ -1,6 +1,6 @@
 //! Finds the keys that an invalid file no longer has.
 //!
-//! A start with an invalid file uses the last known good configuration. A machine removed since must not regain access.
+//! A start with an invalid file uses the last good configuration. A machine removed since must not regain access.
 
 use std::collections::BTreeSet;
 

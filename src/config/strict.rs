@@ -1,6 +1,6 @@
 //! `strict` in `[filter]`: whose sockets may use the gossip port only through the tunnel.
 //!
-//! Version 0.3 rejects this key. So that it can still start after a rollback, the last known good configuration is
+//! Version 0.3 rejects this key. So that it can still start after a rollback, the last good configuration is
 //! stored with the key commented out.
 
 use toml::de::{DeTable, DeValue};

@@ -58,7 +58,7 @@ pub(super) struct Active {
     is_proven: bool,
     /// The first line of the reason why the last reload was refused.
     refusal: Option<String>,
-    /// Why this configuration could not be saved as the last known good one.
+    /// Why this configuration could not be saved as the last good one.
     unsaved: Option<String>,
     conflicts: Conflicts,
     member: MemberWatch,
@@ -288,7 +288,7 @@ impl Active {
         !std::mem::replace(&mut self.is_proven, true)
     }
 
-    /// Saves the configuration as the last known good one, unless it was loaded from that copy.
+    /// Saves the configuration as the last good one, unless it was loaded from that copy.
     pub(super) fn save(&mut self, source: &ConfigSource) {
         if self.loaded().problem().is_some() {
             return;

@@ -1,4 +1,4 @@
-//! Where the configuration comes from: the file, or the last known good copy while the file is invalid.
+//! Where the configuration comes from: the file, or the last good copy while the file is invalid.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -46,14 +46,14 @@ impl ConfigSource {
         self.watch.as_mut().is_some_and(Watch::has_changed)
     }
 
-    /// Returns the last known good configuration, if there is one and the file has caused this error.
+    /// Returns the last good configuration, if there is one and the file has caused this error.
     pub(super) fn fallback(&mut self, error: &Error) -> Option<LoadedConfig> {
         let text = self.last_known_good.read().filter(|_| error.is_of_file())?;
         let loaded = LoadedConfig::parse(text, &self.path).ok()?;
         error!("{error}");
         let fault = if error.takes_right() { "needs more capabilities" } else { "has errors" };
         let mut problem = format!(
-            "{} {fault}; hushwire runs with the last known good configuration, {}",
+            "{} {fault}; hushwire runs with the last good configuration, {}",
             self.path.display(),
             self.last_known_good.path().display()
         );
@@ -77,7 +77,7 @@ impl ConfigSource {
         LoadedConfig::parse(text, &self.path).ok().filter(|_| is_stable)
     }
 
-    /// Saves a configuration as the last known good one. Returns the problem if the operator must act.
+    /// Saves a configuration as the last good one. Returns the problem if the operator must act.
     pub(super) fn save(&self, loaded: &LoadedConfig) -> Option<String> {
         let error = self.last_known_good.write(loaded.text()).err()?;
         let path = self.last_known_good.path();

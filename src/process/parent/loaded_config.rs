@@ -17,7 +17,7 @@ pub(super) struct LoadedConfig {
     config: Config,
     strict: Strict,
     key_files: Vec<PathBuf>,
-    /// Why the file is not in use, if this is the last known good configuration.
+    /// Why the file is not in use, if this is the last good configuration.
     problem: Option<String>,
     /// Public keys that the file no longer has. No peer may use them.
     revoked: Revoked,

@@ -287,7 +287,7 @@ impl Parent {
         }
     }
 
-    /// Starts a worker with the last known good configuration if the file is at fault. Otherwise returns the error.
+    /// Starts a worker with the last good configuration if the file is at fault. Otherwise returns the error.
     fn start_fallback(&mut self, error: Error) -> Result<(), Error> {
         match self.source.fallback(&error) {
             Some(loaded) => self.spawn(loaded, false).map_err(|_| error),

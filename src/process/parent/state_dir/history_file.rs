@@ -1,4 +1,4 @@
-//! The file of the outage log, beside the last known good configuration.
+//! The file of the outage log, beside the last good configuration.
 //!
 //! The worker writes it, but may not open it. The parent adds the time at which hushwire stops, and reads nothing.
 

@@ -1,4 +1,4 @@
-//! A copy of the last known good configuration, for a start with an invalid file.
+//! A copy of the last good configuration, for a start with an invalid file.
 //!
 //! Otherwise, one invalid file on all machines would take down the cluster at their next reboot.
 
@@ -30,7 +30,7 @@ impl LastKnownGood {
         &self.0
     }
 
-    /// Returns the last known good configuration, if there is one.
+    /// Returns the last good configuration, if there is one.
     pub fn read(&self) -> Option<String> {
         let text = file::read(&self.0, file::MAX_LEN).ok()?;
         str::from_utf8(&text).ok().map(strict::reveal)

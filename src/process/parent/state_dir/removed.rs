@@ -1,4 +1,4 @@
-//! The overlay addresses of removed machines, in a file next to the last known good configuration.
+//! The overlay addresses of removed machines, in a file next to the last good configuration.
 //!
 //! Alertmanager remembers a member for hours, and keeps sending to it. Traffic to these addresses must never be sent
 //! unencrypted, even after a reboot.
@@ -37,7 +37,7 @@ pub struct Removed {
 }
 
 impl Removed {
-    /// Reads the list and the last known good configuration: a machine may be removed while hushwire is stopped.
+    /// Reads the list and the last good configuration: a machine may be removed while hushwire is stopped.
     pub(crate) fn read(last_known_good: &LastKnownGood) -> Self {
         let parse = |text: String| config::parse_for_all(&text, last_known_good.path());
         let last = last_known_good.read().and_then(|text| parse(text).ok());
