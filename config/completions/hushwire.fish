@@ -28,14 +28,14 @@ complete -c hushwire -n "__fish_hushwire_needs_command" -s f -l foreground -d 'W
 complete -c hushwire -n "__fish_hushwire_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_needs_command" -s V -l version -d 'Print version'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "up" -d 'Run the tunnel, in the foreground'
-complete -c hushwire -n "__fish_hushwire_needs_command" -a "docker-plugin" -d 'Run the tunnel as a network driver of Docker'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "docker-plugin" -d 'Run the tunnel as a Docker network driver'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "firewall" -d 'Install the firewall table that keeps gossip in the overlay'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "check" -d 'Validate the configuration; changes nothing'
-complete -c hushwire -n "__fish_hushwire_needs_command" -a "reload" -d 'Make the running hushwire read its configuration again'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "reload" -d 'Reload the configuration of the running hushwire'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "status" -d 'Show which peers are up, their traffic and dropped packets'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "wait" -d 'Wait until the overlay is ready: for start scripts and health checks'
-complete -c hushwire -n "__fish_hushwire_needs_command" -a "doctor" -d 'Find the reason why gossip does not pass, and the cure'
-complete -c hushwire -n "__fish_hushwire_needs_command" -a "init" -d 'Make this machine\'s key, and print its `[[peer]]` block'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "doctor" -d 'Diagnose why gossip fails, and suggest a fix'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "init" -d 'Generate this machine\'s key, and print its `[[peer]]` block'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "alertmanager-flags" -d 'Print the Alertmanager flags for this machine'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "genkey" -d 'Print a new private key, as `wg genkey` does'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "pubkey" -d 'Read a private key and print its public key, as `wg pubkey` does'
@@ -43,13 +43,13 @@ complete -c hushwire -n "__fish_hushwire_needs_command" -a "genpsk" -d 'Print a 
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "exec" -d 'Run an Alertmanager on the overlay'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "attach" -d 'Put the Alertmanager of a systemd service on the overlay'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "detach" -d 'Take the Alertmanager of a systemd service off the overlay'
-complete -c hushwire -n "__fish_hushwire_needs_command" -a "init-site" -d 'Make the keys and peer blocks of a Kubernetes site'
+complete -c hushwire -n "__fish_hushwire_needs_command" -a "init-site" -d 'Generate the keys and peer blocks of a Kubernetes site'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "install-launcher" -d 'Copy this binary into a directory, for a container'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l log-level -d 'The log level [default: $LOG_LEVEL, else info]' -r -f -a "silent\t'No lines'
-error\t'The reason why hushwire ends'
-warn\t'Problems that do not end hushwire'
+error\t'Fatal errors'
+warn\t'Problems that do not stop hushwire'
 info\t'Peers and the overlay going up or down'
 debug\t'The reason why something was not done'
 trace\t'Single packets'"
@@ -58,8 +58,8 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l sidecar -d 'Run
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand docker-plugin" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand docker-plugin" -l log-level -d 'The log level [default: $LOG_LEVEL, else info]' -r -f -a "silent\t'No lines'
-error\t'The reason why hushwire ends'
-warn\t'Problems that do not end hushwire'
+error\t'Fatal errors'
+warn\t'Problems that do not stop hushwire'
 info\t'Peers and the overlay going up or down'
 debug\t'The reason why something was not done'
 trace\t'Single packets'"
@@ -75,7 +75,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand reload" -s h -l help -
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l json -d 'Print JSON, for scripts'
-complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l cluster -d 'With --json, also ask the peers what they see'
+complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l cluster -d 'With --json, also query the peers for their view'
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l watch -d 'Print the status each second until interrupted; with --json, as one line'
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l peers -d 'The number of peers that must be up' -r
@@ -93,12 +93,12 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l json -d 'Pr
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The name of this machine, for people and for Alertmanager' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'An overlay address that no other machine has; may be repeated' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'The name or address, and the UDP port, at which peers reach this machine; may be repeated; leave it out behind NAT' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'The host name or address, and the UDP port, at which peers reach this machine; may be repeated; omit it behind NAT' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager; leave it out until an existing cluster has migrated' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager; omit it until an existing cluster has migrated' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l block-only -d 'Print no `[filter]`, because the configuration file has one'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l remove-from -d 'Take the flags out of this file instead of printing them' -r -F
+complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l remove-from -d 'Remove the flags from this file instead of printing them' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l peer-name -d 'Add --cluster.peer-name, for Alertmanager 0.30 and later only'
 complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l one-per-line -d 'Print each flag on a line of its own'
@@ -130,18 +130,18 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l restore -d 
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l address -d 'The overlay address of the first replica; the others count up from it' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l udp-only -d 'Add no TCP fallback, for a load balancer that cannot mix UDP and TCP'
-complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l rotate -d 'Start a key rotation: make new keys, and rename the present ones to *.old'
+complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l rotate -d 'Start a key rotation: generate new keys, and rename the current ones to *.old'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand install-launcher" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "up" -d 'Run the tunnel, in the foreground'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "docker-plugin" -d 'Run the tunnel as a network driver of Docker'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "docker-plugin" -d 'Run the tunnel as a Docker network driver'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "firewall" -d 'Install the firewall table that keeps gossip in the overlay'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "check" -d 'Validate the configuration; changes nothing'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "reload" -d 'Make the running hushwire read its configuration again'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "reload" -d 'Reload the configuration of the running hushwire'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "status" -d 'Show which peers are up, their traffic and dropped packets'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "wait" -d 'Wait until the overlay is ready: for start scripts and health checks'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "doctor" -d 'Find the reason why gossip does not pass, and the cure'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "init" -d 'Make this machine\'s key, and print its `[[peer]]` block'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "doctor" -d 'Diagnose why gossip fails, and suggest a fix'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "init" -d 'Generate this machine\'s key, and print its `[[peer]]` block'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "alertmanager-flags" -d 'Print the Alertmanager flags for this machine'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "genkey" -d 'Print a new private key, as `wg genkey` does'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "pubkey" -d 'Read a private key and print its public key, as `wg pubkey` does'
@@ -149,6 +149,6 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_s
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "exec" -d 'Run an Alertmanager on the overlay'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "attach" -d 'Put the Alertmanager of a systemd service on the overlay'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "detach" -d 'Take the Alertmanager of a systemd service off the overlay'
-complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "init-site" -d 'Make the keys and peer blocks of a Kubernetes site'
+complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "init-site" -d 'Generate the keys and peer blocks of a Kubernetes site'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "install-launcher" -d 'Copy this binary into a directory, for a container'
 complete -c hushwire -n "__fish_hushwire_using_subcommand help; and not __fish_seen_subcommand_from up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
