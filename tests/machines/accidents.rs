@@ -248,8 +248,8 @@ fn control_socket_that_was_removed_is_made_again() {
     }
     machine.run("rm", &["-r", "/run/wireguard"]);
     assert!(tunnels[0].hushwire("reload", &[]).status.success(), "a reload waits for it");
-    // The user of a systemd service cannot make the directory again. systemd has it here.
-    let move_aside = "mkdir /run/private && mv /run/wireguard /run/private && touch /run/wireguard";
+    // The systemd service listens in a directory of its own, and stays reachable without its link.
+    let move_aside = "mv /run/wireguard /run/hushwire && touch /run/wireguard";
     machine.run("sh", &["-c", move_aside]);
     assert!(tunnels[0].try_status().is_some());
 }
