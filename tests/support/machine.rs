@@ -117,12 +117,12 @@ impl Machine {
 
     /// Binds a UDP socket here.
     pub(crate) fn udp(&self, address: &str) -> io::Result<UdpSocket> {
-        self.inside(|| UdpSocket::bind(address))
+        self.inside(|| rebind(|| UdpSocket::bind(address)))
     }
 
     /// Listens for TCP connections here.
     pub(crate) fn listen(&self, address: &str) -> io::Result<TcpListener> {
-        self.inside(|| TcpListener::bind(address))
+        self.inside(|| rebind(|| TcpListener::bind(address)))
     }
 
     /// Connects by TCP from here.
@@ -163,4 +163,20 @@ impl Drop for Machine {
         let _ = self.holder.kill();
         let _ = self.holder.wait();
     }
+}
+
+/// Binds a socket, and retries for up to 5 s while its address is in use.
+///
+/// A process that another test is spawning holds a copy of each descriptor until it execs, also of a socket that has just
+/// been closed here.
+fn rebind<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for _ in 0..100 {
+        match bind() {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            result => return result,
+        }
+    }
+    bind()
 }
