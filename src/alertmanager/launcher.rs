@@ -5,9 +5,11 @@
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -60,6 +62,13 @@ impl Launcher {
         }
         let membership = match self.check() {
             Ok(membership) => membership,
+            // The cluster is still in plaintext. Leaving it would lose the silences of a pod without a volume.
+            Err(reason) if self.migration == Some(Migration::Listen) => {
+                log(&format!("migration step 1 without the overlay: flags unchanged ({reason})"));
+                let mut command = Command::new(&self.program);
+                command.args(self.flags.with_addresses(&self.flags.addresses()));
+                return Err(signals.unblock_in(command.env(MODE_VARIABLE, "listen")).exec());
+            }
             Err(reason) => self.run_alone(&reason, &signals)?,
         };
         let (mode, news) = match self.migration {
@@ -186,6 +195,16 @@ impl Launcher {
         }
         log(&line);
     }
+}
+
+/// Returns true for a shell or a script. It may set a timer itself, and Alertmanager refuses a repeated flag.
+pub(crate) fn is_wrapper(program: &OsStr) -> bool {
+    let name = Path::new(program).file_name().unwrap_or_default().to_string_lossy();
+    let mut start = [0; 2];
+    let read = File::open(program).and_then(|mut file| file.read_exact(&mut start));
+    ["sh", "ash", "bash", "dash"].contains(&&*name)
+        || name.ends_with(".sh")
+        || read.is_ok() && start == *b"#!"
 }
 
 fn unassigned(membership: &Membership) -> String {

@@ -169,6 +169,29 @@ fn alertmanager_accepts_the_rewritten_arguments() {
 }
 
 #[test]
+fn wrapper_gets_no_timers_because_it_may_set_them() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
+    let tunnels = pair(&lab);
+    let script = scratch.path().join("start");
+    fs::write(&script, "#!/bin/sh\n").expect("cannot write a file");
+    for program in ["sh", &script.display().to_string()] {
+        let mut command = lab.machine(1).command(HUSHWIRE);
+        let output = finish(command.args(&tunnels[0].launcher(&["--dry-run"])[1..]).arg(program));
+        let line = String::from_utf8(output.stdout).expect("text");
+        assert!(line.ends_with(&format!("{}\n", OVERLAY.join(" "))), "{line}");
+        assert!(!line.contains("interval"), "{line}");
+    }
+}
+
+#[test]
+fn first_migration_step_keeps_the_plaintext_cluster_without_the_overlay() {
+    let flags = ["--cluster.listen-address=0.0.0.0:9094", "--cluster.peer=old:9094"];
+    let launcher = ["exec", "--wait=0", "--migrate=listen", "--config=/missing", "--", "echo"];
+    let output = Machine::new("machine").run(HUSHWIRE, &[&launcher[..], &flags].concat());
+    assert_eq!(output.trim(), flags.join(" "));
+}
+
+#[test]
 fn published_flags_outlive_the_daemon_the_key_and_the_file() {
     let lab = Lab::new(2);
     let mut tunnels = pair(&lab);

@@ -92,6 +92,9 @@ is_alertmanager "$1" || exec "$@"
 
 if [ "$mode" = overlay ] && has_exec; then
   exec "$hushwire" exec --config "$config" ${migrate:+--migrate "$migrate"} ${no_timers:+--no-timers} -- "$@"
+elif [ "$mode" = overlay ] && [ "$migrate" = listen ]; then
+  # Its cluster is still in plaintext, and the overlay's flags would split it.
+  exec "$@"
 elif [ "$mode" = overlay ] && [ -s "$saved" ]; then
   started=overlay message="Alertmanager joins the overlay, with the flags of an older hushwire"
   start "$(cat "$saved")" "$@"

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Environment, Failure, remark};
 use crate::alertmanager::flags::Flags;
-use crate::alertmanager::launcher::{Launcher, shell_line};
+use crate::alertmanager::launcher::{Launcher, is_wrapper, shell_line};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::additions::Exec;
 use crate::process::LastKnownGood;
@@ -35,7 +35,7 @@ pub(super) fn run(
         },
         migration: arguments.migrate,
         replaces_peer_name: arguments.replace_peer_name,
-        adds_timers: !arguments.no_timers,
+        adds_timers: !arguments.no_timers && !is_wrapper(program),
         is_socket_activated: environment.service.listen_pid == Some(std::process::id().to_string()),
     };
     if arguments.dry_run {
