@@ -55,7 +55,9 @@ fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
         identities.iter_mut().zip(lines).for_each(|(it, line)| it.extra = line.to_owned());
         let files = Tunnel::write_files(&identities[own], &shared_file(GOSSIP_ONLY, &identities));
         let path = |name| files.path().join(name).display().to_string();
-        machine.run(HUSHWIRE, &["genpsk", "--out", &path("pair.psk")]);
+        for name in ["pair.psk", "other.psk"] {
+            machine.run(HUSHWIRE, &["genpsk", "--out", &path(name)]);
+        }
         let output = machine.attempt(HUSHWIRE, &["check", "--config", &path("hushwire.toml")]);
         assert!(output.status.success(), "the other machine may have a file of its own");
         String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned()
@@ -66,6 +68,8 @@ fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
         assert_says(&said, "in the [[peer]] block of machine2, but not in that of machine1");
         assert!(!said.contains(": good"), "{said}");
         assert_says(&check([key, key], own), ": good");
+        let other = "preshared_key_file = \"other.psk\"";
+        assert_says(&check([key, other], own), "name different preshared keys");
         assert!(!check(["", "allow = [\"icmp\"]"], own).contains(": good"));
     }
 }

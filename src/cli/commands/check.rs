@@ -97,7 +97,7 @@ fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, 
     parse(Some(place_of(path, &config)))
 }
 
-/// Returns a warning if only one end of a tunnel has a preshared key in its block, from which the other end reads it.
+/// Returns a warning if the blocks of a tunnel's two ends disagree on its preshared key. Each end reads the other's block.
 ///
 /// It is not an error, because the other end may have a file of its own.
 fn one_sided_key(
@@ -114,6 +114,19 @@ fn one_sided_key(
     let has_own_key = |name: &Option<PathBuf>| {
         name.as_deref().is_some_and(|name| common.is_none() || read(name) != common)
     };
+    let key_of = |index: usize| additions.block_key_files.get(index)?.as_deref().and_then(read);
+    let own_key = key_of(config.interface.block?);
+    let differs = |index: &usize| {
+        own_key.as_ref().zip(key_of(*index)).is_some_and(|(a, b)| a.trim_ascii() != b.trim_ascii())
+    };
+    // Among more machines, each pair may have a key of its own under the same file name.
+    if let Some(other) = (0..2).find(differs).filter(|_| for_all.peers.len() == 2) {
+        return Some(format!(
+            "the [[peer]] blocks of this machine and of {} name different preshared keys: with these files on both \
+             ends, their tunnel stays down; name the same key in both, or move it to [interface]",
+            name_of(for_all.peers.get(other)?)
+        ));
+    }
     let blocks = for_all.peers.iter().zip(additions.block_key_files.iter().map(has_own_key));
     let (own, own_has_key) = blocks.clone().nth(config.interface.block?)?;
     let others = blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(it, _)| name_of(it));
