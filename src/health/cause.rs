@@ -311,7 +311,7 @@ causes! {
     }
     TcpSilent = "tcp_silent", Silence, "No answer", Services {
         message: "TCP {detail}, which could replace UDP, does not answer",
-        fix: "open this port on {machine}, and in the firewalls in front of it",
+        fix: "open this port on {machine}, and in all firewalls on the path, including this machine's outbound rules",
     }
     NoTcpFallback = "no_tcp_fallback", Located, "TCP fallback", Services {
         message: "the TCP fallback has no connection" + ": {detail}",
