@@ -222,8 +222,10 @@ fn alertmanager_runs_alone_and_is_restarted_once_when_the_overlay_is_there() {
 
     let process = alertmanager.process();
     let loads = |process: &Process| process.log().matches("Completed loading").count();
+    // Newer versions do not log the first load.
+    let before = loads(process);
     process.signal(Signal::SIGHUP);
-    wait_for("a reload", seconds(10), || (loads(process) == 2).then_some(()));
+    wait_for("a reload", seconds(10), || (loads(process) == before + 1).then_some(()));
 
     tunnels[0].restart();
     other.wait_for_members(&members(2, Family::V4), seconds(20));
