@@ -218,9 +218,9 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
         }
     }
     if config.has_new_endpoints {
-        let order = "on all machines, because 0.2 refuses these endpoints: install it everywhere before you \
-            roll out this file. A machine with 0.2 keeps its last good configuration";
-        text += &row("version", format_args!("0.3.0 {order}"));
+        let order = "0.2 refuses these endpoints: when you upgrade, install this version on all machines \
+            before you roll out this file";
+        text += &row("version", order);
     }
     if config.peers.is_empty() {
         text += &row("peer", "(none)");

@@ -59,7 +59,7 @@ fn pre_remove() -> io::Result<()> {
         let name = service.name();
         remark(match mode {
             Mode::Alone => format!(
-                "hushwire: {name} runs alone, with its gossip port closed.\nFor its former cluster, restart it after \
+                "hushwire: {name} now starts alone, with its gossip port closed.\nFor its former cluster, restart it after \
                  deleting\n  {}",
                 record::path(name).display()
             ),
