@@ -19,6 +19,8 @@ pub(crate) mod http;
 pub mod inherit;
 pub mod locked;
 pub mod log;
+#[cfg(all(target_arch = "x86_64", any(target_env = "musl", test)))]
+mod memcpy;
 mod message;
 pub mod namespace;
 pub mod netlink;
