@@ -9,7 +9,7 @@
 //! chain refuse    { tcp dport 9094 reject with tcp reset; drop }
 //! chain outside   { ip daddr { closed } goto no_tunnel; ip saddr { ours } jump stray
 //!                   oifgroup { other overlays } accept; meta skuid { `strict` } goto refuse }
-//! chain send      { hook output; oifgroup 9094 accept; oifname "lo" accept; from or to port 9094 goto outside }
+//! chain send      { hook output; oifgroup 9094 accept; oif "lo" accept; from or to port 9094 goto outside }
 //! ```
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use ipnet::IpNet;
 use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
 use super::nftables::{
-    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIFGROUP, OIFNAME, SADDR, SKUID, SPORT, Table, counter,
+    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, SADDR, SKUID, SPORT, Table, counter,
     goto, has_any_bit, is, jump,
 };
 
@@ -85,7 +85,7 @@ impl Egress<'_> {
 
         table.chain("send", Some(libc::NF_INET_LOCAL_OUT));
         table.rule(&[is(OIFGROUP, self.group)], ACCEPT);
-        table.rule(&[is(OIFNAME, LOOPBACK)], ACCEPT);
+        table.rule(&[is(OIF, LOOPBACK)], ACCEPT);
         for (protocol, field) in [(TCP, DPORT), (TCP, SPORT), (UDP, DPORT), (UDP, SPORT)] {
             table.rule(&[port(protocol, field)], goto("outside"));
         }

@@ -23,15 +23,15 @@
 //!   chain home    { fib saddr . oif type local accept }
 //!   chain gossip  { see `allowed.rs` }
 //!   chain send    { see `egress.rs` }
-//!   chain arrive  { hook prerouting;   iifgroup != 9094 iifname != "lo" jump enter }
-//!   chain deliver { hook input;        iifgroup != 9094 iifname != "lo" jump enter
+//!   chain arrive  { hook prerouting;   iifgroup != 9094 iif != "lo" jump enter }
+//!   chain deliver { hook input;        iifgroup != 9094 iif != "lo" jump enter
 //!                                      iifgroup != 9094 accept
 //!                                      ip daddr { ours } jump gossip
 //!                                      counter name refused_in drop }
 //!   chain inward  { ip daddr { networks behind this machine } jump gossip; drop }
 //!   chain outward { ip saddr { ours } drop; ip saddr { networks behind this machine } jump gossip; drop }
 //!   chain forward { hook forward;      iifgroup 9094 jump inward; oifgroup 9094 jump outward }
-//!   chain leave   { hook postrouting;  oifgroup != 9094 oifname != "lo" jump exit
+//!   chain leave   { hook postrouting;  oifgroup != 9094 oif != "lo" jump exit
 //!                                      oifgroup != 9094 accept
 //!                                      jump gossip
 //!                                      counter name refused_out drop }
@@ -56,8 +56,8 @@ use crate::sys::netlink::Netlink;
 use allowed::UdpReplies;
 use egress::{Confined, Egress, STRAY};
 use nftables::{
-    ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIFGROUP, IIFNAME, L4PROTO, LOOPBACK, OIFGROUP, OIFNAME,
-    RETURN, SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
+    ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN,
+    SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
 
 /// The prefix of the table names.
@@ -347,11 +347,11 @@ fn table(
     allowed::add_chains(&mut table, overlay, &group, udp_replies);
 
     table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
-    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
+    table.rule(&[is_not(IIFGROUP, &group), is_not(IIF, LOOPBACK)], jump("enter"));
 
     // Source routing and NAT change the destination after `arrive`.
     table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
-    table.rule(&[is_not(IIFGROUP, &group), is_not(IIFNAME, LOOPBACK)], jump("enter"));
+    table.rule(&[is_not(IIFGROUP, &group), is_not(IIF, LOOPBACK)], jump("enter"));
     table.rule(&[is_not(IIFGROUP, &group)], ACCEPT);
     // Peers may reach the overlay addresses and the subnets behind the machine, but none of its other addresses.
     let behind = || overlay.behind.iter().copied();
@@ -372,7 +372,7 @@ fn table(
 
     // Not in the `output` hook: after it, a mark can still choose another interface.
     table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
-    table.rule(&[is_not(OIFGROUP, &group), is_not(OIFNAME, LOOPBACK)], jump("exit"));
+    table.rule(&[is_not(OIFGROUP, &group), is_not(OIF, LOOPBACK)], jump("exit"));
     table.rule(&[is_not(OIFGROUP, &group)], ACCEPT);
     table.rule(&[], jump("gossip"));
     // The kernel sends multicast reports on every interface: not worth counting.

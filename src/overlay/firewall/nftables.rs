@@ -34,11 +34,11 @@ const MAX_SET_SIZE: i32 = 65_535;
 /// A packet field: the expression that loads it, and the attributes that follow the register.
 pub type Field = (&'static str, &'static [i32]);
 pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
-pub const IIFNAME: Field = ("meta", &[libc::NFT_META_IIFNAME]);
+pub const IIF: Field = ("meta", &[libc::NFT_META_IIF]);
 pub const OIFGROUP: Field = ("meta", &[libc::NFT_META_OIFGROUP]);
-pub const OIFNAME: Field = ("meta", &[libc::NFT_META_OIFNAME]);
-/// The name of the loopback interface, as [`IIFNAME`] and [`OIFNAME`] have it.
-pub const LOOPBACK: &[u8] = b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+pub const OIF: Field = ("meta", &[libc::NFT_META_OIF]);
+/// The index of the loopback interface in every namespace, as [`IIF`] and [`OIF`] have it.
+pub const LOOPBACK: &[u8] = &1u32.to_ne_bytes();
 /// The owner of the sending socket.
 pub const SKUID: Field = ("meta", &[libc::NFT_META_SKUID]);
 pub const L4PROTO: Field = ("meta", &[libc::NFT_META_L4PROTO]);
@@ -143,9 +143,10 @@ impl Table {
             let (family, address, kind, width) =
                 if is_ipv6 { (IPV6, ipv6, 8, 16) } else { (IPV4, ipv4, 7, 4) };
             let mask = u128::MAX.checked_shl(128 - u32::from(length)).unwrap_or(0).to_be_bytes();
-            let mask = mask.get(..width).unwrap_or_default();
+            let is_single = usize::from(length) == 8 * width;
+            let mask = mask.get(..width).filter(|_| !is_single).map(and).unwrap_or_default();
             let is_in_set = self.set(kind, width, &networks);
-            self.rule(&[is(NFPROTO, &[family]), load(address), and(mask), is_in_set], verdict);
+            self.rule(&[is(NFPROTO, &[family]), load(address), mask, is_in_set], verdict);
         }
     }
 
@@ -155,7 +156,9 @@ impl Table {
         let (name, id) = (b"__set%d\0", number(self.messages.len() as i32));
         let flags = number(libc::NFT_SET_ANONYMOUS | libc::NFT_SET_CONSTANT);
         let (kind, width) = (number(kind), number(width as i32));
-        self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &[], &id]);
+        // With a size, the kernel chooses a fixed hash table, which is faster and has no garbage collector.
+        let size = list(&[&number(elements.len() as i32)]);
+        self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &size, &id]);
         // An attribute holds less than 64 KiB.
         for elements in elements.chunks(1000) {
             let element = |value: &Vec<u8>| attribute(1, &list(&[&list(&[value])]));
