@@ -37,6 +37,7 @@ pub struct Headers {
 
 impl Headers {
     /// Reads the headers of an IPv4 or IPv6 packet. Returns `None` for other or truncated bytes.
+    #[inline]
     pub fn of(packet: &[u8]) -> Option<Self> {
         let (mut headers, is_first) = match packet.first()? >> 4 {
             4 => Self::v4(packet)?,
@@ -53,6 +54,7 @@ impl Headers {
     }
 
     /// Reads an IPv4 header. Also returns true unless the packet is a later fragment.
+    #[inline]
     fn v4(packet: &[u8]) -> Option<(Self, bool)> {
         let [first, _, l0, l1, _, _, f0, f1, _, protocol, _, _, s0, s1, s2, s3, d0, d1, d2, d3] =
             chunk(packet, 0)?;
@@ -118,7 +120,9 @@ impl Headers {
     }
 }
 
-fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
+/// Returns `N` bytes at an offset.
+#[inline]
+pub(super) fn chunk<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk().copied()
 }
 

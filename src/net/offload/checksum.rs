@@ -1,22 +1,21 @@
 //! The Internet checksum (RFC 1071), fast enough for every byte of a large packet.
 //!
 //! Sums are not complemented, and can be added before they are folded. The sum does not depend on the byte order (RFC 1071
-//! section 2), so words are loaded in native byte order. Keep the loop simple and in a function of its own: the compiler
-//! then vectorizes it, but not an inlined or unrolled loop.
+//! section 2), so words are loaded in native byte order.
 
 /// Returns the sum of the bytes as 16-bit words in network order. An odd last byte is followed by a zero.
-#[inline(never)]
 pub(super) fn sum(bytes: &[u8]) -> u64 {
+    // Unrolled by hand, with two independent sums: the crate is optimised for size.
+    let word = |bytes: &[u8; 8]| u128::from(u64::from_ne_bytes(*bytes));
     let (words, rest) = bytes.as_chunks();
-    // Sum the whole words modulo 2^64, and their upper halves. The sum of the lower halves follows from both, so no
-    // carry is lost.
-    let (mut wholes, mut uppers) = (0u64, 0u64);
-    for word in words {
-        let word = u64::from_ne_bytes(*word);
-        wholes = wholes.wrapping_add(word);
-        uppers += word >> 32;
+    let (blocks, words) = words.as_chunks();
+    let (mut even, mut odd) = (words.iter().map(word).sum::<u128>(), 0);
+    for [a, b, c, d, e, f, g, h] in blocks {
+        even += word(a) + word(c) + word(e) + word(g);
+        odd += word(b) + word(d) + word(f) + word(h);
     }
-    let mut sum = wholes.wrapping_sub(uppers << 32) + uppers;
+    let wide = even + odd;
+    let mut sum = u64::from(fold(wide as u64)) + (wide >> 64) as u64;
     let (words, rest) = rest.as_chunks();
     for word in words {
         sum += u64::from(u32::from_ne_bytes(*word));

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::Offload;
 use super::checksum::{fold, sum};
-use crate::net::ip::{Headers, TCP, UDP};
+use crate::net::ip::{Headers, TCP, UDP, chunk};
 use crate::net::vnet::{GSO_TCPV4, GSO_TCPV6, GSO_UDP_L4, NEEDS_CSUM, VnetHeader};
 
 /// The longest joined packet: the length field of IPv4 has 16 bits.
@@ -78,6 +78,7 @@ impl Joiner {
     }
 
     /// Returns a buffer for the next packet. [`Joiner::push`] queues it.
+    #[inline]
     pub fn reserve(&mut self, length: usize) -> &mut [u8] {
         let end = self.used + length;
         if self.bytes.len() < end {
@@ -150,31 +151,34 @@ impl Joiner {
 
 impl Group {
     /// Returns true if a packet continues the group. `first` begins with the group's first packet.
+    #[inline]
     fn accepts(&self, headers: &Headers, packet: &[u8], payload: usize, first: &[u8]) -> bool {
         let length = headers.length - payload;
-        let is_alike = |range: Range<usize>| packet.get(range.clone()) == first.get(range);
         let transport = headers.transport;
+        let pair = Pair(packet, first);
         let ip_is_alike = if headers.source.is_ipv4() {
             // Everything but length, identification and checksum.
-            is_alike(0..2) && is_alike(6..10) && is_alike(12..20)
+            pair.is_alike::<2>(0) && pair.is_alike::<4>(6) && pair.is_alike::<8>(12)
         } else {
-            is_alike(0..4) && is_alike(6..40)
+            pair.is_alike::<4>(0) && pair.is_alike::<2>(6) && pair.is_alike::<32>(8)
         };
         // Compare acknowledgement and data offset, window, urgent pointer and options.
         let continues = headers.protocol == UDP
             || sequence(packet, headers) == self.next_sequence
-                && is_alike(transport + 8..transport + 13)
-                && is_alike(transport + 14..transport + 16)
-                && is_alike(transport + 18..payload);
+                && pair.is_alike::<5>(transport + 8)
+                && pair.is_alike::<2>(transport + 14)
+                && pair.is_alike::<2>(transport + 18)
+                && (5..(payload - transport) / 4).all(|it| pair.is_alike::<4>(transport + 4 * it));
         self.is_open
             && self.packets < MAX_PACKETS
             && length <= self.size
             && self.length + length <= MAX_LENGTH
             && ip_is_alike
-            && is_alike(transport..transport + 4)
+            && pair.is_alike::<4>(transport)
             && continues
     }
 
+    #[inline]
     fn extend(&mut self, packet: &[u8], payload: usize, headers: &Headers) {
         let length = headers.length - payload;
         self.packets += 1;
@@ -223,6 +227,17 @@ impl Group {
     }
 }
 
+/// Two packets whose headers are compared.
+struct Pair<'a>(&'a [u8], &'a [u8]);
+
+impl Pair<'_> {
+    /// Returns true if both have the same `N` bytes at an offset. With a constant length, that needs no call of `memcmp`.
+    #[inline]
+    fn is_alike<const N: usize>(&self, at: usize) -> bool {
+        chunk::<N>(self.0, at) == chunk::<N>(self.1, at)
+    }
+}
+
 impl Offload {
     fn can_join(self, headers: &Headers) -> bool {
         // Packets with IPv4 options or IPv6 extension headers are not joined.
@@ -237,6 +252,7 @@ impl Offload {
 }
 
 /// Returns the offset of the payload if the packet can be joined with others.
+#[inline]
 fn payload_of(headers: &Headers, packet: &[u8]) -> Option<usize> {
     let transport = packet.get(headers.transport..)?;
     let length = if headers.protocol == UDP {
@@ -260,6 +276,5 @@ fn is_pushed(packet: &[u8], headers: &Headers) -> bool {
 
 /// Returns the sequence number of a TCP segment.
 fn sequence(packet: &[u8], headers: &Headers) -> u32 {
-    let bytes = packet.get(headers.transport + 4..).and_then(|rest| rest.first_chunk());
-    bytes.map_or(0, |bytes| u32::from_be_bytes(*bytes))
+    chunk(packet, headers.transport + 4).map_or(0, u32::from_be_bytes)
 }

@@ -39,8 +39,6 @@ pub struct Segments<'a> {
     size: usize,
     /// Offset of the checksum to complete; `None` if it is complete.
     checksum: Option<usize>,
-    /// The kernel's value in the checksum field: the sum of the pseudo-header, with the length of all segments.
-    pseudo: u64,
     /// Payload bytes of earlier segments; `None` after the last one.
     done: Option<usize>,
 }
@@ -59,7 +57,9 @@ impl<'a> Segments<'a> {
         let transport = usize::from(offload.csum_start);
         let checksum = (offload.flags & NEEDS_CSUM != 0)
             .then_some(transport + usize::from(offload.csum_offset));
-        let pseudo = checksum.map_or(Some(0), |at| number(packet, at)).ok_or(Unusable)?;
+        if checksum.is_some_and(|at| number(packet, at).is_none()) {
+            return Err(Unusable);
+        }
         let whole = Self {
             packet,
             protocol: headers.protocol,
@@ -67,7 +67,6 @@ impl<'a> Segments<'a> {
             payload: 0,
             size: packet.len(),
             checksum,
-            pseudo,
             done: Some(0),
         };
         if offload.gso_type == GSO_NONE {
@@ -97,6 +96,9 @@ impl<'a> Segments<'a> {
         let payload = rest.get(..self.size).unwrap_or(rest);
         let length = self.payload + payload.len();
         let segment = out.get_mut(..length)?;
+        // Sum before copying: a packet that has waited is not in the cache, and the additions hide the misses.
+        let covered = payload.get(self.transport.saturating_sub(self.payload)..);
+        let payload_sum = self.checksum.and(covered).map_or(0, sum);
         let (headers, payload_out) = segment.split_at_mut_checked(self.payload)?;
         headers.copy_from_slice(self.packet.get(..self.payload)?);
         payload_out.copy_from_slice(payload);
@@ -108,18 +110,24 @@ impl<'a> Segments<'a> {
             self.write_headers(segment, begin, is_last)?;
         }
         if let Some(at) = self.checksum {
-            segment.get_mut(at..at + 2)?.fill(0);
-            // The sum contains the length of all segments: replace it with that of this one.
+            // The kernel has put the sum of the pseudo-header into the field. It contains the length of all segments:
+            // replace that with the length of this one.
             let (before, after) = (self.packet.len(), segment.len());
             let length = u64::from(!fold((before - self.transport) as u64))
                 + (after - self.transport) as u64;
             let length = if self.payload > 0 { length } else { 0 };
-            let checksum = !fold(self.pseudo + length + sum(segment.get(self.transport..)?));
+            let header_sum = segment.get(self.transport..self.payload).map_or(0, sum);
+            let checksum = !fold(length + header_sum + payload_sum);
             // For UDP, 0 means that there is no checksum (RFC 768). In other protocols, both values are equal.
             let checksum = if checksum == 0 { 0xffff } else { checksum };
             segment.get_mut(at..at + 2)?.copy_from_slice(&checksum.to_be_bytes());
         }
         Some(length)
+    }
+
+    /// Returns true after the last segment.
+    pub(crate) fn is_done(&self) -> bool {
+        self.done.is_none()
     }
 
     /// Updates lengths, identification, sequence number and flags in the headers of a segment.
