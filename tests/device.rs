@@ -3,6 +3,7 @@
 #[path = "support/wire.rs"]
 mod wire;
 
+use std::mem::replace;
 use std::time::{Duration, SystemTime};
 
 use hushwire::net::ip::{Ecn, Headers};
@@ -91,6 +92,52 @@ fn large_packet_is_cut_by_one_device_and_joined_by_the_other() {
     let joined = wire.b.device.poll_packet().unwrap();
     assert_eq!(joined.header, offload);
     assert_eq!(joined.parts().collect::<Vec<_>>().concat()[28..], packet[28..]);
+}
+
+/// Returns what B delivers, counts and schedules for a random series of good and bad datagrams.
+fn outcome(seed: u64, as_burst: bool) -> String {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut wire = Wire::with(Some(gossip())).connect();
+    let mut datagrams: Vec<Vec<u8>> = Vec::new();
+    for i in 0..20 {
+        let source = if random.u8(..8) == 0 { "10.99.0.3" } else { "10.99.0.1" };
+        wire.a.send(wire.now, &udp(source, "10.99.0.2", &[i]));
+        let (_, mut datagram) = wire.a.sent.pop().unwrap();
+        match random.u8(..16) {
+            // Lost, replayed, overtaking, of another type or session, and corrupted.
+            0 => continue,
+            1 => datagrams.push(datagram.clone()),
+            2 => {
+                datagram =
+                    datagrams.last_mut().map_or(datagram.clone(), |last| replace(last, datagram))
+            }
+            3 => datagram[0] ^= 8,
+            4 => datagram[7] ^= 1,
+            5 => datagram[20] ^= 1,
+            _ => {}
+        }
+        datagrams.push(datagram);
+    }
+    let (now, from) = (wire.now + millis(500), Endpoint::from(wire.a.address));
+    if as_burst {
+        let (bytes, size) = (datagrams.concat(), datagrams[0].len());
+        wire.b.device.handle_burst(now, from, Ecn::NotCapable, &bytes, size);
+    } else {
+        datagrams.iter().for_each(|it| wire.b.device.handle_udp(now, from, Ecn::NotCapable, it));
+    }
+    // Missing datagrams count as lost after a timeout.
+    wire.b.timeout(now + millis(300));
+    let (peer, drops) = (wire.b.peer(now, &wire.a), wire.b.device.snapshot(now).drops);
+    assert!(!wire.b.received.is_empty() && peer.last_heard == Some(now));
+    let (delivered, sent) = (numbers(&wire.b.received), wire.b.sent.len());
+    format!("{delivered:?} {sent} {:?} {:?} {drops:?}", peer.counters, peer.drops)
+}
+
+#[test]
+fn burst_has_the_same_result_as_its_datagrams_one_by_one() {
+    for seed in 0..50 {
+        assert_eq!(outcome(seed, true), outcome(seed, false), "seed {seed}");
+    }
 }
 
 #[test]

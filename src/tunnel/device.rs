@@ -1,11 +1,13 @@
 //! The device: routes packets and datagrams to its peers, and holds what they share.
 //!
-//! `handle_tun`, `handle_queued`, `handle_udp` and `handle_timeout` are the input. After each, call `poll_transmit`,
-//! `poll_packet` and `poll_event` until they return `None`. Call `handle_timeout` at the time that
+//! `handle_tun`, `handle_queued`, `handle_udp`, `handle_burst` and `handle_timeout` are the input. After each, call
+//! `poll_transmit`, `poll_packet` and `poll_event` until they return `None`. Call `handle_timeout` at the time that
 //! `next_timeout` returns.
 
 use std::collections::VecDeque;
+use std::iter::Peekable;
 use std::net::{IpAddr, SocketAddr};
+use std::slice::Chunks;
 use std::time::{Instant, SystemTime};
 
 use ipnet::IpNet;
@@ -172,7 +174,9 @@ impl Device {
                         peer.join_mut().syn_sent(now, syn);
                     }
                 }
-                peer.send(cx, packet, is_gossip);
+                if is_gossip || segments.is_done() || !peer.send_segment(cx, packet) {
+                    peer.send(cx, packet, is_gossip);
+                }
             }
         });
         self.segment = segment;
@@ -211,75 +215,115 @@ impl Device {
 
     /// Handles a datagram from the underlay. `ecn` comes from its IP header.
     pub fn handle_udp(&mut self, now: Instant, from: Endpoint, ecn: Ecn, datagram: &[u8]) {
-        if let (Some(stream), [receives_udp]) = (from.stream, datagram) {
-            return self.receive_report(now, stream, *receives_udp != 0);
-        }
-        let result = match Message::parse(datagram) {
-            None => Err(DropReason::MalformedMessage),
-            Some(Message::Data { receiver }) => {
-                self.receive_data(now, from, ecn, datagram, receiver)
-            }
-            Some(Message::Initiation) => self.receive_initiation(now, from, datagram).map(|_| ()),
-            Some(Message::Response { receiver }) => {
-                self.receive_response(now, from, datagram, receiver)
-            }
-            Some(Message::CookieReply { receiver }) => {
-                self.receive_cookie_reply(now, datagram, receiver)
-            }
-        };
-        if let Err(reason) = result {
-            debug!(from = %from.address, reason = reason.label(), "datagram dropped");
-            self.drops.count(reason);
-            self.collect_evidence(now, from, datagram, reason);
+        match (from.stream, datagram) {
+            (Some(stream), [receives_udp]) => self.receive_report(now, stream, *receives_udp != 0),
+            _ => self.handle_burst(now, from, ecn, datagram, datagram.len()),
         }
     }
 
-    fn receive_data(
+    /// Handles UDP datagrams that the kernel has coalesced: all have `size` bytes, but the last may be shorter.
+    ///
+    /// The result is that of [`Device::handle_udp`] for each, with less work.
+    pub fn handle_burst(
         &mut self,
         now: Instant,
         from: Endpoint,
         ecn: Ecn,
-        data: &[u8],
+        bytes: &[u8],
+        size: usize,
+    ) {
+        let mut rest = bytes.chunks(size.max(1)).peekable();
+        // A datagram may be empty.
+        let mut next = rest.next().or(Some(bytes));
+        while let Some(datagram) = next {
+            let result = match Message::parse(datagram) {
+                None => Err(DropReason::MalformedMessage),
+                Some(Message::Data { receiver }) => {
+                    self.receive_data(now, from, ecn, receiver, datagram, &mut rest)
+                }
+                Some(Message::Initiation) => {
+                    self.receive_initiation(now, from, datagram).map(|_| ())
+                }
+                Some(Message::Response { receiver }) => {
+                    self.receive_response(now, from, datagram, receiver)
+                }
+                Some(Message::CookieReply { receiver }) => {
+                    self.receive_cookie_reply(now, datagram, receiver)
+                }
+            };
+            if let Err(reason) = result {
+                debug!(from = %from.address, reason = reason.label(), "datagram dropped");
+                self.drops.count(reason);
+                self.collect_evidence(now, from, datagram, reason);
+            }
+            next = rest.next();
+        }
+    }
+
+    /// Opens transport data, and those of the next datagrams that belong to the same session.
+    fn receive_data<'a>(
+        &mut self,
+        now: Instant,
+        from: Endpoint,
+        ecn: Ecn,
         receiver: u32,
+        first: &'a [u8],
+        rest: &mut Peekable<Chunks<'a, u8>>,
     ) -> Result<(), DropReason> {
         let id = self.peers.id_of_receiver(receiver)?;
         let gossip_port = self.gossip_port();
-        let mut query = None;
+        let is_same = |next: &&[u8]| Message::parse(next) == Some(Message::Data { receiver });
+        let mut queries = Vec::new();
         self.with_peer(now, id, |peer, cx| {
-            let result = peer.with_receiver(receiver, |peer| peer.receive_data(cx, from, data));
-            let length = match result {
-                Ok(Opened::Packet(length)) => length,
-                Ok(Opened::Keepalive) => return,
-                Ok(Opened::Malformed) => return count_drop(peer, DropReason::MalformedInner),
-                Err(reason) => return count_drop(peer, reason),
-            };
-            let packet = cx.packets.reserve(length);
-            let Some(headers) = Headers::of(packet) else {
-                return count_drop(peer, DropReason::MalformedInner);
-            };
-            // Cryptokey routing: the source must belong to the peer.
-            if cx.allowed_ips.route(headers.source) != Some(id) {
-                return peer.refuse_source(now, &headers);
-            }
-            let mark = headers.ecn.after_tunnel(ecn);
-            if mark != headers.ecn {
-                mark.write(packet);
-            }
-            peer.delivered(headers.ecn, ecn);
-            if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
-                cx.probes.step_received(now, id, step);
-                if !matches!(step, Step::Syn(_)) {
-                    peer.join_mut().responded(now);
+            // The source of the last packet that was accepted.
+            let mut accepted = None;
+            let mut next = Some(first);
+            while let Some(data) = next {
+                next = rest.next_if(is_same);
+                let result = peer.with_receiver(receiver, |peer| {
+                    peer.receive_data(cx, from, data, accepted.is_some())
+                });
+                let packet = match result {
+                    Ok(Opened::Packet(length)) => cx.packets.reserve(length),
+                    Ok(Opened::Keepalive) => continue,
+                    Ok(Opened::Malformed) => &mut [],
+                    Err(reason) => {
+                        count_drop(peer, reason);
+                        continue;
+                    }
+                };
+                let Some(headers) = Headers::of(packet) else {
+                    count_drop(peer, DropReason::MalformedInner);
+                    continue;
+                };
+                // Cryptokey routing: the source must belong to the peer.
+                if accepted != Some(headers.source)
+                    && cx.allowed_ips.route(headers.source) != Some(id)
+                {
+                    peer.refuse_source(now, &headers);
+                    continue;
+                }
+                accepted = Some(headers.source);
+                let mark = headers.ecn.after_tunnel(ecn);
+                if mark != headers.ecn {
+                    mark.write(packet);
+                }
+                peer.delivered(headers.ecn, ecn);
+                if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
+                    cx.probes.step_received(now, id, step);
+                    if !matches!(step, Step::Syn(_)) {
+                        peer.join_mut().responded(now);
+                    }
+                }
+                // A bare device does not take part in queries.
+                if gossip_port.is_some() && query::is_message(&headers, packet) {
+                    queries.push((headers, packet.to_vec()));
+                } else {
+                    cx.packets.push(&headers);
                 }
             }
-            // A bare device does not take part in queries.
-            if gossip_port.is_some() && query::is_message(&headers, packet) {
-                query = Some((headers, packet.to_vec()));
-            } else {
-                cx.packets.push(&headers);
-            }
         });
-        if let Some((headers, packet)) = query {
+        for (headers, packet) in queries {
             self.receive_query(now, id, &headers, &packet);
         }
         Ok(())

@@ -24,6 +24,7 @@ pub(super) enum Message {
 
 impl Message {
     /// Returns the type of a datagram; `None` if it is not a WireGuard message.
+    #[inline]
     pub(super) fn parse(datagram: &[u8]) -> Option<Self> {
         match (u32_at(datagram, 0)?, datagram.len()) {
             (1, INITIATION_LEN) => Some(Message::Initiation),

@@ -27,12 +27,31 @@ pub(super) struct Envelope {
 pub(super) struct Outbox {
     bytes: Vec<u8>,
     used: usize,
-    entries: Vec<(Envelope, Range<usize>)>,
+    bursts: Vec<Burst>,
     next: usize,
+}
+
+/// Datagrams that one system call can send. They have the same envelope and length, and only the last may be shorter.
+struct Burst {
+    envelope: Envelope,
+    bytes: Range<usize>,
+    segment_size: usize,
+    segments: usize,
+}
+
+impl Burst {
+    fn accepts(&self, envelope: &Envelope, len: usize) -> bool {
+        len <= self.segment_size
+            && self.bytes.len() == self.segments * self.segment_size
+            && self.segments < MAX_SEGMENTS
+            && self.bytes.len() + len <= MAX_BYTES
+            && self.envelope == *envelope
+    }
 }
 
 impl Outbox {
     /// Returns a buffer for the next datagram. [`Outbox::push`] queues it.
+    #[inline]
     pub(super) fn reserve(&mut self, len: usize) -> &mut [u8] {
         let end = self.used + len;
         if self.bytes.len() < end {
@@ -42,38 +61,32 @@ impl Outbox {
     }
 
     /// Queues the first `len` bytes of the buffer that [`Outbox::reserve`] returned last.
+    #[inline]
     pub(super) fn push(&mut self, envelope: Envelope, len: usize) {
-        let end = (self.used + len).min(self.bytes.len());
-        self.entries.push((envelope, self.used..end));
-        self.used = end;
-    }
-
-    /// Returns the oldest datagram, with the next ones if one system call can send them together.
-    ///
-    /// They have the same envelope and length, and only the last may be shorter. An empty queue reuses its buffer.
-    pub(super) fn pop(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
-        let unread = self.entries.get(self.next..).unwrap_or_default();
-        let Some(((envelope, first), rest)) = unread.split_first() else {
-            (self.next, self.used) = (0, 0);
-            self.entries.clear();
-            return None;
-        };
-        let mut end = first.end;
-        self.next += 1;
-        for (other, range) in rest.iter().take(MAX_SEGMENTS - 1) {
-            let fits = range.len() <= first.len() && range.end - first.start <= MAX_BYTES;
-            if !fits || other != envelope {
-                break;
+        let bytes = self.used..(self.used + len).min(self.bytes.len());
+        self.used = bytes.end;
+        match self.bursts.get_mut(self.next..).and_then(<[_]>::last_mut) {
+            Some(burst) if burst.accepts(&envelope, bytes.len()) => {
+                burst.bytes.end = bytes.end;
+                burst.segments += 1;
             }
-            end = range.end;
-            self.next += 1;
-            if range.len() < first.len() {
-                break;
+            _ => {
+                self.bursts.push(Burst { envelope, segment_size: bytes.len(), segments: 1, bytes })
             }
         }
-        let Envelope { peer, to, ecn } = *envelope;
-        let contents = self.bytes.get(first.start..end).unwrap_or_default();
-        Some((peer, Transmit { to, ecn, contents, segment_size: first.len() }))
+    }
+
+    /// Returns the oldest datagrams that one system call can send. An empty queue reuses its buffer.
+    pub(super) fn pop(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
+        let Some(burst) = self.bursts.get(self.next) else {
+            (self.next, self.used) = (0, 0);
+            self.bursts.clear();
+            return None;
+        };
+        self.next += 1;
+        let Envelope { peer, to, ecn } = burst.envelope;
+        let contents = self.bytes.get(burst.bytes.clone()).unwrap_or_default();
+        Some((peer, Transmit { to, ecn, contents, segment_size: burst.segment_size }))
     }
 }
 

@@ -121,6 +121,17 @@ impl Peer {
         self.want_handshake(cx);
     }
 
+    /// Seals and queues a segment of a large packet, whose last one updates the timers. Returns false without a session.
+    pub(super) fn send_segment(&mut self, cx: &mut Context<'_>, segment: &[u8]) -> bool {
+        let to = self.path.select(cx.now, Purpose::Data { is_overdue: false });
+        let Some((to, len)) = to.and_then(|to| Some((to, self.encrypt(cx, segment)?))) else {
+            return false;
+        };
+        self.queue_untimed(cx, to, Ecn::of(segment), len);
+        self.counters.tx_packets += 1;
+        true
+    }
+
     /// Seals and queues a packet that the peer must acknowledge. Returns false without a session.
     pub(super) fn send_data(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
         if !self.seal(cx, packet) {
@@ -162,6 +173,7 @@ impl Peer {
     }
 
     /// Writes a sealed packet to the buffer for the next datagram. Returns its length.
+    #[inline]
     fn encrypt(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> Option<usize> {
         let out = cx.datagrams.reserve((packet.len() + DATA_OVERHEAD).max(INITIATION_LEN));
         self.keys.sessions_mut()?.seal(cx.now, packet, out)
@@ -174,6 +186,7 @@ impl Peer {
     }
 
     /// Queues the message that was written last, and leaves the timers alone.
+    #[inline]
     fn queue_untimed(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
         cx.datagrams.push(Envelope { peer: Some(cx.id), to, ecn }, len);
         self.counters.tx_bytes += len as u64;
@@ -189,11 +202,14 @@ impl Peer {
     // Receiving transport data.
 
     /// Decrypts transport data into the buffer for the next packet, and does not queue it.
+    ///
+    /// `follows_packet` is true if a packet of the same burst and session has just updated the timers and the path.
     pub(super) fn receive_data(
         &mut self,
         cx: &mut Context<'_>,
         from: Endpoint,
         data: &[u8],
+        follows_packet: bool,
     ) -> Result<Opened, DropReason> {
         let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownIndex)?;
         let received = sessions.open(cx.now, data, cx.packets.reserve(data.len()));
@@ -201,6 +217,11 @@ impl Peer {
             self.replace_session(cx);
         }
         let Received { opened, missing, is_older, is_newer } = received?;
+        if follows_packet && missing == 0 && !is_older && !is_newer {
+            self.counters.rx_bytes += data.len() as u64;
+            self.path.score(0);
+            return Ok(opened);
+        }
         self.heard_on(cx, &from);
         let missing = if self.path.is_mixed(cx.now) { 0 } else { missing };
         if missing != 0 {
