@@ -54,6 +54,10 @@ impl Bulk {
         self.waiting.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Returns true if a packet has to wait: it is large, or an earlier packet of its flow waits.
     pub(super) fn must_wait(&self, offload: &VnetHeader, headers: &Headers) -> bool {
         let mut waiting = self.waiting.iter();

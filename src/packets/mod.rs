@@ -30,6 +30,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 use tracing::{debug, trace};
 
+use self::buffers::{BUFFER, Buffers};
 use self::bulk::{Bulk, Packet};
 use self::tcp_transport::TcpTransport;
 use self::timer::Timer;
@@ -40,6 +41,7 @@ use crate::sys::tun::{self, Tun};
 use crate::sys::udp::{Sent, Udp};
 use crate::tunnel::{Device, DropReason, Event, Snapshot};
 
+mod buffers;
 mod bulk;
 pub mod egress_probe;
 mod reset;
@@ -56,10 +58,6 @@ const BATCH: usize = 64;
 const SEAL_BUDGET: usize = 32 << 10;
 /// The same from the peers: four messages of joined datagrams. With two of them, four streams are slower.
 const RECEIVE_BUDGET: usize = 192 << 10;
-/// Size of the largest packet with its virtio header. Joined datagrams are not larger.
-const BUFFER: usize = tun::HEADROOM + (1 << 16);
-/// Maximum number of unused packet buffers to keep.
-const MAX_SPARE_BUFFERS: usize = 64;
 
 /// The time without an interface after which connections are reset. A restarted container is back by then, and the
 /// sender retransmits its SYN.
@@ -208,7 +206,7 @@ pub fn start(
         notices,
         tcp: TcpTransport::default(),
         bulk: Bulk::default(),
-        buffers: Vec::new(),
+        buffers: Buffers::default(),
         received: vec![0; BUFFER],
         is_ended: false,
     };
@@ -236,8 +234,7 @@ struct PacketLoop {
     /// TCP connections, which replace UDP where it is blocked.
     tcp: TcpTransport,
     bulk: Bulk,
-    /// Free buffers for packets from the TUN.
-    buffers: Vec<Vec<u8>>,
+    buffers: Buffers,
     /// The buffer for datagrams.
     received: Vec<u8>,
     is_ended: bool,
@@ -271,6 +268,7 @@ impl PacketLoop {
             // `receive` has written its packets. Commands and the device itself may have queued others.
             self.write(now);
             self.send(now);
+            self.buffers.free_if_idle(now);
         }
     }
 
@@ -289,11 +287,11 @@ impl PacketLoop {
     fn read(&mut self, now: Instant) {
         for number in 0..BATCH {
             let Some(tun) = &self.tun else { return };
-            let mut buffer = self.buffers.pop().unwrap_or_else(|| vec![0; BUFFER]);
+            let mut buffer = self.buffers.take();
             let (offload, length) = match tun.recv(&mut buffer) {
                 Ok(read) => read,
                 Err(error) => {
-                    self.reuse(buffer);
+                    self.buffers.recycle(buffer);
                     if error.raw_os_error() == Some(libc::EBADFD) {
                         self.set_tun(now, None);
                         let _ = self.notices.send(Notice::TunGone);
@@ -312,7 +310,7 @@ impl PacketLoop {
                 }
                 None => {
                     self.device.dropped(DropReason::MalformedPacket, 1);
-                    self.reuse(buffer);
+                    self.buffers.recycle(buffer);
                 }
             }
         }
@@ -323,15 +321,11 @@ impl PacketLoop {
         if !self.bulk.must_wait(&packet.offload, &packet.headers) {
             return self.seal(now, packet, false);
         }
-        // Hundreds may wait: a short one gets a buffer of its size.
-        let used = packet.buffer.get(..tun::HEADROOM + packet.headers.length);
-        if let Some(used) = used.filter(|used| used.len() < BUFFER / 2) {
-            let short = used.to_vec();
-            self.reuse(std::mem::replace(&mut packet.buffer, short));
-        }
+        let used = tun::HEADROOM + packet.headers.length;
+        self.buffers.queued(now, &mut packet.buffer, used, self.bulk.len());
         if let Err(packet) = self.bulk.push(now, packet) {
             self.device.dropped(DropReason::Backlog, 1);
-            self.reuse(packet.buffer);
+            self.buffers.recycle(packet.buffer);
         }
     }
 
@@ -351,14 +345,7 @@ impl PacketLoop {
         let Packet { offload, headers, buffer } = packet;
         let packet = buffer.get(tun::HEADROOM..).unwrap_or_default();
         self.device.handle_queued(now, &offload, &headers, packet, must_slow_down);
-        self.reuse(buffer);
-    }
-
-    /// Keeps a buffer for the next packet from the TUN.
-    fn reuse(&mut self, buffer: Vec<u8>) {
-        if buffer.len() == BUFFER && self.buffers.len() < MAX_SPARE_BUFFERS {
-            self.buffers.push(buffer);
-        }
+        self.buffers.recycle(buffer);
     }
 
     /// Sends the datagrams of the device, and reports its events.
@@ -408,9 +395,8 @@ impl PacketLoop {
                 Err(error) => return debug!(%error, "cannot receive datagrams"),
             };
             trace!(from = %received.from.address, bytes = received.len(), "datagrams received");
-            for datagram in received.datagrams() {
-                self.device.handle_udp(now, received.from, received.ecn, datagram);
-            }
+            let (contents, size) = received.burst();
+            self.device.handle_burst(now, received.from, received.ecn, contents, size);
             bytes += received.len().max(RECEIVE_BUDGET / BATCH);
             // After a lone datagram, there is probably no other one, unless other work has taken long.
             let is_last = !received.is_joined() && is_alone && self.bulk.is_empty();

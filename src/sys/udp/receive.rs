@@ -43,6 +43,11 @@ impl<'a> Received<'a> {
         self.contents.is_empty()
     }
 
+    /// Returns the bytes of all datagrams, and the size of each but the last.
+    pub(crate) fn burst(&self) -> (&'a [u8], usize) {
+        (self.contents, self.segment_size)
+    }
+
     /// Returns the datagrams in the order in which they were sent.
     pub fn datagrams(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let empty = self.contents.is_empty().then_some(self.contents);
