@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Compares hushwire with wireguard-go and HAProxy (from Debian), boringtun-cli and gotatun-cli (from crates.io) and a
-# veth pair without a tunnel, in network namespaces. The measurements are listed in tests/bench/tunnels/measures.rs.
+# Compares `hushwire up` with wireguard-go (from Debian unstable), boringtun-cli and gotatun-cli (from crates.io), HAProxy
+# and a veth pair without a tunnel, in network namespaces. tests/bench/tunnels/measures.rs lists the measurements.
 #
-# HUSHWIRE=FILE measures another program than target/release/hushwire. As root, the script installs missing Debian
-# packages; programs from crates.io go to target/tools, and samples and picture to target/bench.
+# It builds and measures the static binary of the packages; HUSHWIRE=FILE measures another one. As root, the script
+# installs missing Debian packages. The other tunnels go to target/tools, and samples and picture to target/bench.
 set -euo pipefail
 
 readonly USAGE='usage: scripts/bench.sh [--quick] [--rounds N] [--readme] [--from FILE] [MEASURE...]
@@ -15,7 +15,7 @@ readonly USAGE='usage: scripts/bench.sh [--quick] [--rounds N] [--readme] [--fro
   --functions  measures the most used functions, and counts their allocations
 measures: tcp tcp4 udp ping start recovery idle size; hushwire alone: peers flows packet'
 readonly PROGRAMS=(ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
-  ping:iputils-ping ss:iproute2 wg:wireguard-tools wireguard-go:wireguard-go iperf3:iperf3
+  ping:iputils-ping ss:iproute2 wg:wireguard-tools iperf3:iperf3
   haproxy:haproxy openssl:openssl strip:binutils gnuplot:gnuplot-nox cc:build-essential)
 
 main() {
@@ -36,7 +36,9 @@ main() {
   if [[ " $* " != *' --quick '* && ! -x target/tools/bin/gotatun ]]; then
     crate gotatun-cli "$GOTATUN"
   fi
-  [[ -n ${HUSHWIRE-} ]] || cargo build --release --locked --quiet
+  [[ -x target/tools/wireguard-go/usr/bin/wireguard-go ]] ||
+    scripts/unpack-unstable.sh target/tools/wireguard-go wireguard-go
+  [[ -n ${HUSHWIRE-} ]] || scripts/image.sh >/dev/null
   "${bench[@]}" --bench tunnels --no-run
   in_namespaces "${bench[@]}" --offline --bench tunnels -- "$@"
 }

@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 
 use crate::pair::Pair;
 use crate::support::capture::Capture;
+use crate::support::process::resident;
 use crate::support::tunnel::HUSHWIRE;
 use crate::support::{millis, seconds, wait_for};
 
@@ -106,8 +107,8 @@ fn no_datagram_is_lost_during_four_tcp_streams() {
     };
     print("alone", echoes(&sender, &echo));
     print("during streams", beside_streams(&pair, || echoes(&sender, &echo)));
-    let resident = pair.devices.each_ref().map(|device| device.resident() / 1024);
-    println!("resident memory afterwards: {resident:?} KiB");
+    let memory = pair.devices.each_ref().map(|device| resident(device.id()) / 1024);
+    println!("resident memory afterwards: {memory:?} KiB");
 }
 
 /// Stops the left device.

@@ -164,14 +164,13 @@ impl Process {
         (status, start.elapsed())
     }
 
-    /// Returns the resident memory in bytes (`VmRSS`).
-    pub(crate) fn resident(&self) -> u64 {
-        memory(self.id(), "status", "VmRSS:")
-    }
-
-    /// Returns the proportional memory in bytes (`Pss`): shared pages count by share.
-    pub(crate) fn proportional(&self) -> u64 {
-        memory(self.id(), "smaps_rollup", "Pss:")
+    /// Returns the process ids of this process and its children.
+    pub(crate) fn with_children(&self) -> Vec<u32> {
+        let id = self.id();
+        let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
+        let children = children.expect("the process is gone");
+        let children = children.split_whitespace().map(|word| word.parse().expect("a number"));
+        std::iter::once(id).chain(children).collect()
     }
 
     /// Returns the processor time of all threads.
@@ -193,6 +192,16 @@ impl Process {
         let directory = std::fs::read_dir(format!("/proc/{}/fd", self.id()));
         directory.expect("the process is gone").count()
     }
+}
+
+/// Returns the resident memory of a process in bytes (`VmRSS`).
+pub(crate) fn resident(pid: u32) -> u64 {
+    memory(pid, "status", "VmRSS:")
+}
+
+/// Returns the proportional memory of a process in bytes (`Pss`): shared pages count by share.
+pub(crate) fn proportional(pid: u32) -> u64 {
+    memory(pid, "smaps_rollup", "Pss:")
 }
 
 /// Returns a memory field of a file in `/proc`, in bytes.

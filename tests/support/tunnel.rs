@@ -17,11 +17,10 @@ use super::machine::Machine;
 use super::process::Process;
 use super::{Scratch, random_bytes, seconds, wait_for};
 
-/// The program under test. Cargo sets no path for other packages, such as the bench, which uses the optimised
-/// program.
+/// The binary under test. Cargo sets no path for other packages, such as the bench.
 pub(crate) const HUSHWIRE: &str = match option_env!("CARGO_BIN_EXE_hushwire") {
     Some(program) => program,
-    None => concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/release/hushwire"),
+    None => concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/image/hushwire"),
 };
 
 /// The port of every tunnel, unless a test sets another one.
@@ -276,11 +275,7 @@ impl<'lab> Tunnel<'lab> {
 
     /// Returns the process ids of the parent and its workers.
     pub(crate) fn processes(&self) -> Vec<u32> {
-        let parent = self.process.id();
-        let workers = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
-        let workers = workers.expect("it runs");
-        let workers = workers.split_whitespace().map(|word| word.parse().expect("a number"));
-        std::iter::once(parent).chain(workers).collect()
+        self.process.with_children()
     }
 
     /// Sends SIGTERM and waits; returns how long hushwire took to end.

@@ -3,12 +3,15 @@
 use std::sync::atomic::AtomicBool;
 
 use crate::arguments::Pace;
+use crate::end::End;
 use crate::implementation::Implementation;
-use crate::link::{End, Link, Tunnel};
-use crate::measures::{Samples, mebibytes};
+use crate::link::Link;
+use crate::measures::{Samples, mebibytes, up};
 use crate::support::lab::{Family, Lab};
+use crate::support::process::resident;
 use crate::support::random_bytes;
 use crate::support::seconds;
+use crate::support::stopwatch::worked;
 use crate::support::tunnel::Identity;
 use crate::traffic::{self, Direction, EchoClient, Target, with_echo};
 
@@ -118,15 +121,15 @@ fn peers(count: u32, pace: &Pace) -> Samples {
         address: format!("10.99.0.{number}"),
     });
     let lone = traffic::Pace { rate: Some(1000), time: pace.flood };
-    let before = hub.process.processor_time();
+    let before = worked(hub.processes());
     let delivered = traffic::udp(lab.machine(1), &to, 64, lone).delivered;
-    let per_packet = (hub.process.processor_time() - before).as_secs_f64() * 1e6;
+    let per_packet = (worked(hub.processes()) - before).as_secs_f64() * 1e6;
 
-    let before = hub.process.processor_time();
+    let before = worked(hub.processes());
     let gossip = [(lab.machine(1), "10.99.0.2"), (lab.machine(2), "10.99.0.1")];
     traffic::gossip(gossip, pace.idle);
-    let idle = (hub.process.processor_time() - before).as_secs_f64() * 1000.0;
-    let resident = mebibytes(hub.process.resident());
+    let idle = (worked(hub.processes()) - before).as_secs_f64() * 1000.0;
+    let resident = mebibytes(hub.processes().into_iter().map(resident).sum());
     drop(spokes);
     vec![
         ("peers_cpu_us", per_packet / delivered as f64),
@@ -142,6 +145,7 @@ const UDP_HEADERS: usize = 28;
 fn absent(number: u32) -> Identity {
     let mut identity = Identity::new(1, Family::V4, &[]);
     identity.private_key = hushwire::tunnel::PrivateKey::from_random(random_bytes());
+    identity.name = format!("absent{number}");
     identity.endpoint = None;
     identity.allowed_ips = vec![format!("10.99.{}.{}/32", 1 + number / 250, 1 + number % 250)];
     identity
@@ -149,7 +153,7 @@ fn absent(number: u32) -> Identity {
 
 fn flows(count: u32, pace: &Pace) -> Samples {
     let link = Link::new();
-    let tunnel = Tunnel::start(&link, Implementation::Hushwire);
+    let tunnel = up(&link, Implementation::Hushwire);
     let (transfer, used) = tunnel
         .processor_time(|| traffic::tcp(&tunnel, Direction::LeftToRight, count, pace.load_seconds));
     let used = used.unwrap_or_default().as_secs_f64();
@@ -162,11 +166,7 @@ fn flows(count: u32, pace: &Pace) -> Samples {
 /// Measures UDP with packets of this size, headers included. The largest gossip packet has 1,433 bytes.
 fn packets(bytes: u32, pace: &Pace) -> Samples {
     let link = Link::new();
-    let tunnel = Tunnel::start(&link, Implementation::Hushwire);
-    for machine in [&link.left, &link.right] {
-        // The MTU of `hushwire up` over IPv4, so that 1,433 bytes fit into one packet.
-        machine.ip("link set wg0 mtu 1440");
-    }
+    let tunnel = up(&link, Implementation::Hushwire);
     let flood = |rate| {
         let to = [Target { machine: &link.right, address: tunnel.right_address() }];
         let pace = traffic::Pace { rate, time: pace.flood };

@@ -5,28 +5,26 @@ use std::process::Command;
 
 use crate::ROOT;
 use crate::support::process::finish;
-use crate::support::tunnel::HUSHWIRE;
 
-/// A way between the machines.
+/// A transport between the machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Implementation {
     /// The veth pair alone, without encryption.
     Veth,
     /// TLS by Debian's HAProxy, for TCP streams alone.
     Haproxy,
-    /// The package of Debian.
+    /// The package of Debian unstable.
     WireguardGo,
     /// boringtun-cli from crates.io, in the version that the tests use.
     Boringtun,
     /// gotatun-cli from crates.io.
     Gotatun,
-    /// `hushwire NAME`: the optimised build, or the program that `$HUSHWIRE` names, to compare or profile another
-    /// build.
+    /// `hushwire up` with a filter: the static binary of the packages, or the one that `$HUSHWIRE` names.
     Hushwire,
 }
 
 impl Implementation {
-    /// All ways for a TCP stream.
+    /// All transports for a TCP stream.
     pub(crate) const ALL: &'static [Self] = &[
         Self::Veth,
         Self::Haproxy,
@@ -35,7 +33,7 @@ impl Implementation {
         Self::Gotatun,
         Self::Hushwire,
     ];
-    /// All ways for any packet.
+    /// All transports for any packet.
     pub(crate) const FOR_PACKETS: &'static [Self] =
         &[Self::Veth, Self::WireguardGo, Self::Boringtun, Self::Gotatun, Self::Hushwire];
     /// The WireGuard tunnels.
@@ -65,12 +63,14 @@ impl Implementation {
         match self {
             Self::Veth => None,
             Self::Haproxy => Some("/usr/sbin/haproxy".into()),
-            Self::WireguardGo => Some("/usr/bin/wireguard-go".into()),
+            Self::WireguardGo => {
+                Some(Path::new(ROOT).join("target/tools/wireguard-go/usr/bin/wireguard-go"))
+            }
             Self::Boringtun => Some(Path::new(ROOT).join("target/tools/bin/boringtun-cli")),
             Self::Gotatun => Some(Path::new(ROOT).join("target/tools/bin/gotatun")),
             Self::Hushwire => {
-                let given = std::env::var_os("HUSHWIRE").map(|file| Path::new(ROOT).join(file));
-                Some(given.unwrap_or_else(|| HUSHWIRE.into()))
+                let given = std::env::var_os("HUSHWIRE");
+                Some(Path::new(ROOT).join(given.unwrap_or_else(|| "target/image/hushwire".into())))
             }
         }
     }
@@ -85,7 +85,8 @@ impl Implementation {
             Self::Gotatun => {
                 &["--foreground", "--disable-drop-privileges", "--verbosity", "error", "wg0"]
             }
-            Self::WireguardGo | Self::Hushwire => &["--foreground", "wg0"],
+            Self::WireguardGo => &["--foreground", "wg0"],
+            Self::Hushwire => &["up"],
         }
     }
 

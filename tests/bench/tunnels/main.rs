@@ -1,10 +1,10 @@
-//! Compares hushwire, Debian's wireguard-go, boringtun-cli, gotatun, and a veth pair without a tunnel.
+//! Compares `hushwire up` with wireguard-go, boringtun-cli, gotatun, and a veth pair without a tunnel.
 //!
 //! ```text
 //!          left                                              right
 //!  +---------------------+                           +---------------------+
 //!  |  generator          |                           |       sink, echo    |
-//!  |    wg0 10.99.0.1/24 |                           | 10.99.0.2/24 wg0    |  overlay, MTU 1420
+//!  |    wg0 10.99.0.1/24 |                           | 10.99.0.2/24 wg0    |  overlay
 //!  |     |               |                           |               |     |
 //!  |   tunnel            |                           |            tunnel   |
 //!  |     |               |                           |               |     |
@@ -12,17 +12,18 @@
 //!  +---------------------+                           +---------------------+
 //! ```
 //!
-//! - [`implementation`]: the compared programs; all are configured by `wg` and `ip`
+//! - [`implementation`]: the compared programs; [`end`]: their configuration and start
 //! - [`link`]: the topology above; [`traffic`]: the traffic through it
 //! - [`measures`]: the comparison; [`growth`]: curves of hushwire alone
 //! - [`results`]: samples and medians; [`table`] and [`picture`]: their presentation
 //!
 //! In each round, every measure runs for all programs before the next measure begins, so that other load on the machine
-//! affects all alike. Programs are started anew each time, in another order each round. `scripts/bench.sh` builds and
-//! starts everything. No result is asserted.
+//! affects all alike. The order changes each round. Each measure gets new machines, because hushwire's firewall outlives it.
+//! `scripts/bench.sh` builds and starts everything. No result is asserted.
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock and the environment")]
 
 mod arguments;
+mod end;
 mod growth;
 mod haproxy;
 mod implementation;
@@ -86,9 +87,8 @@ fn show_in(directory: &Path, results: &Results) {
 }
 
 fn measure(arguments: &Arguments) -> Results {
-    let link = link::Link::new();
     let present = Implementation::present();
-    let mut results = Results::new(&link, arguments.pace, &present);
+    let mut results = Results::new( arguments.pace, &present);
     for round in 0..arguments.pace.rounds {
         for measure in measures::ALL.iter().filter(|measure| arguments.wants(measure.name)) {
             let mut order = present.clone();
@@ -98,7 +98,7 @@ fn measure(arguments: &Arguments) -> Results {
                     format!("round {}: {}, {}", round + 1, measure.name, implementation.name());
                 eprintln!("{what}");
                 let samples = attempt(&what, &mut results, || {
-                    (measure.run)(&link, implementation, &arguments.pace)
+                    (measure.run)( implementation, &arguments.pace)
                 });
                 for (metric, value) in samples.into_iter().flatten() {
                     results.add(metric, implementation, value);

@@ -8,7 +8,7 @@ use std::time::Instant;
 use crate::arguments::Pace;
 use crate::implementation::Implementation;
 use crate::link::{Link, Tunnel};
-use crate::support::process::{Process, finish};
+use crate::support::process::{finish, proportional, resident};
 use crate::support::{Scratch, millis, seconds};
 use crate::traffic::{self, Direction, EchoClient, SetOnDrop, Target, Transfer, ping, with_echo};
 
@@ -20,7 +20,7 @@ pub(crate) struct Measure {
     pub(crate) name: &'static str,
     /// What it compares.
     pub(crate) of: &'static [Implementation],
-    pub(crate) run: fn(&Link, Implementation, &Pace) -> Samples,
+    pub(crate) run: fn(Implementation, &Pace) -> Samples,
     /// The metrics of its samples, in the order of the table.
     pub(crate) metrics: &'static [Metric],
 }
@@ -55,7 +55,7 @@ pub(crate) const ALL: &[Measure] = &[
         metrics: &[
             new("tcp_gbps", "TCP, 1 stream, Gbit/s", More, 2),
             new("tcp_cpu_s_per_gb", "  CPU, both ends, s per GB", Less, 2),
-            new("tcp_resent_per_gb", "  segments sent again per GB", Less, 0),
+            new("tcp_resent_per_gb", "  retransmissions per GB", Less, 0),
             new("tcp_lost_percent", "  lost in the tunnel's queues, %", Less, 2),
         ],
     },
@@ -66,7 +66,7 @@ pub(crate) const ALL: &[Measure] = &[
         metrics: &[
             new("tcp4_gbps", "TCP, 4 streams, Gbit/s", More, 2),
             new("tcp4_cpu_s_per_gb", "  CPU, both ends, s per GB", Less, 2),
-            new("tcp4_resent_per_gb", "  segments sent again per GB", Less, 0),
+            new("tcp4_resent_per_gb", "  retransmissions per GB", Less, 0),
             new("tcp4_lost_percent", "  lost in the tunnel's queues, %", Less, 2),
         ],
     },
@@ -120,7 +120,7 @@ pub(crate) const ALL: &[Measure] = &[
         name: "size",
         of: Implementation::TUNNELS,
         run: size,
-        metrics: &[new("size_mib", "program, stripped, MiB", Less, 1)],
+        metrics: &[new("size_mib", "binary, stripped, MiB", Less, 1)],
     },
 ];
 
@@ -134,10 +134,9 @@ const LARGE: usize = 1372;
 const SMALL: usize = 64;
 const MODERATE: u32 = 20_000;
 
-fn tcp(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
+fn tcp(implementation: Implementation, pace: &Pace) -> Samples {
     let names = ["tcp_gbps", "tcp_cpu_s_per_gb", "tcp_resent_per_gb", "tcp_lost_percent"];
     transfers(
-        link,
         implementation,
         &[Direction::LeftToRight, Direction::RightToLeft],
         1,
@@ -146,22 +145,22 @@ fn tcp(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     )
 }
 
-fn tcp4(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
+fn tcp4(implementation: Implementation, pace: &Pace) -> Samples {
     let names = ["tcp4_gbps", "tcp4_cpu_s_per_gb", "tcp4_resent_per_gb", "tcp4_lost_percent"];
-    transfers(link, implementation, &[Direction::LeftToRight], 4, pace, names)
+    transfers(implementation, &[Direction::LeftToRight], 4, pace, names)
 }
 
 /// Transfers data by TCP, one way after the other. The names are those of speed, processor time, and segments sent again
 /// and bytes lost by the tunnel.
 fn transfers(
-    link: &Link,
     implementation: Implementation,
     directions: &[Direction],
     streams: u32,
     pace: &Pace,
     names: [&'static str; 4],
 ) -> Samples {
-    let tunnel = up(link, implementation);
+    let link = Link::new();
+    let tunnel = up(&link, implementation);
     let transfer =
         |direction: &Direction| traffic::tcp(&tunnel, *direction, streams, pace.load_seconds);
     let run = || directions.iter().map(transfer).collect::<Vec<_>>();
@@ -177,8 +176,9 @@ fn transfers(
     names.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-fn udp(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
-    let tunnel = up(link, implementation);
+fn udp(implementation: Implementation, pace: &Pace) -> Samples {
+    let link = Link::new();
+    let tunnel = up(&link, implementation);
     let time = pace.flood;
     let flood = |payload, rate| {
         let to = [Target { machine: &link.right, address: tunnel.right_address() }];
@@ -193,8 +193,9 @@ fn udp(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     samples
 }
 
-fn pings(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
-    let tunnel = up(link, implementation);
+fn pings(implementation: Implementation, pace: &Pace) -> Samples {
+    let link = Link::new();
+    let tunnel = up(&link, implementation);
     let to = tunnel.right_address();
     let idle = ping(&link.left, &to, pace.pings);
     // The pings take 2 ms each, and the transfer must last longer.
@@ -215,13 +216,14 @@ fn pings(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     ]
 }
 
-/// Measures the time from the start of the programs to the first answer, with `wg` and `ip`.
-fn start(link: &Link, implementation: Implementation, _: &Pace) -> Samples {
+/// Measures the time from the start of the programs to the first answer, including their configuration.
+fn start(implementation: Implementation, _: &Pace) -> Samples {
     let never = AtomicBool::new(false);
     let one = || {
+        let link = Link::new();
         with_echo(&link.right, || {
             let started = Instant::now();
-            let tunnel = Tunnel::start(link, implementation);
+            let tunnel = Tunnel::start(&link, implementation);
             let client = EchoClient::new(&link.left, &tunnel.right_address());
             let answered = client.request(seconds(20), &never);
             answered.expect("no answer in 20 s") - started
@@ -234,10 +236,11 @@ fn start(link: &Link, implementation: Implementation, _: &Pace) -> Samples {
 
 /// Kills and restarts the right end, and measures the time until the left one has an answer. Without an answer, the
 /// result is the time limit.
-fn recovery(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
+fn recovery(implementation: Implementation, pace: &Pace) -> Samples {
     let limit = pace.recovery_limit;
     let one = |both_send: bool| {
-        let mut tunnel = up(link, implementation);
+        let link = Link::new();
+        let mut tunnel = up(&link, implementation);
         let client = EchoClient::new(&link.left, &tunnel.right_address());
         let other = EchoClient::new(&link.right, &tunnel.left_address());
         let over = AtomicBool::new(false);
@@ -260,11 +263,12 @@ fn recovery(link: &Link, implementation: Implementation, pace: &Pace) -> Samples
     vec![("recovery_one_ms", one(false)), ("recovery_both_ms", one(true))]
 }
 
-fn idle(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
-    let tunnel = up(link, implementation);
+fn idle(implementation: Implementation, pace: &Pace) -> Samples {
+    let link = Link::new();
+    let tunnel = up(&link, implementation);
     // Wait until memory that only the start needed is released.
     thread::sleep(millis(1500));
-    let resident = mean(&tunnel, Process::resident);
+    let at_rest = mean(&tunnel, resident);
     let (left, right) = (tunnel.left_address(), tunnel.right_address());
     let ends = [(&link.left, right.as_str()), (&link.right, left.as_str())];
     let (_, used) = tunnel.processor_time(|| traffic::gossip(ends, pace.idle));
@@ -272,12 +276,12 @@ fn idle(link: &Link, implementation: Implementation, pace: &Pace) -> Samples {
     traffic::tcp(&tunnel, Direction::LeftToRight, 4, pace.load_seconds);
     vec![
         ("idle_cpu_ms", used * 10.0 / pace.idle.as_secs_f64()),
-        ("rss_mib", resident),
-        ("pss_mib", mean(&tunnel, Process::proportional)),
+        ("rss_mib", at_rest),
+        ("pss_mib", mean(&tunnel, proportional)),
     ]
 }
 
-fn size(_: &Link, implementation: Implementation, _: &Pace) -> Samples {
+fn size(implementation: Implementation, _: &Pace) -> Samples {
     let program = implementation.program().expect("a WireGuard tunnel has a program");
     let scratch = Scratch::new("size");
     let stripped = scratch.path().join("stripped");
@@ -288,7 +292,7 @@ fn size(_: &Link, implementation: Implementation, _: &Pace) -> Samples {
 }
 
 /// Starts a tunnel and waits for an answer, so that it has a session.
-fn up(link: &Link, implementation: Implementation) -> Tunnel<'_> {
+pub(crate) fn up(link: &Link, implementation: Implementation) -> Tunnel<'_> {
     let tunnel = Tunnel::start(link, implementation);
     if implementation == Implementation::Haproxy {
         // It carries no datagrams, and listens already.
@@ -301,8 +305,8 @@ fn up(link: &Link, implementation: Implementation) -> Tunnel<'_> {
     tunnel
 }
 
-/// Returns the mean of both ends in MiB.
-fn mean(tunnel: &Tunnel<'_>, bytes: fn(&Process) -> u64) -> f64 {
+/// Returns the mean of both ends in MiB, each with all of its processes.
+fn mean(tunnel: &Tunnel<'_>, bytes: fn(u32) -> u64) -> f64 {
     mebibytes(tunnel.processes().into_iter().map(bytes).sum()) / 2.0
 }
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
 use crate::arguments::Pace;
 use crate::implementation::Implementation;
-use crate::link::Link;
+use crate::support::process::succeed;
 use crate::traffic::CONGESTION_CONTROL;
 
 /// The results of one run.
@@ -42,8 +43,8 @@ pub(crate) struct Conditions {
 
 impl Results {
     /// Returns empty results with the conditions of this run.
-    pub(crate) fn new(link: &Link, pace: Pace, present: &[Implementation]) -> Self {
-        let shell = |script: &str| link.left.run("sh", &["-c", script]).trim().to_owned();
+    pub(crate) fn new(pace: Pace, present: &[Implementation]) -> Self {
+        let shell = |script: &str| succeed(Command::new("sh").args(["-c", script])).trim().to_owned();
         let version = |implementation: &Implementation| {
             Some((implementation.name().to_owned(), implementation.version()?))
         };

@@ -1,0 +1,116 @@
+//! One end of a tunnel: the processes that serve wg0 on a machine.
+//!
+//! hushwire runs as operators run it, from a file with a filter. The other programs are configured by `wg` and `ip`.
+
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use crate::implementation::Implementation;
+use crate::support::machine::Machine;
+use crate::support::process::{Process, succeed};
+use crate::support::tunnel::{Identity, Tunnel, shared_file};
+use crate::support::wireguard::{PeerOptions, settings};
+use crate::support::{Scratch, iperf3, seconds};
+
+pub(crate) struct End<'m> {
+    implementation: Implementation,
+    machine: &'m Machine,
+    process: Process,
+    /// Holds the configuration.
+    directory: Scratch,
+}
+
+impl<'m> End<'m> {
+    /// Starts the program; does not wait until it is ready.
+    pub(crate) fn start(
+        implementation: Implementation,
+        machine: &'m Machine,
+        own: &Identity,
+        peers: &[&Identity],
+    ) -> Self {
+        let directory = match implementation {
+            Implementation::Hushwire => files_for_hushwire(own, peers),
+            _ => files_for_wg(own, peers),
+        };
+        let process = serve(implementation, machine, &directory);
+        Self { implementation, machine, process, directory }
+    }
+
+    /// Waits until the device is ready, and configures it unless it has done that itself.
+    pub(crate) fn configure(&self) {
+        self.wait_until_ready();
+        if self.implementation == Implementation::Hushwire {
+            return;
+        }
+        let directory = self.directory.path().display();
+        let script =
+            format!("wg setconf wg0 {directory}/wg0.conf && exec ip -batch {directory}/wg0.ip");
+        // In one shell, because the time of each process start would count.
+        succeed(self.machine.command("sh").args(["-c", &script]));
+    }
+
+    /// Polls the socket and /proc, because starting `wg` would take longer than the wait.
+    fn wait_until_ready(&self) {
+        let holder = self.machine.pid();
+        let socket = format!("/proc/{holder}/root/run/wireguard/wg0.sock");
+        let interfaces = format!("/proc/{holder}/net/dev");
+        let start = Instant::now();
+        let has_interface = || {
+            let text = std::fs::read_to_string(&interfaces).unwrap_or_default();
+            text.lines().any(|line| line.trim_start().starts_with("wg0:"))
+        };
+        while !(has_interface() && UnixStream::connect(&socket).is_ok()) {
+            assert!(start.elapsed() < seconds(5), "{:?} does not listen", self.implementation);
+            std::thread::sleep(Duration::from_micros(200));
+        }
+    }
+
+    /// Kills the program with SIGKILL, and starts it again at once.
+    pub(crate) fn kill_and_restart(&mut self) {
+        self.process.kill();
+        self.process = serve(self.implementation, self.machine, &self.directory);
+        self.configure();
+    }
+
+    /// Returns the process ids of the program and its children.
+    pub(crate) fn processes(&self) -> Vec<u32> {
+        self.process.with_children()
+    }
+
+    pub(crate) fn machine(&self) -> &Machine {
+        self.machine
+    }
+}
+
+/// Writes the key, and a file with the filter of `hushwire init` that also allows iperf3.
+fn files_for_hushwire(own: &Identity, peers: &[&Identity]) -> Scratch {
+    let head = format!(
+        "[interface]\nname = \"wg0\"\n[filter]\nnetwork = \"10.99.0.0/16\"\n\
+         allow = [\"tcp/9094\", \"udp/9094\", \"icmp\", \"tcp/{}\"]\n",
+        iperf3::PORT
+    );
+    let all: Vec<_> = [own].iter().chain(peers).map(|&identity| identity.clone()).collect();
+    Tunnel::write_files(own, &shared_file(&head, &all))
+}
+
+fn files_for_wg(own: &Identity, peers: &[&Identity]) -> Scratch {
+    let directory = Scratch::new("end");
+    // One route to the whole overlay is enough for any number of peers.
+    let address = own.allowed_ips[0].replace("/32", "/16");
+    let ip = format!("addr add {address} dev wg0\nlink set wg0 mtu 1420 up\n");
+    let wg = settings(own, peers, PeerOptions::default());
+    for (name, text) in [("wg0.conf", wg), ("wg0.ip", ip)] {
+        std::fs::write(directory.path().join(name), text).expect("cannot write a file");
+    }
+    directory
+}
+
+fn serve(implementation: Implementation, machine: &Machine, directory: &Scratch) -> Process {
+    let program = implementation.program().expect("a WireGuard tunnel has a program");
+    let config = directory.path().join("hushwire.toml").display().to_string();
+    let mut arguments = implementation.arguments().to_vec();
+    if implementation == Implementation::Hushwire {
+        arguments.extend(["--config", &config]);
+    }
+    machine.start(&program.display().to_string(), &arguments)
+}
