@@ -21,10 +21,11 @@
 //! - [`container`]: Docker's network driver, and the client of the engine API
 //! - [`overlay`]: reconciles interface, routes and firewall with the configuration
 //! - [`control`]: the control socket and the Prometheus endpoint
-//! - [`health`]: status, cluster view, causes and outage history, as plain data
+//! - [`health`]: status, cluster view, diagnoses and outage history, as plain data
 //! - [`packets`]: the packet loop
 //! - [`config`]: parses the TOML file into a `Config`, or reports every error with its position
 //! - [`tunnel`]: the WireGuard protocol as pure state
+//! - [`cause`]: the table of reasons for failed gossip, with the label, rank, message and fix of each
 //! - [`sys`]: system calls, netlink, files and the log; all `unsafe` code
 //! - [`net`]: packet formats and offloads
 //! - [`text`]: line wrapping and timestamps
@@ -84,6 +85,7 @@
 )]
 
 pub mod alertmanager;
+pub mod cause;
 pub mod cli;
 mod compat;
 pub mod config;

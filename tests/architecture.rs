@@ -74,6 +74,24 @@ fn module_imports_only_those_below_it_in_the_map() {
     }
 }
 
+/// The compiler checks each row of the table, but cannot tell that nothing ever reports one.
+#[test]
+fn every_cause_has_a_detector() {
+    let table = include_str!("../src/cause.rs");
+    let (_, rows) = table.split_once("\ncauses! {").unwrap();
+    let (rows, _) = rows.split_once("\n}\n").unwrap();
+    let rows = rows.split("\n    }").filter(|row| !row.contains("trouble:"));
+    let names: Vec<_> =
+        rows.filter_map(|row| row.split_once(" = \"")?.0.split_whitespace().last()).collect();
+    assert!(names.len() > 30, "only {} rows found", names.len());
+    let modules = modules();
+    let others = || modules.iter().filter(|it| it.path != "cause");
+    for name in names {
+        let path = format!("cause::Cause::{name}");
+        assert!(others().flat_map(|it| &it.uses).any(|it| is_within(it, &path)), "{path}");
+    }
+}
+
 /// A module counts together with its children, which may use what it defines.
 #[test]
 fn sibling_modules_do_not_import_each_other_in_a_cycle() {

@@ -16,9 +16,9 @@ use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::listeners::{self, Listener};
 use crate::alertmanager::memberlist::Member;
+use crate::cause::{Cause, Context};
 use crate::config::Config;
 use crate::control::uapi::fetch_label;
-use crate::health::cause::{Cause, Context};
 use crate::health::status::Status;
 use crate::overlay;
 

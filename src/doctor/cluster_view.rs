@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::facts::Facts;
 use super::finding::{Check, Subject};
 use super::host_firewall::{self, Direction};
-use crate::health::cause::{Cause, Rank};
+use crate::cause::{Cause, Rank};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::correlate::{self, Diagnosis, witness};
 use crate::health::status::{PeerStatus, Status};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use crate::cause::{Cause, Context};
 use crate::config;
-use crate::health::cause::{Cause, Context};
 use crate::health::status::Status;
 use crate::process::LastKnownGood;
 

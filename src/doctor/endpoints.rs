@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::{host_firewall, parallel};
-use crate::health::cause::{Cause, Context};
+use crate::cause::{Cause, Context};
 use crate::health::status::PeerStatus;
 use crate::process::resolver::{self, Question};
 

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::health::cause::{Cause, Context};
+use crate::cause::{Cause, Context};
 
 /// The name of this machine in headings and messages.
 pub(super) const THIS_MACHINE: &str = "this machine";

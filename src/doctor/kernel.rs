@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::finding::{Check, THIS_MACHINE};
+use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
-use crate::health::cause::{Cause, Context};
 use crate::health::status::{PeerStatus, Status};
 use crate::text::wrap::duration;
 use crate::tunnel::{DropReason, Trouble};

@@ -9,7 +9,7 @@ use super::peers::PeerResult;
 use super::ping;
 use crate::alertmanager::discover::Process;
 use crate::alertmanager::timers;
-use crate::health::cause::{Cause, Context};
+use crate::cause::{Cause, Context};
 
 /// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);

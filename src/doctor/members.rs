@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::finding::{Check, THIS_MACHINE};
 use crate::alertmanager::api::Cluster;
 use crate::alertmanager::memberlist::{self, Error, Member};
-use crate::health::cause::{Cause, Context};
+use crate::cause::{Cause, Context};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -41,8 +41,8 @@ pub use crate::{
 #[doc(hidden)]
 pub use facts::Facts as Seen;
 
+use crate::cause::Cause;
 use crate::config::Keys;
-use crate::health::cause::Cause;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::{PeerStatus, Status};

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::finding::{Check, Subject};
-use crate::health::cause::PodFix;
+use crate::cause::PodFix;
 use crate::sys;
 
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";

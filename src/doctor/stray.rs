@@ -10,10 +10,10 @@ use super::netns::OverlayNetns;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::memberlist::{self, Member};
 use crate::alertmanager::strict;
+use crate::cause::{Cause, Context};
 use crate::config::strict::Strict;
 use crate::config::{self, Config};
 use crate::control::uapi::fetch_label;
-use crate::health::cause::{Cause, Context};
 use crate::health::status::{PeerStatus, Status};
 use crate::process::{LastKnownGood, Removed};
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::cause::{Cause, Context, Observation, Side};
 use super::cluster::{Cluster, GossipPort, Machine};
+use crate::cause::{Cause, Context, Observation, Side};
 
 /// A cause, and the machines that it affects. Machines are indices into the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

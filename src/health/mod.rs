@@ -1,6 +1,5 @@
-//! The health of the overlay as plain data: the status of this machine, the view of the cluster, causes and history.
+//! The health of the overlay as plain data: the status of this machine, the view of the cluster, diagnoses and history.
 
-pub mod cause;
 pub mod cluster;
 pub mod correlate;
 pub(crate) mod fallback;

@@ -911,12 +911,13 @@ impl Device {
 
     fn health_of(&self, now: Instant, id: PeerId, peer: &Peer) -> Health {
         let health = peer.health(now);
-        let trouble = match (health.down_since, health.trouble) {
-            (Some(_), None | Some(Trouble::Silent)) if !self.is_online => Some(Trouble::NoRoute),
-            (None, None) => self.probes.trouble(now, id, peer.last_heard()),
-            (_, trouble) => trouble,
+        let observed = match health.down_since {
+            None => self.probes.trouble(now, id, peer.last_heard()),
+            // The peer's initiations arrive, so this host has a network.
+            Some(_) if health.trouble == Some(Trouble::Deaf) => None,
+            Some(_) => (!self.is_online).then_some(Trouble::NoRoute),
         };
-        Health { trouble, ..health }
+        Health { trouble: Trouble::foremost([health.trouble, observed]), ..health }
     }
 
     /// Returns the best result of the ingress probes: a firewall may admit only some peers.

@@ -1,8 +1,9 @@
 //! Whether packets pass between this machine and a peer, and if not, why.
 //!
 //! A device with gossip sends a keepalive to each peer every second. After [`SILENCE_TIMEOUT`] without a datagram, it starts
-//! a handshake, which any WireGuard answers.
+//! a handshake, which any WireGuard answers. This file only observes: the table in [`crate::cause`] ranks and names.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -10,71 +11,118 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::PublicKey;
 use super::timers::SILENCE_TIMEOUT;
+use crate::cause::{Cause, Observation, Side};
+use crate::text::wrap::duration;
 
 /// Observations that count as evidence. A single handshake message may be lost, and a single datagram forged.
 const EVIDENCE_THRESHOLD: u32 = 3;
 /// How long an observation is remembered, unless another one follows.
 const EVIDENCE_TTL: Duration = Duration::from_secs(10);
 
+/// Defines [`Trouble`] from rows of `Variant = cause, side`. A row does not compile unless its cause has a label for that side.
 macro_rules! troubles {
-    ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty))? = $label:literal,)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty))? = $cause:ident, $side:ident;)+) => {
         /// The reason why packets of a peer are lost.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
         pub enum Trouble {
-            $($(#[doc = $doc])+ #[serde(rename = $label)] $name $(($detail))?,)+
+            $($(#[doc = $doc])+ $name $(($detail))?,)+
         }
 
         impl Trouble {
             /// The label of every trouble.
-            pub const LABELS: &[&str] = &[$($label,)+];
+            pub const LABELS: &[&str] = &[$(label_of(Cause::$cause, Side::$side),)+];
 
             /// Returns the label in metrics and `status --json`.
             pub fn label(&self) -> &'static str {
                 match self {
-                    $(Trouble::$name { .. } => $label,)+
+                    $(Self::$name { .. } => const { label_of(Cause::$cause, Side::$side) },)+
+                }
+            }
+
+            /// Returns the row of the table, and the end of the tunnel that has this cause.
+            pub(crate) fn cause(self) -> (Cause, Side) {
+                match self {
+                    $(Self::$name { .. } => (Cause::$cause, Side::$side),)+
                 }
             }
         }
     };
 }
 
+#[expect(clippy::expect_used, reason = "it is only evaluated at compile time")]
+const fn label_of(cause: Cause, side: Side) -> &'static str {
+    cause.trouble_label(side).expect("the row of this cause has no trouble label for this side")
+}
+
 troubles! {
     /// Nothing arrives from the peer.
-    Silent = "silent",
+    Silent = Silent, Peer;
     /// This machine has no route to any address of the peer.
-    NoRoute = "no_route",
+    NoRoute = NoRoute, Observer;
     /// The peer's datagrams arrive, but it does not receive our datagrams: it requests a session that exists already.
-    Deaf = "deaf",
+    Deaf = OneDirection, Observer;
     /// The preshared keys differ.
-    PresharedKey = "preshared_key",
+    PresharedKey = PresharedKey, Peer;
     /// The peer has an old public key of this machine.
-    OurKeyChanged = "our_key_changed",
+    OurKeyChanged = UnknownKey, Observer;
     /// The peer uses this key, and not the one in our configuration.
-    TheirKeyChanged(PublicKey) = "their_key_changed",
+    TheirKeyChanged(PublicKey) = UnknownKey, Peer;
     /// The peer's clock was set back by this many seconds, so its handshakes count as replayed.
-    ClockSetBack(u64) = "clock_set_back",
+    ClockSetBack(u64) = ClockSetBack, Peer;
     /// Another machine at this address has the peer's key.
-    KeyInUseAt(SocketAddr) = "key_in_use_at",
+    KeyInUseAt(SocketAddr) = CopiedKey, Peer;
     /// Another machine has our key: the peer responds in sessions that we do not have.
-    OurKeyInUse = "our_key_in_use",
+    OurKeyInUse = CopiedKey, Observer;
     /// The peer sends packets from this overlay address, which is not in its `allowed_ips`.
-    DisallowedSource(IpAddr) = "disallowed_source",
+    DisallowedSource(IpAddr) = DisallowedSource, Peer;
     /// Our datagrams to the peer come back to us.
-    LeadsHere = "leads_here",
+    LeadsHere = EndpointLoops, Observer;
     /// Neither this machine nor the peer has an endpoint.
-    NoEndpoint = "no_endpoint",
+    NoEndpoint = NoEndpoint, Observer;
     /// A firewall on this machine drops packets before they reach the tunnel.
-    FirewallOut = "firewall_out",
+    FirewallOut = EgressFirewall, Observer;
     /// A firewall on this machine drops packets that have come out of the tunnel.
-    FirewallIn = "firewall_in",
-    /// A firewall on the peer's machine does.
-    FirewallThere = "firewall_there",
+    FirewallIn = IngressFirewall, Observer;
+    /// Connections to the peer get no response. Only the peer can tell its firewall from packet loss.
+    FirewallThere = ConnectionsUnanswered, Peer;
 }
 
 impl Trouble {
     /// Returns true if a firewall on one of the machines keeps gossip from the tunnel or from Alertmanager.
     pub fn is_host_firewall(self) -> bool {
         matches!(self, Self::FirewallOut | Self::FirewallIn | Self::FirewallThere)
+    }
+
+    /// Returns the observation that takes precedence in the table of causes.
+    pub(super) fn foremost(observed: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
+        observed.into_iter().flatten().max_by_key(|it| it.cause().0.precedence())
+    }
+}
+
+impl From<Trouble> for Observation {
+    fn from(trouble: Trouble) -> Self {
+        let (cause, side) = trouble.cause();
+        let detail = match trouble {
+            Trouble::TheirKeyChanged(key) => Some(key.to_string()),
+            Trouble::ClockSetBack(seconds) => Some(duration(seconds as f64)),
+            Trouble::KeyInUseAt(address) => Some(address.to_string()),
+            Trouble::DisallowedSource(address) => Some(address.to_string()),
+            _ => None,
+        };
+        Self { cause, side, detail }
+    }
+}
+
+impl fmt::Display for Trouble {
+    /// Completes a sentence about the peer: "machine2 is down: it does not answer".
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const PEER: &str = "the peer";
+        let message = Observation::from(*self).message("this machine", PEER);
+        match message.strip_prefix(PEER) {
+            Some(predicate) => write!(f, "it{predicate}"),
+            None => f.write_str(&message),
+        }
     }
 }
 
@@ -168,10 +216,40 @@ impl Evidence {
             _ => down_since.is_some(),
         };
         let cause = self.cause.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.of);
-        let trouble = cause
-            .filter(is_certain)
-            .or(deaf.map(|_| Trouble::Deaf))
-            .or(is_silent.then_some(Trouble::Silent));
+        let trouble = Trouble::foremost([
+            cause.filter(is_certain),
+            deaf.map(|_| Trouble::Deaf),
+            is_silent.then_some(Trouble::Silent),
+        ]);
         Health { down_since, trouble }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// `status --json` and the reports of peers use serde's names, and the metrics those of the table.
+    #[test]
+    fn serialized_names_are_the_labels_of_the_table() {
+        let labels: BTreeSet<_> = Cause::TROUBLES.iter().map(|(.., label)| *label).collect();
+        assert_eq!(labels, Trouble::LABELS.iter().copied().collect());
+        let key = format!("\"{}\"", PublicKey::from_bytes([9; 32]));
+        for label in labels {
+            let details = ["null", "1", "\"192.0.2.1\"", "\"192.0.2.1:1\"", &key];
+            let parse = |detail| serde_json::from_str(&format!("{{\"{label}\": {detail}}}")).ok();
+            let trouble: Option<Trouble> = details.into_iter().find_map(parse);
+            assert_eq!(trouble.map(|it| it.label()), Some(label));
+        }
+    }
+
+    #[test]
+    fn trouble_completes_a_sentence_about_the_peer() {
+        assert_eq!(Trouble::Silent.to_string(), "it does not answer");
+        assert_eq!(Trouble::Deaf.to_string(), "this machine cannot reach the peer");
+        let clock = "the clock of the peer was set back by 1 h 0 min";
+        assert_eq!(Trouble::ClockSetBack(3600).to_string(), clock);
     }
 }

@@ -809,14 +809,15 @@ impl Peer {
     pub(super) fn health(&self, now: Instant) -> Health {
         let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
         let health = self.evidence.health(now, heard, unanswered, self.has_session(now));
-        let is_isolated = health.down_since.is_some() && self.path.has_no_endpoint();
-        let trouble = match health.trouble {
-            Some(Trouble::Silent | Trouble::Deaf) if !self.path.has_route() => {
-                Some(Trouble::NoRoute)
-            }
-            None | Some(Trouble::Silent) if is_isolated => Some(Trouble::NoEndpoint),
-            trouble => trouble,
-        };
+        // The peer's initiations arrive, so one of the two has an endpoint.
+        let is_heard = health.trouble == Some(Trouble::Deaf);
+        let is_silent = is_heard || health.trouble == Some(Trouble::Silent);
+        let is_isolated = health.down_since.is_some() && !is_heard && self.path.has_no_endpoint();
+        let trouble = Trouble::foremost([
+            health.trouble,
+            (is_silent && !self.path.has_route()).then_some(Trouble::NoRoute),
+            is_isolated.then_some(Trouble::NoEndpoint),
+        ]);
         Health { trouble, ..health }
     }
 

@@ -5,6 +5,7 @@
 
 use std::fmt::{Debug, Write};
 
+use crate::cause::Cause;
 use crate::health::fallback;
 use crate::health::status::{PeerStatus, Status};
 use crate::tunnel::Trouble;
@@ -213,9 +214,10 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
         "hushwire_peer_trouble",
         "Whether this is the known reason why packets of the peer are lost.",
         peers.iter().flat_map(|peer| {
-            let present = peer.trouble.as_ref().map(Trouble::label);
-            Trouble::LABELS.iter().map(move |&name| {
-                ([("peer", peer.label()), ("trouble", name)], f64::from(present == Some(name)))
+            let present = peer.trouble.map(Trouble::cause);
+            Cause::TROUBLES.iter().map(move |&(cause, side, label)| {
+                let value = f64::from(present == Some((cause, side)));
+                ([("peer", peer.label()), ("trouble", label)], value)
             })
         }),
     );

@@ -8,15 +8,16 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cause::Cause;
 use crate::health::wire::SHORT;
 use crate::tunnel::PublicKey;
 
 /// hushwire was stopped, and started again later.
-pub const STOPPED: &str = "stopped";
+pub const STOPPED: &str = Cause::Stopped.label();
 /// hushwire was killed, or its machine has failed. The outage begins with its last heartbeat.
-pub const KILLED: &str = "killed";
+pub const KILLED: &str = Cause::Killed.label();
 /// The whole machine has paused, or its clock was set ahead.
-pub const PAUSED: &str = "paused";
+pub const PAUSED: &str = Cause::Paused.label();
 
 /// A time in which a machine could not gossip with a peer, or in which its hushwire did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::outage_log::MIN_OUTAGE;
 use super::outages::{KILLED, MachineRecord, Outage, Record, STOPPED};
-use crate::health::cause::{Cause, Context, Observation, Rank};
+use crate::cause::{Cause, Context, Observation, Rank};
 use crate::tunnel::PublicKey;
 
 // All times are Unix times or durations, in seconds.

@@ -12,8 +12,8 @@ use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
+use crate::cause::Cause;
 use crate::config::Config;
-use crate::health::cause::{Cause, Observation};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
@@ -102,7 +102,7 @@ impl Monitor {
             && before.and_then(kind) != kind(&now)
         {
             let state = if is_up { "up" } else { "down" };
-            let cause = Observation::from(trouble).cause.label();
+            let cause = trouble.cause().0.label();
             warn!(peer, cause, "peer {state}: {trouble}; `hushwire doctor` finds the cause");
         }
     }
@@ -119,16 +119,20 @@ impl Monitor {
             let Health { down_since, trouble } = *self.health.get(&peer.public_key)?;
             let is_misrouted =
                 config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
-            let (since, reason) = match trouble {
-                _ if !has_interface => (self.interface_down_since, Cause::NoInterface.label()),
-                _ if down_since.is_some() => {
-                    (down_since, trouble.unwrap_or(Trouble::Silent).label())
-                }
-                _ if is_misrouted => (None, Cause::Misrouted.label()),
+            let of_tunnel = match trouble {
+                _ if down_since.is_some() => trouble.or(Some(Trouble::Silent)),
                 // With a copied key, gossip still passes while the tunnel is up.
-                None | Some(Trouble::KeyInUseAt(_) | Trouble::OurKeyInUse) => return None,
-                Some(trouble) => (None, trouble.label()),
+                _ => trouble.filter(|it| it.cause().0 != Cause::CopiedKey),
             };
+            let here = |cause: Cause, since| (cause, cause.label(), since);
+            let observed = [
+                of_tunnel.map(|it| (it.cause().0, it.label(), down_since)),
+                (!has_interface).then(|| here(Cause::NoInterface, self.interface_down_since)),
+                // A route in the overlay cannot explain why the tunnel itself is down.
+                (is_misrouted && down_since.is_none()).then(|| here(Cause::Misrouted, None)),
+            ];
+            let (_, reason, since) =
+                observed.into_iter().flatten().max_by_key(|(cause, ..)| cause.precedence())?;
             let (peer, name) = (peer.public_key, peer.name.clone());
             Some(Fault { peer, name, since: since.map(unix), reason })
         });

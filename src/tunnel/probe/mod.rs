@@ -209,16 +209,13 @@ impl Probes {
     /// Returns the firewall that drops gossip with a peer, which was last heard at `heard`.
     pub(super) fn trouble(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Trouble> {
         let peer = self.peers.get(&id).filter(|peer| !peer.is_ignored)?;
-        if peer.lost_egress >= EGRESS_LOSS_THRESHOLD {
-            // First, because it also drops our responses to incoming SYNs.
-            Some(Trouble::FirewallOut)
-        } else if peer.syns.are_incoming_lost(now) || peer.gossip_port() == GossipPort::Dropped {
-            Some(Trouble::FirewallIn)
-        } else if peer.syns.are_outgoing_lost(now, heard) {
-            Some(Trouble::FirewallThere)
-        } else {
-            None
-        }
+        let drops_incoming =
+            peer.syns.are_incoming_lost(now) || peer.gossip_port() == GossipPort::Dropped;
+        Trouble::foremost([
+            (peer.lost_egress >= EGRESS_LOSS_THRESHOLD).then_some(Trouble::FirewallOut),
+            drops_incoming.then_some(Trouble::FirewallIn),
+            peer.syns.are_outgoing_lost(now, heard).then_some(Trouble::FirewallThere),
+        ])
     }
 
     /// Returns the best result of the ingress probes.

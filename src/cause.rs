@@ -1,13 +1,10 @@
 //! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
 //!
-//! Status, log, doctor and history take their wording from here. A message states what was observed; what is only likely
-//! belongs in the fix. To add a cause, add a row and its detector, and a paragraph to hushwire(8) if the section is new.
+//! Status, log, metrics, doctor and history take labels, wording and precedence from here. A message states what was
+//! observed; what is only likely belongs in the fix. To add a cause, add a row and its detector, and a paragraph to
+//! hushwire(8) if the section is new.
 
-use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
-
-use crate::text::wrap::duration;
-use crate::tunnel::{KEY_LEN, PublicKey, Trouble};
+use std::cmp::Reverse;
 
 /// How much a cause explains. Of two causes for the same failure, the higher one is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,16 +57,18 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Defines [`Cause`] from rows of `Variant = label, rank, manual section, fix in a pod { message, fix }`.
+/// Defines [`Cause`] from rows of `Variant = label, rank, manual section, fix in a pod { message, fix, trouble }`.
 ///
 /// The texts are format strings, so the compiler checks their placeholders. The part of a message after `+` is left out
-/// if there is no detail.
+/// if there is no detail. `trouble` is for causes that the tunnel observes: for each side that can have the cause, its
+/// label in `hushwire_peer_trouble`, `status --json` and the outage log.
 macro_rules! causes {
     (
         ($machine:ident, $peer:ident, $detail:ident)
         $($name:ident = $label:literal, $rank:ident, $section:literal, $pod:ident {
             message: $message:literal $(+ $suffix:literal)?,
             fix: $fix:literal,
+            $(trouble: $($side:ident $trouble:literal),+;)?
         })+
     ) => {
         /// A reason why gossip fails, or is at risk.
@@ -81,9 +80,21 @@ macro_rules! causes {
         impl Cause {
             const ALL: &[Self] = &[$(Self::$name,)+];
 
+            /// The causes that the tunnel observes, each with its side and its trouble label.
+            pub(crate) const TROUBLES: &[(Self, Side, &str)] =
+                &[$($($((Self::$name, Side::$side, $trouble),)+)?)+];
+
             /// Returns the identifier in the log and in the outage history.
-            pub(crate) fn label(self) -> &'static str {
+            pub(crate) const fn label(self) -> &'static str {
                 match self { $(Self::$name => $label,)+ }
+            }
+
+            /// Returns the trouble label for a side; `None` if the tunnel does not observe this cause there.
+            pub(crate) const fn trouble_label(self, side: Side) -> Option<&'static str> {
+                match (self, side) {
+                    $($($((Self::$name, Side::$side) => Some($trouble),)+)?)+
+                    _ => None,
+                }
             }
 
             pub(crate) fn rank(self) -> Rank {
@@ -200,6 +211,7 @@ causes! {
     DisallowedSource = "disallowed_source", Identified, "Different files", PeerBlocks {
         message: "{machine} sends packets to {peer} from outside its allowed_ips" + ": {detail}",
         fix: "add the address to its allowed_ips in the file of {peer}, or stop the program on {machine} that uses it",
+        trouble: Peer "disallowed_source";
     }
 
     // Keys and handshakes.
@@ -215,20 +227,24 @@ causes! {
         message: "{machine} uses a public key that is not in the file of {peer}" + ": {detail}",
         fix: "run `hushwire reload` on {machine}, which applies the key in its private.key. If the new one is right, \
             write it into the [[peer]] block of {machine} on all machines, and reload them",
+        trouble: Observer "our_key_changed", Peer "their_key_changed";
     }
     PresharedKey = "preshared_key", Identified, "Preshared key", PeerBlocks {
         message: "{machine} has a different preshared key than {peer}",
         fix: "give all machines the same preshared key, in [interface] or in the [[peer]] blocks of both ends, then \
             run `hushwire reload` on them",
+        trouble: Peer "preshared_key";
     }
     CopiedKey = "copied_key", Identified, "Copied key", PeerBlocks {
         message: "another machine has the private key of {machine}" + ", at {detail}",
         fix: "on the copy, remove private.key and run `hushwire init`, which creates a new one",
+        trouble: Observer "our_key_in_use", Peer "key_in_use_at";
     }
     ClockSetBack = "clock_set_back", Identified, "Clock", Same {
         message: "the clock of {machine} was set back" + " by {detail}",
         fix: "correct the clock of {machine}. Once it is correct, run `hushwire reload` on the other machines, which \
             then accept its handshakes",
+        trouble: Peer "clock_set_back";
     }
 
     // The interface and its routes.
@@ -254,6 +270,7 @@ causes! {
         message: "{machine} does not answer" + ", and {detail}",
         fix: "check that {machine} and its hushwire run, and that UDP passes. If it runs, `hushwire doctor` there \
             tells more",
+        trouble: Peer "silent";
     }
     Isolated = "isolated", Silence, "No answer", Services {
         message: "{machine} receives nothing from any other machine",
@@ -262,27 +279,31 @@ causes! {
     OneDirection = "one_direction", Direction, "One direction", Services {
         message: "{machine} cannot reach {peer}" + ", but reaches {detail}",
         fix: "let UDP from {machine} to {peer} pass: check firewalls and routes on both, and between them",
+        trouble: Observer "deaf";
     }
     BothDirections = "both_directions", Direction, "No answer", Services {
         message: "{machine} and {peer} cannot reach each other" + ", but both reach {detail}",
         fix: "let UDP between {machine} and {peer} pass: check firewalls and routes on both, and between them",
     }
-    NoRoute = "no_route", Identified, "No route", Same {
-        message: "{machine} has no route to {peer}",
-        fix: "connect {machine} to its network, or add the route; `ip route` there lists its routes",
-    }
-    NoEndpoint = "no_endpoint", Identified, "Behind NAT", Same {
-        message: "neither machine has an endpoint, so {machine} and {peer} cannot connect",
-        fix: "give one of the two an endpoint on all machines: a port that its router forwards, or an IPv6 address",
-    }
-    NeverConnected = "never_connected", Located, "Behind NAT", Same {
-        message: "{machine} has no endpoint, so only it can connect, and it does not",
-        fix: "check that hushwire runs there; `hushwire doctor` there tells more",
-    }
     EndpointLoops = "leads_here", Identified, "Name of a peer", Services {
         message: "the endpoint of {peer} leads to {machine} itself" + ": {detail}",
         fix: "correct the endpoint, or its name in /etc/hosts on {machine}. If {machine} has the private key of \
             another machine, give each its own",
+        trouble: Observer "leads_here";
+    }
+    NoEndpoint = "no_endpoint", Identified, "Behind NAT", Same {
+        message: "neither machine has an endpoint, so {machine} and {peer} cannot connect",
+        fix: "give one of the two an endpoint on all machines: a port that its router forwards, or an IPv6 address",
+        trouble: Observer "no_endpoint";
+    }
+    NoRoute = "no_route", Identified, "No route", Same {
+        message: "{machine} has no route to {peer}",
+        fix: "connect {machine} to its network, or add the route; `ip route` there lists its routes",
+        trouble: Observer "no_route";
+    }
+    NeverConnected = "never_connected", Located, "Behind NAT", Same {
+        message: "{machine} has no endpoint, so only it can connect, and it does not",
+        fix: "check that hushwire runs there; `hushwire doctor` there tells more",
     }
     EndpointInOverlay = "endpoint_in_overlay", Identified, "Name of a peer", Services {
         message: "{detail}, an address of the overlay",
@@ -327,17 +348,21 @@ causes! {
     }
 
     // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.
-    IngressFirewall = "firewall_in", Located, "Host firewall", Same {
-        message: "a firewall on {machine} drops inbound packets from the tunnel",
-        fix: "allow the overlay interface on {machine}",
-    }
+    // An egress firewall precedes an ingress firewall, because it also drops the responses to incoming SYNs.
     EgressFirewall = "firewall_out", Located, "Host firewall", Same {
         message: "a firewall on {machine} drops outbound packets to the tunnel",
         fix: "allow the overlay interface on {machine}",
+        trouble: Observer "firewall_out";
+    }
+    IngressFirewall = "firewall_in", Located, "Host firewall", Same {
+        message: "a firewall on {machine} drops inbound packets from the tunnel",
+        fix: "allow the overlay interface on {machine}",
+        trouble: Observer "firewall_in";
     }
     ConnectionsUnanswered = "connections_unanswered", Symptom, "Host firewall", Same {
         message: "{machine} does not answer connections to its gossip port",
         fix: "if {machine} has a firewall, allow the overlay interface there",
+        trouble: Peer "firewall_there";
     }
     UnderlayFirewall = "underlay_firewall", Located, "One direction", Services {
         message: "a firewall on {peer} drops UDP to {detail}",
@@ -439,6 +464,11 @@ causes! {
 }
 
 impl Cause {
+    /// Returns the key by which the greatest of several causes is reported: the higher rank, then the earlier row.
+    pub(crate) fn precedence(self) -> impl Ord {
+        (self.rank(), Reverse(self))
+    }
+
     /// Returns true if missing datagrams are the only evidence for this cause.
     pub fn is_silence(self) -> bool {
         self.rank() <= Rank::Direction
@@ -461,13 +491,12 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
-    /// Parses the stored reason of an outage: the label of a [`Trouble`], or of a cause on the observer's side.
+    /// Parses the stored reason of an outage: a trouble label, or the label of a cause on the observer's side.
     pub(crate) fn from_label(label: &str) -> Option<Self> {
-        if let Some(trouble) = troubles().into_iter().find(|it| it.label() == label) {
-            return Some(Self { detail: None, ..trouble.into() });
-        }
-        let cause = *Cause::ALL.iter().find(|it| it.label() == label)?;
-        Some(Self { cause, side: Side::Observer, detail: None })
+        let own = Cause::ALL.iter().map(|it| (*it, Side::Observer, it.label()));
+        let (cause, side, _) =
+            Cause::TROUBLES.iter().copied().chain(own).find(|it| it.2 == label)?;
+        Some(Self { cause, side, detail: None })
     }
 
     /// Returns the message, with the names of both ends.
@@ -480,69 +509,6 @@ impl Observation {
     }
 }
 
-impl From<Trouble> for Observation {
-    fn from(trouble: Trouble) -> Self {
-        use Side::{Observer, Peer};
-        let (cause, side, detail) = match trouble {
-            Trouble::Silent => (Cause::Silent, Peer, None),
-            Trouble::NoRoute => (Cause::NoRoute, Observer, None),
-            Trouble::Deaf => (Cause::OneDirection, Observer, None),
-            Trouble::PresharedKey => (Cause::PresharedKey, Peer, None),
-            Trouble::OurKeyChanged => (Cause::UnknownKey, Observer, None),
-            Trouble::TheirKeyChanged(key) => (Cause::UnknownKey, Peer, Some(key.to_string())),
-            Trouble::ClockSetBack(seconds) => {
-                (Cause::ClockSetBack, Peer, Some(duration(seconds as f64)))
-            }
-            Trouble::KeyInUseAt(address) => (Cause::CopiedKey, Peer, Some(address.to_string())),
-            Trouble::OurKeyInUse => (Cause::CopiedKey, Observer, None),
-            Trouble::DisallowedSource(address) => {
-                (Cause::DisallowedSource, Peer, Some(address.to_string()))
-            }
-            Trouble::LeadsHere => (Cause::EndpointLoops, Observer, None),
-            Trouble::NoEndpoint => (Cause::NoEndpoint, Observer, None),
-            Trouble::FirewallOut => (Cause::EgressFirewall, Observer, None),
-            Trouble::FirewallIn => (Cause::IngressFirewall, Observer, None),
-            // Only the peer can tell its firewall from packet loss, or from a file that lacks our address.
-            Trouble::FirewallThere => (Cause::ConnectionsUnanswered, Peer, None),
-        };
-        Self { cause, side, detail }
-    }
-}
-
-impl fmt::Display for Trouble {
-    /// Completes a sentence about the peer: "machine2 is down: it does not answer".
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const PEER: &str = "the peer";
-        let message = Observation::from(*self).message("this machine", PEER);
-        match message.strip_prefix(PEER) {
-            Some(predicate) => write!(f, "it{predicate}"),
-            None => f.write_str(&message),
-        }
-    }
-}
-
-/// Returns one trouble of each kind, with arbitrary details.
-fn troubles() -> [Trouble; Trouble::LABELS.len()] {
-    let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    [
-        Trouble::Silent,
-        Trouble::NoRoute,
-        Trouble::Deaf,
-        Trouble::PresharedKey,
-        Trouble::OurKeyChanged,
-        Trouble::TheirKeyChanged(PublicKey::from_bytes([0; KEY_LEN])),
-        Trouble::ClockSetBack(0),
-        Trouble::KeyInUseAt(address),
-        Trouble::OurKeyInUse,
-        Trouble::DisallowedSource(address.ip()),
-        Trouble::LeadsHere,
-        Trouble::NoEndpoint,
-        Trouble::FirewallOut,
-        Trouble::FirewallIn,
-        Trouble::FirewallThere,
-    ]
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -551,7 +517,7 @@ mod tests {
 
     #[test]
     fn manual_has_exactly_the_sections_of_the_table() {
-        let manual = include_str!("../../config/man/hushwire.8");
+        let manual = include_str!("../config/man/hushwire.8");
         let (_, diagnosis) = manual.split_once("\n.SH DIAGNOSIS\n").unwrap();
         let (diagnosis, _) = diagnosis.split_once("\n.SH ").unwrap();
         let paragraphs = diagnosis.split(".TP\n.B ").skip(1).filter_map(|it| it.lines().next());
@@ -573,7 +539,6 @@ mod tests {
 
     #[test]
     fn stored_trouble_keeps_its_side_and_has_no_detail() {
-        assert_eq!(troubles().map(|it| it.label()), Trouble::LABELS);
         let message = |label| Observation::from_label(label).unwrap().message("a", "b");
         assert_eq!(
             message("their_key_changed"),
@@ -581,13 +546,5 @@ mod tests {
         );
         assert_eq!(message("our_key_changed"), "a uses a public key that is not in the file of b");
         assert_eq!(message("clock_set_back"), "the clock of b was set back");
-    }
-
-    #[test]
-    fn trouble_completes_a_sentence_about_the_peer() {
-        assert_eq!(Trouble::Silent.to_string(), "it does not answer");
-        assert_eq!(Trouble::Deaf.to_string(), "this machine cannot reach the peer");
-        let clock = "the clock of the peer was set back by 1 h 0 min";
-        assert_eq!(Trouble::ClockSetBack(3600).to_string(), clock);
     }
 }
