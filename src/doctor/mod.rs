@@ -20,6 +20,7 @@ mod parallel;
 mod peers;
 mod ping;
 mod pod;
+mod settle;
 mod stray;
 
 use std::thread;
@@ -31,6 +32,7 @@ pub use finding::{Finding, Outcome};
 pub use host::missing_forwarding;
 pub(crate) use netns::OverlayNetns;
 pub use pod::Pod;
+pub(crate) use settle::fetch_settled;
 
 // Paths of version 0.3.
 #[doc(hidden)]

@@ -94,6 +94,10 @@ pub(super) fn check_all<'a>(
     thread::scope(|scope| {
         scope.spawn(|| prober.pings.set(prober.ping_all()));
         parallel::map(&status.peers, |peer| {
+            if peer.is_connecting(status.time) {
+                let check = Check::skipped("not checked: the first handshake is in progress");
+                return PeerResult::new(peer, vec![check]);
+            }
             let is_silent =
                 !peer.up && matches!(peer.trouble, None | Some(Trouble::Silent | Trouble::Deaf));
             let tcp = is_silent.then(|| scope.spawn(|| endpoints::check_tcp(peer)));

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 pub use crate::tunnel::GossipPort;
 use crate::tunnel::Trouble;
 
+/// The seconds within which a tunnel comes up or has a cause. The tunnel calls a peer silent after about 3 s.
+const CONNECT_TIMEOUT: f64 = 5.0;
+
 /// All machines of the configuration in its order, including the querying one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
@@ -49,10 +52,30 @@ pub struct PeerReport {
     pub trouble: Option<Trouble>,
 }
 
+/// Returns true if a tunnel is down only because its first handshake has had no time to complete or fail.
+pub(crate) fn is_connecting(down_for: Option<f64>, trouble: Option<Trouble>) -> bool {
+    trouble.is_none() && down_for.is_some_and(|seconds| seconds < CONNECT_TIMEOUT)
+}
+
+impl Cluster {
+    /// Returns true unless a tunnel is changing its state: it is connecting, or only one end finds it up.
+    pub(crate) fn is_settled(&self) -> bool {
+        let machines = || self.machines.iter();
+        machines().flat_map(|one| machines().map(move |other| (one, other))).all(|(one, other)| {
+            let is_up = |view: &PeerReport| view.down_for.is_none();
+            let ends = one.view_of(other).zip(other.view_of(one));
+            !one.is_connecting_to(other) && ends.is_none_or(|(a, b)| is_up(a) == is_up(b))
+        })
+    }
+}
+
 impl Machine {
     /// Returns whether datagrams of another machine reach this one. None if neither has reported it.
     pub fn hears(&self, sender: &Machine) -> Option<bool> {
         // Its own report takes precedence, so that no other machine can falsify it.
+        if self.is_connecting_to(sender) {
+            return None;
+        }
         if let Some(view) = self.view_of(sender) {
             // A peer that receives nothing from this machine still reaches it.
             return Some(view.down_for.is_none() || view.trouble == Some(Trouble::Deaf));
@@ -67,6 +90,11 @@ impl Machine {
             None | Some(Trouble::Silent) => None,
             Some(_) => Some(false),
         }
+    }
+
+    /// Returns true if this machine has only just begun to try another one.
+    pub(crate) fn is_connecting_to(&self, other: &Machine) -> bool {
+        self.view_of(other).is_some_and(|view| is_connecting(view.down_for, view.trouble))
     }
 
     /// Returns the name of the machine, else its public key.

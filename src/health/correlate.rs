@@ -169,6 +169,10 @@ fn accepts_connections(machine: &Machine, peer: &Machine) -> bool {
 fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
     let machines = &cluster.machines;
     let (first, second) = (machines.get(one)?, machines.get(other)?);
+    if first.is_connecting_to(second) || second.is_connecting_to(first) {
+        // What the other end has missed until now says nothing about the path.
+        return None;
+    }
     let third = |senders: &[usize], except| witness(cluster, senders, except).map(Machine::label);
     let one_direction =
         |from, to| Diagnosis::new(Cause::OneDirection, &[from, to]).with_detail(third(&[from], to));
@@ -433,5 +437,24 @@ mod tests {
         assert_eq!(messages_on(&off, 2), [expected]);
         let expected = "machine2 receives nothing from any other machine";
         assert_eq!(messages_on(&off, 1), [expected]);
+    }
+
+    #[test]
+    fn machine_that_has_just_started_is_not_blamed() {
+        for (down_for, expected) in [
+            (0.7, vec![]),
+            // Without an endpoint for its peer, a machine sends nothing and so never has a trouble.
+            (12.0, vec!["machine1 and machine2 cannot reach each other, but both reach machine3"]),
+        ] {
+            let mut truth = numbered(3);
+            say(&mut truth, 1, 2, Trouble::Silent);
+            truth.machines[1].report.as_mut().unwrap().peers[0].down_for = Some(down_for);
+            assert_eq!(truth.is_settled(), !expected.is_empty());
+            (0..3).for_each(|own| assert_eq!(messages_on(&truth, own), expected));
+        }
+        // The two reports are from before and after the handshake.
+        let mut truth = numbered(3);
+        say(&mut truth, 1, 2, Trouble::Silent);
+        assert!(!truth.is_settled());
     }
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::GossipPort;
+use super::cluster::{GossipPort, is_connecting};
 use crate::config::{PeerEndpoint, Protocol};
 use crate::sys::sandbox::Rights;
 use crate::text::wrap::duration;
@@ -190,6 +190,11 @@ impl PeerStatus {
         let is_udp =
             |text: &&str| text.parse().is_ok_and(|it: PeerEndpoint| it.protocol == Protocol::Udp);
         all.iter().map(String::as_str).filter(is_udp)
+    }
+
+    /// Returns true if its first handshake has had no time to complete or fail.
+    pub(crate) fn is_connecting(&self, time: f64) -> bool {
+        is_connecting(self.down_since.map(|since| time - since), self.trouble)
     }
 
     /// Returns the state of the peer in words, such as `down for 12 s: it does not answer`.

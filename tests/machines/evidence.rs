@@ -6,7 +6,7 @@ use crate::doctor::{alertmanager, all_healthy, diagnosed, failures, filter};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, random_bytes, seconds, wait_for};
+use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
 
 /// Starts hushwire on machines without an Alertmanager, and waits until all are healthy.
 fn connected(lab: &Lab, count: usize) -> (Vec<Identity>, Vec<Tunnel<'_>>) {
@@ -45,6 +45,34 @@ fn change_that_was_not_reloaded_is_named() {
     assert!(!tunnel.said("status").contains("WARNING"));
     tunnel.write_secret("cluster.psk", &new_key());
     diagnosed(tunnel, "a new preshared key", &["this machine: Preshared key"]);
+}
+
+/// The first initiations are lost, so the tunnel to machine1 needs a retry.
+#[test]
+fn machine_that_has_just_started_is_not_blamed() {
+    let lab = Lab::new(3);
+    let (_, mut tunnels) = connected(&lab, 3);
+    let machine = lab.machine(2);
+    // On a busy machine, the tunnel can be down long enough for a true diagnosis.
+    wait_for("a start that no doctor takes for a failure", seconds(60), || {
+        tunnels[1].terminate();
+        wait_for("machine2 to be down", seconds(30), || tunnels[0].peer("machine2").trouble);
+        filter(machine, "input", "ip saddr 192.0.2.1 udp dport 51820 drop");
+        filter(machine, "output", "ip daddr 192.0.2.1 udp dport 51820 drop");
+        tunnels[1].restart();
+        tunnels[1].wait_until_attached();
+        let start_doctor = |tunnel: &Tunnel<'_>| {
+            let mut doctor = tunnel.machine().command(HUSHWIRE);
+            doctor.args(["doctor", "--config"]).arg(tunnel.config_path());
+            doctor.spawn().expect("cannot start it")
+        };
+        let doctors: Vec<_> = tunnels.iter().map(start_doctor).collect();
+        std::thread::sleep(millis(700));
+        machine.run("nft", &["delete table inet host"]);
+        let failed =
+            doctors.into_iter().filter_map(|mut it| it.wait().ok().filter(|it| !it.success()));
+        (failed.count() == 0).then_some(())
+    });
 }
 
 #[test]

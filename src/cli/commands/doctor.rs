@@ -6,8 +6,8 @@ use std::path::Path;
 use super::{Environment, Failure, check, history, interface_name, start_command, unit_sandbox};
 use crate::cli;
 use crate::config::{self, Keys};
-use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
-use crate::doctor::{Facts, Finding, Outcome, Pod, conflicts, drift, run_checks};
+use crate::control::uapi::ClientError;
+use crate::doctor::{Facts, Finding, Outcome, Pod, conflicts, drift, fetch_settled, run_checks};
 use crate::process::LastKnownGood;
 use crate::text::wrap;
 
@@ -48,14 +48,12 @@ fn collect(
     // A file that cannot be read is one of the failures to show.
     let interface = interface_name(&arguments.running);
     let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
-    let status = match fetch_status(&interface) {
-        Err(error @ ClientError::Denied(_)) => return Err(Failure::failed(error)),
-        status => status,
-    };
     let start = || start_command(arguments.running.file.path());
-    let status = status.map_err(|error| error.with_start(start));
-    // An earlier version may still run.
-    let cluster = status.as_ref().ok().and_then(|_| fetch_cluster(&interface).ok());
+    let (status, cluster) = match fetch_settled(&interface) {
+        Ok((status, cluster)) => (Ok(status), cluster),
+        Err(error @ ClientError::Denied(_)) => return Err(Failure::failed(error)),
+        Err(error) => (Err(error.with_start(start)), None),
+    };
     let running = status.as_ref().ok().and_then(|status| status.configuration.as_ref());
     let path = running.map_or(arguments.running.file.path(), |running| &running.path);
     let state_directory = environment.state_directory.as_deref();

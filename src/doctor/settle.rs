@@ -1,0 +1,46 @@
+//! Waits for tunnels that are changing their state, so that the checks do not take a start for a failure.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
+use crate::health::cluster::Cluster;
+use crate::health::status::Status;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// After this many seconds, a tunnel that has just started is up or has a cause.
+const TIMEOUT: f64 = 6.0;
+/// Ends the wait if the clock is set back meanwhile.
+const MAX_POLLS: usize = 24;
+
+/// Returns the status and the reports of all machines, once they describe the same, settled state.
+///
+/// # Errors
+/// hushwire does not respond.
+pub(crate) fn fetch_settled(interface: &str) -> Result<(Status, Option<Cluster>), ClientError> {
+    let (mut deadline, mut polls) = (None, 0);
+    loop {
+        let status = fetch_status(interface)?;
+        // An earlier version that still runs has no reports.
+        let cluster = fetch_cluster(interface).ok();
+        let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
+        if is_late || polls == MAX_POLLS || is_settled(&status, cluster.as_ref()) {
+            return Ok((status, cluster));
+        }
+        polls += 1;
+        sleep(POLL_INTERVAL);
+    }
+}
+
+fn is_settled(status: &Status, cluster: Option<&Cluster>) -> bool {
+    // The reports are cached for a moment, and a tunnel may have come up between the two requests.
+    let mut machines = cluster.iter().flat_map(|it| &it.machines);
+    let own = machines.find(|it| it.public_key == status.interface.public_key);
+    let is_current = own.and_then(|it| it.report.as_ref()).is_none_or(|report| {
+        let reported = report.peers.iter().map(|peer| peer.down_for.is_none());
+        reported.eq(status.peers.iter().map(|peer| peer.up))
+    });
+    is_current
+        && cluster.is_none_or(Cluster::is_settled)
+        && !status.peers.iter().any(|peer| peer.is_connecting(status.time))
+}
