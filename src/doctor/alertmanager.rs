@@ -14,8 +14,8 @@ use super::{latency, parallel, stray};
 use crate::alertmanager::api::{self, Api, Cluster};
 use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
-use crate::alertmanager::listeners::{self, Listener};
-use crate::alertmanager::memberlist::Member;
+use crate::alertmanager::listeners::{self, Listener, Program};
+use crate::alertmanager::memberlist::{self, Member};
 use crate::cause::{Cause, Context};
 use crate::config::Config;
 use crate::control::uapi::fetch_label;
@@ -24,6 +24,8 @@ use crate::overlay;
 
 /// The time that an Alertmanager which has just started gets to open its API.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that another gossip port on this machine gets to list its members.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of Alertmanager, as far as this machine can see it.
 pub(super) struct LocalAlertmanager<'a> {
@@ -65,12 +67,21 @@ impl<'a> LocalAlertmanager<'a> {
                 all = listeners::all();
                 api = query_api(&all, &overlay, own.port());
             }
-            (all, api, check_launch())
+            let program = listeners::owner(&all, own).cloned();
+            if all.iter().any(|it| it.address == own) {
+                remove_other_clusters(&mut all, own, program.as_ref());
+            }
+            (all, program, api, check_launch())
         });
-        Some(inside.map(|(mut gossip, api, launch)| {
+        Some(inside.map(|(mut gossip, program, api, launch)| {
             if matches!(netns, OverlayNetns::Other(_)) {
                 // In this namespace, the overlay address is not that of the interface.
-                gossip.extend(listeners::all().into_iter().filter(|it| !is_in_overlay(it)));
+                let mut outside = listeners::all();
+                outside.retain(|it| !is_in_overlay(it));
+                if gossip.iter().any(|it| it.address == own) {
+                    remove_other_clusters(&mut outside, own, program.as_ref());
+                }
+                gossip.extend(outside);
             }
             // Another hushwire, for another cluster, protects its addresses as well.
             let protected =
@@ -184,8 +195,10 @@ impl<'a> LocalAlertmanager<'a> {
             return Check::failed(Cause::PeerAddress, context).with_fix(fix);
         }
         let port = other.address.port();
+        let is_forwarder = port == own.port() && self.is_listening();
+        let consequence = if is_forwarder { ": if it forwards to Alertmanager," } else { ", so" };
         let mut detail = format!(
-            "{program} listens on {}, so hosts other than peers can join the cluster",
+            "{program} listens on {}{consequence} hosts other than peers can join the cluster",
             other.address
         );
         if let Some(version) = vulnerable.filter(|_| port == own.port()) {
@@ -271,6 +284,30 @@ pub(super) fn check_launch() -> Option<Check> {
         "listen" | "advertise" => Some(Check::failed_here(Cause::Migration, &mode)),
         _ => None,
     })
+}
+
+/// Removes the sockets of other clusters that use the port of `own` at another address. `program` listens on `own`.
+///
+/// Such a socket belongs to another Alertmanager, or lists members without ours. Any other may forward to ours.
+fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, program: Option<&Program>) {
+    let is_other_alertmanager = |other: &Program| {
+        program.is_some_and(|program| program.pid != other.pid)
+            && other.pid.parse().is_ok_and(|pid| Process { pid }.may_gossip())
+    };
+    let lacks_our_member = |address: SocketAddr| {
+        let member = Member { name: String::new(), address };
+        let members = memberlist::fetch_members(&[member], "", QUERY_TIMEOUT).pop();
+        matches!(members, Some(Ok(alive)) if alive.iter().all(|(it, _)| *it != own))
+    };
+    // A gossip port has both protocols, so no other program gets a request.
+    let has_udp = |address| all.iter().any(|it| it.address == address && !it.is_tcp);
+    let is_other = |it: &&Listener| {
+        (it.is_tcp && it.address.port() == own.port() && it.address != own)
+            && (it.program.as_ref().is_some_and(is_other_alertmanager)
+                || has_udp(it.address) && lacks_our_member(it.address))
+    };
+    let others: Vec<_> = all.iter().filter(is_other).map(|it| it.address).collect();
+    all.retain(|it| !others.contains(&it.address));
 }
 
 /// Queries the API of the process that owns the gossip port. The error completes "its API …".

@@ -17,7 +17,7 @@ use crate::support::older::without;
 use crate::support::process::need;
 use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, millis, random_bytes, seconds};
+use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
 
 const MANUAL: &str = include_str!("../../config/man/hushwire.8");
 
@@ -202,6 +202,23 @@ fn second_cluster_on_the_machine_is_no_open_port() {
     let _alertmanager = lab.machine(1).start(program, &[&own[..], &flags].concat());
     diagnosed(&second, "the second cluster", &[]);
     diagnosed(&tunnels[0], "the first cluster", &[]);
+
+    // A third cluster has no overlay. TLS keeps it from responding, or its process is not recognized.
+    let storage = format!("--storage.path={}", files.path().join("third").display());
+    let own = [&config[..], &storage, "--web.listen-address=127.0.0.1:9095"];
+    let listen = "--cluster.listen-address=192.0.2.1:9094";
+    let arguments = files.path().join("arguments");
+    std::fs::write(&arguments, listen).expect("cannot write a file");
+    let tls = crate::migration::tls_flag(&files);
+    let hidden = format!("@{}", arguments.display());
+    for (name, flags) in [(program, &[listen, &tls][..]), ("grafana", &[&hidden])] {
+        let script = format!("exec -a {name} {program} \"$@\"");
+        let words = [&["-c", &script, "bash"], &own[..], flags].concat();
+        let _third = lab.machine(1).start("bash", &words);
+        let address = "192.0.2.1:9094".parse().expect("an address");
+        wait_for("its port", seconds(30), || lab.machine(1).connect(address, seconds(1)).ok());
+        diagnosed(&tunnels[0], &format!("{name} on the underlay"), &[]);
+    }
 }
 
 #[test]
