@@ -11,7 +11,7 @@ use super::finding::{Check, THIS_MACHINE};
 use crate::cause::{Cause, Context};
 use crate::config::{Errors, Interface, Keys};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
-use crate::health::fallback;
+use crate::health::fallback::{self, Fallback};
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, STRAY_WARNING, Status};
 use crate::overlay;
 use crate::sys::platform::Platform;
@@ -68,9 +68,9 @@ pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&Keys>)
         // A new key comes with a changed file, and one reload fixes both.
         let file = check_file(facts, status, running);
         checks.extend((!has_new_key || file.cause != Some(Cause::NotReloaded)).then_some(file));
-        let others = running.conflicts.iter().filter(|it| !facts.conflicts.contains(it));
+        let others = fallback::warnings(status).filter(|it| !facts.conflicts.contains(it));
         // `stray.rs` names the member instead, and `peers.rs` checks the fallback.
-        let others = others.filter(|it| !fallback::is_warning(status, it));
+        let others = others.filter(|it| !fallback::is_note(status, Fallback::Down, it));
         let conflicts = facts.conflicts.iter().chain(others).filter(|it| *it != STRAY_WARNING);
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
         checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));

@@ -18,7 +18,7 @@ use super::{endpoints, parallel};
 use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
 use crate::health::cluster::GossipPort;
-use crate::health::fallback;
+use crate::health::fallback::Fallback;
 use crate::health::status::{PeerStatus, Status};
 use crate::overlay::foreign;
 use crate::text::wrap::duration;
@@ -104,8 +104,13 @@ pub(super) fn check_all<'a>(
             let mut result = prober.check(peer);
             let tcp = tcp.map(parallel::join).filter(|_| !result.overrides_symptoms);
             result.tcp_fallback = tcp.unwrap_or_default();
-            let is_broken = fallback::is_broken(status, peer);
-            result.tcp_fallback.extend(is_broken.then(|| endpoints::check_fallback(peer)));
+            result.tcp_fallback.extend(match Fallback::of(status, peer).filter(|_| peer.up) {
+                Some(Fallback::Down) => Some(endpoints::check_fallback(peer)),
+                Some(Fallback::Connecting) => {
+                    Some(Check::skipped("TCP fallback not checked: it is connecting"))
+                }
+                Some(Fallback::Up) | None => None,
+            });
             result
         })
     })

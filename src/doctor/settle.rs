@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
 use crate::health::cluster::Cluster;
-use crate::health::status::Status;
+use crate::health::fallback::Fallback;
+use crate::health::status::{PeerStatus, Status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After this many seconds, a tunnel that has just started is up or has a cause.
@@ -40,7 +41,8 @@ fn is_settled(status: &Status, cluster: Option<&Cluster>) -> bool {
         let reported = report.peers.iter().map(|peer| peer.down_for.is_none());
         reported.eq(status.peers.iter().map(|peer| peer.up))
     });
-    is_current
-        && cluster.is_none_or(Cluster::is_settled)
-        && !status.peers.iter().any(|peer| peer.is_connecting(status.time))
+    let is_connecting = |peer: &PeerStatus| {
+        peer.is_connecting(status.time) || Fallback::of(status, peer) == Some(Fallback::Connecting)
+    };
+    is_current && cluster.is_none_or(Cluster::is_settled) && !status.peers.iter().any(is_connecting)
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::iter::Peekable;
 use std::net::{IpAddr, SocketAddr};
 use std::slice::Chunks;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use ipnet::IpNet;
 use tracing::debug;
@@ -710,10 +710,10 @@ impl Device {
         initiator.inspect_err(|reason| self.drops.count(*reason)).ok().flatten()
     }
 
-    /// Returns the keys of the peers that have had no connection for some seconds.
-    pub(crate) fn unconnected(&self, now: Instant) -> Vec<PublicKey> {
-        let lacks = |id| self.peers.get(id).is_some_and(|peer| peer.lacks_connection(now));
-        self.peers.keys().filter(|(_, id)| lacks(*id)).map(|(key, _)| *key).collect()
+    /// Returns the keys of the peers without a connection, each with the time for which it has had none.
+    pub(crate) fn unconnected(&self, now: Instant) -> Vec<(PublicKey, Duration)> {
+        let unconnected_for = |id| self.peers.get(id)?.unconnected_for(now);
+        self.peers.keys().filter_map(|(key, id)| Some((*key, unconnected_for(id)?))).collect()
     }
 
     /// Returns true if there is a connection with the peer, in use or as a standby.

@@ -34,8 +34,6 @@ use crate::sys::locked::Locked;
 const MAX_STAGED: usize = 128;
 /// A clock that is behind by less catches up before anybody reads the warning, and a datagram may be that late.
 const CLOCK_SKEW_THRESHOLD: Duration = Duration::from_secs(10);
-/// The time without a TCP connection after which the fallback counts as broken. It covers a dial that times out.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parts of the device that a peer's methods use.
 pub(super) struct Context<'a> {
@@ -795,9 +793,9 @@ impl Peer {
         self.timers.last_heard().unwrap_or(self.added)
     }
 
-    /// Returns true if there is no TCP connection, although there was time to dial one.
-    pub(super) fn lacks_connection(&self, now: Instant) -> bool {
-        self.path.connection().is_none() && now >= self.unconnected_since + CONNECTION_TIMEOUT
+    /// Returns for how long there has been no TCP connection; `None` if there is one.
+    pub(super) fn unconnected_for(&self, now: Instant) -> Option<Duration> {
+        self.path.connection().is_none().then(|| now - self.unconnected_since)
     }
 
     /// Returns true if there is a session, or a handshake in progress.

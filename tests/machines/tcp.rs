@@ -175,7 +175,9 @@ fn broken_fallback_is_reported_while_udp_works() {
         );
         lab.machine(2).run("nft", &[&rules]);
         wait_for_metric(0);
-        assert!(tunnels[0].said("status").contains(warning));
+        wait_for(warning, seconds(60), || {
+            tunnels[0].said("status").contains(warning).then_some(())
+        });
         let text = tunnels[0].said("doctor");
         let failure =
             format!("has no connection: TCP 192.0.2.2:443, which could replace UDP, {found}");
@@ -184,6 +186,15 @@ fn broken_fallback_is_reported_while_udp_works() {
             "{text}"
         );
         assert!(!metrics(2).contains("hushwire_peer_tcp_fallback_up{"));
+        if verdict != "drop" {
+            // The new worker has had no time to dial, which is no proof that it can.
+            assert!(tunnels[0].hushwire("reload", &[]).status.success());
+            wait_for("machine2", seconds(30), || tunnels[0].peer("machine2").up.then_some(()));
+            assert!(metrics(1).contains("tcp_fallback_up{peer=\"machine2\"} 0\n"));
+            let status = tunnels[0].said("status");
+            assert!(status.contains("no TCP connection yet") || status.contains(warning));
+            assert!(tunnels[0].said("doctor").contains(&failure));
+        }
         lab.machine(2).run("nft", &["delete table inet cut"]);
     }
     wait_for_metric(1);

@@ -13,6 +13,7 @@ use super::{Environment, Failure, check, is_same_file, remark, running_with, una
 use crate::cli::Running;
 use crate::config;
 use crate::control::uapi::{self, ClientError, ReloadOutcome, fetch_status, request_reload};
+use crate::health::fallback;
 use crate::health::status::Status;
 
 pub(super) fn run(
@@ -66,8 +67,8 @@ pub(super) fn run(
                 "hushwire: this machine has a new key, which requires `systemctl restart hushwire`",
             );
         }
-        let problems = status.configuration.map(|it| it.unsaved.into_iter().chain(it.conflicts));
-        for problem in problems.into_iter().flatten() {
+        let unsaved = status.configuration.iter().flat_map(|it| &it.unsaved);
+        for problem in unsaved.chain(fallback::warnings(&status)) {
             remark(format_args!("hushwire: {problem}"));
         }
     }

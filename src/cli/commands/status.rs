@@ -7,12 +7,15 @@ use std::io::{self, IsTerminal, Write};
 use std::thread::sleep;
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
 use crate::cli;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::control::uapi::{fetch_cluster, fetch_status};
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
+use crate::health::fallback::{self, Fallback};
 use crate::health::status::{PeerStatus, Refused, Status};
 use crate::text::wrap::{duration, flow};
 use crate::tunnel::{Counters, DropReason};
@@ -85,6 +88,14 @@ fn format_status(
         return Ok(render(status, &local_warnings(status, environment)));
     }
     let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
+    if status.configuration.is_some() {
+        value["configuration"]["conflicts"] = fallback::warnings(status).cloned().collect();
+    }
+    for (index, peer) in status.peers.iter().enumerate() {
+        if let Some(state) = Fallback::of(status, peer) {
+            value["peers"][index]["tcp_fallback"] = json!(state);
+        }
+    }
     if arguments.cluster {
         // An older version that is still running does not support this request.
         let cluster = fetch_cluster(&status.interface.name).ok();
@@ -131,14 +142,14 @@ fn render(status: &Status, warnings: &[String]) -> String {
         let refusal =
             refusal.map(|reason| format!("the last reload was refused, nothing changed: {reason}"));
         let problems = [&running.problem, &refusal, &running.unsaved].into_iter().flatten();
-        for problem in problems.chain(&running.conflicts) {
+        for problem in problems.chain(fallback::warnings(status)) {
             text += &warning_row(problem);
         }
     }
     text.extend(warnings.iter().map(|it| warning_row(it)));
     for peer in &status.peers {
         text.push('\n');
-        text += &render_peer(peer, status.time);
+        text += &render_peer(status, peer);
     }
     text += "\nthis machine\n";
     if let Some(netns) = &interface.netns {
@@ -178,7 +189,8 @@ fn render_privileges(status: &Status) -> String {
     row("rights", " ", &items) + &row("landlock", "", &[status.rights.landlock])
 }
 
-fn render_peer(peer: &PeerStatus, time: f64) -> String {
+fn render_peer(status: &Status, peer: &PeerStatus) -> String {
+    let time = status.time;
     let mut title = vec![peer.label().to_owned()];
     title.extend(peer.allowed_ips.iter().take(MAX_ALLOWED_IPS).map(ToString::to_string));
     if let Some(more @ 1..) = peer.allowed_ips.len().checked_sub(MAX_ALLOWED_IPS) {
@@ -198,6 +210,9 @@ fn render_peer(peer: &PeerStatus, time: f64) -> String {
     text += &row("endpoint", "  ", &endpoint);
     if let Some(reason) = peer.tcp.reason() {
         text += &row("transport", "", &[format!("TCP, because {reason}")]);
+    }
+    if Fallback::of(status, peer) == Some(Fallback::Connecting) {
+        text += &row("fallback", "", &["no TCP connection yet"]);
     }
     if peer.configured_endpoints.len() > 1 {
         text += &row("configured", ", ", &peer.configured_endpoints);

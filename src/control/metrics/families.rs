@@ -6,7 +6,7 @@
 use std::fmt::{Debug, Write};
 
 use crate::cause::Cause;
-use crate::health::fallback;
+use crate::health::fallback::Fallback;
 use crate::health::status::{PeerStatus, Status};
 use crate::tunnel::Trouble;
 
@@ -247,12 +247,11 @@ fn add_pairs(status: &Status, out: &mut Families) {
 }
 
 fn add_fallbacks(status: &Status, out: &mut Families) {
-    let is_up = |peer: &PeerStatus| peer.up && !fallback::is_broken(status, peer);
-    let peers = status.peers.iter().filter(|peer| fallback::is_configured(peer));
+    let states = status.peers.iter().filter_map(|peer| Some((peer, Fallback::of(status, peer)?)));
     out.add(
         "hushwire_peer_tcp_fallback_up",
         "Whether a TCP connection with the peer is ready to replace UDP. Only for peers with a tcp: endpoint.",
-        peers.map(|peer| ([("peer", peer.label())], is_up(peer).into())),
+        states.map(|(peer, state)| ([("peer", peer.label())], (state == Fallback::Up).into())),
     );
 }
 

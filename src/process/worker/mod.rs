@@ -362,8 +362,9 @@ impl Worker {
         status.drops.insert(STRAY_DROPS.to_owned(), strays);
         let unconnected = self.packets.with(|device, now| device.unconnected(now)).await;
         let unconnected = unconnected.unwrap_or_default();
-        fallback::mark_broken(&mut status, |peer| {
-            peer.public_key.parse().is_ok_and(|key| unconnected.contains(&key))
+        fallback::record(&mut status, |peer| {
+            let key = peer.public_key.parse().ok()?;
+            unconnected.iter().find(|(it, _)| *it == key).map(|(_, time)| *time)
         });
         Reply::Status(Box::new(status))
     }
