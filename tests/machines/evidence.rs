@@ -32,6 +32,12 @@ fn change_that_was_not_reloaded_is_named() {
     assert_says(&diagnosed(tunnel, "a revoked machine", &["this machine: Configuration"]), warning);
     assert_says(&tunnel.said("status"), warning);
     assert_says(&tunnel.said("check"), warning);
+    let not_loaded = || {
+        let json = tunnel.hushwire("status", &["--json"]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&json).expect("it prints JSON");
+        status["configuration"]["not_loaded"].as_str().map(str::to_owned)
+    };
+    assert_says(&not_loaded().expect("a warning"), warning);
 
     let head = format!("[interface]\npreshared_key_file = \"cluster.psk\"\n{GOSSIP_ONLY}");
     let new_key = || PresharedKey::from_bytes(random_bytes()).to_base64();
@@ -43,6 +49,7 @@ fn change_that_was_not_reloaded_is_named() {
     }
     all_healthy(&tunnels[..1]);
     assert!(!tunnel.said("status").contains("WARNING"));
+    assert_eq!(not_loaded(), None);
     tunnel.write_secret("cluster.psk", &new_key());
     diagnosed(tunnel, "a new preshared key", &["this machine: Preshared key"]);
 }

@@ -90,6 +90,7 @@ fn format_status(
     let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
     if status.configuration.is_some() {
         value["configuration"]["conflicts"] = fallback::warnings(status).cloned().collect();
+        value["configuration"]["not_loaded"] = json!(drift_warning(status, environment));
     }
     for (index, peer) in status.peers.iter().enumerate() {
         if let Some(state) = Fallback::of(status, peer) {
@@ -110,10 +111,14 @@ fn format_status(
 
 /// Returns the warnings that the running hushwire cannot give: it watches neither its file nor the kernel's counters.
 fn local_warnings(status: &Status, environment: &Environment) -> Vec<String> {
+    drift_warning(status, environment).into_iter().chain(socket_drops_note(status)).collect()
+}
+
+/// Returns a warning if the file has changed since it was loaded.
+fn drift_warning(status: &Status, environment: &Environment) -> Option<String> {
     // A refused file differs too, and the status already says so.
-    let is_loaded = status.configuration.as_ref().is_some_and(|it| it.reload_successful);
-    let drift = is_loaded.then(|| Drift::detect(status, environment.state_directory.as_deref()));
-    drift.flatten().map(|it| it.warning()).into_iter().chain(socket_drops_note(status)).collect()
+    status.configuration.as_ref().filter(|it| it.reload_successful)?;
+    Drift::detect(status, environment.state_directory.as_deref()).map(|it| it.warning())
 }
 
 /// Returns the status as text.
