@@ -114,7 +114,7 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
 }
 
 /// The keys in use, and their alternatives during a rotation.
-type AllKeys = (Keys, StandbyKeys);
+pub(crate) type AllKeys = (Keys, StandbyKeys);
 
 /// Reads the entire file. Returns `None` only after an error.
 ///

@@ -46,10 +46,10 @@ pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
 pub(crate) use keyfile::{decode_key, key_paths, read_key};
 use load::DEFAULT_LISTEN_PORT;
+pub(crate) use load::{AllKeys, parse_with_additions, parse_with_standby_keys};
 pub use load::{
     DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, load, parse, parse_for_all, read,
 };
-pub(crate) use load::{parse_with_additions, parse_with_standby_keys};
 pub use netns::Netns;
 pub use revoked::Revoked;
 pub use service::ServiceUser;

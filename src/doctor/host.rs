@@ -9,7 +9,7 @@ use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use crate::cause::{Cause, Context};
-use crate::config::{Errors, Interface, Keys};
+use crate::config::{AllKeys, Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::health::fallback::{self, Fallback};
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, STRAY_WARNING, Status};
@@ -60,7 +60,7 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
 }
 
 /// Checks the machine of a running hushwire.
-pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&Keys>) -> Vec<Check> {
+pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&AllKeys>) -> Vec<Check> {
     let interface = &status.interface;
     let mut checks = vec![check_version(status)];
     let has_new_key = facts.public_key.as_ref().is_some_and(|key| *key != interface.public_key);
@@ -130,16 +130,23 @@ fn invalid_file(errors: &Errors) -> Check {
 }
 
 /// Returns a failure if the preshared keys in use are not those in the files.
-fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<Check> {
+fn check_preshared_keys(
+    facts: &Facts,
+    status: &Status,
+    (keys, standby): &AllKeys,
+) -> Option<Check> {
     let peers = &facts.config.as_ref()?.peers;
     // The reply has the private key too, so request it only if there is something to compare.
-    keys.preshared.iter().flatten().next()?;
+    keys.preshared.iter().chain(standby.values()).flatten().next()?;
     let in_use = fetch_preshared_keys(&facts.interface)?;
     let stale = status.peers.iter().filter(|peer| {
         let Ok(key) = peer.public_key.parse() else { return false };
-        let file = peers.iter().zip(&keys.preshared).find(|(it, _)| it.has_key(&key));
-        let file = file.and_then(|(_, preshared)| preshared.as_ref());
-        file.zip(in_use.get(&key)).is_some_and(|(file, in_use)| file != in_use)
+        let first = peers.iter().zip(&keys.preshared).find(|(it, _)| it.has_key(&key));
+        let files = [first.map(|(_, preshared)| preshared), standby.get(&key)];
+        files.into_iter().zip(&in_use).any(|(file, in_use)| {
+            let both = file.and_then(Option::as_ref).zip(in_use.get(&key));
+            both.is_some_and(|(file, in_use)| file != in_use)
+        })
     });
     let stale = stale.map(|peer| peer.label()).collect::<Vec<_>>().join(" and ");
     let context = Context::between(THIS_MACHINE, &stale);

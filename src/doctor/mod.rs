@@ -44,7 +44,7 @@ pub use crate::{
 pub use facts::Facts as Seen;
 
 use crate::cause::Cause;
-use crate::config::Keys;
+use crate::config::AllKeys;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::{PeerStatus, Status};
@@ -66,7 +66,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
 }
 
 /// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.
-pub(crate) fn run_checks(facts: &Facts, keys: Option<&Keys>) -> Vec<Check> {
+pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
     let status = match &facts.status {
         Ok(status) => status,
         Err(error) => {

@@ -609,6 +609,12 @@ impl Device {
         }
     }
 
+    /// Returns the second preshared key of each peer that has one.
+    pub(crate) fn second_preshared_keys(&self) -> Vec<(PublicKey, PresharedKey)> {
+        let entry = |peer: &Peer| Some((peer.public_key(), peer.second_preshared_key()?.clone()));
+        self.peers.iter().filter_map(|(_, peer)| entry(peer)).collect()
+    }
+
     /// Returns true if there is a peer with this key.
     pub fn has_peer(&self, key: &PublicKey) -> bool {
         self.peers.id_of(key).is_some()

@@ -169,6 +169,11 @@ impl Keyring {
         self.preshared_key.as_ref()
     }
 
+    /// Returns the second preshared key of a rotation, if there is one.
+    pub(super) fn second_preshared_key(&self) -> Option<&PresharedKey> {
+        self.second_preshared_key.as_ref()
+    }
+
     /// Returns the sessions under the active key.
     pub(super) fn sessions(&self) -> Option<&Sessions> {
         self.active.sessions.as_ref()

@@ -749,6 +749,10 @@ impl Peer {
         self.public_key
     }
 
+    pub(super) fn second_preshared_key(&self) -> Option<&PresharedKey> {
+        self.keys.second_preshared_key()
+    }
+
     pub(super) fn path(&self) -> &PathSelector {
         &self.path
     }

@@ -52,6 +52,16 @@ fn change_that_was_not_reloaded_is_named() {
     assert_eq!(not_loaded(), None);
     tunnel.write_secret("cluster.psk", &new_key());
     diagnosed(tunnel, "a new preshared key", &["this machine: Preshared key"]);
+
+    tunnel.write_secret("cluster.psk", &key);
+    tunnel.write_secret("next.psk", &new_key());
+    let head = head.replace("\"cluster.psk\"", "[\"cluster.psk\", \"next.psk\"]");
+    tunnel.write_config(&shared_file(&head, &identities[..2]));
+    assert!(tunnel.hushwire("reload", &[]).status.success());
+    all_healthy(&tunnels[..1]);
+    assert!(lab.machine(1).run("wg", &["show", "hush0", "preshared-keys"]).contains(key.as_str()));
+    tunnel.write_secret("next.psk", &new_key());
+    diagnosed(tunnel, "a new second preshared key", &["this machine: Preshared key"]);
 }
 
 /// The first initiations are lost, so the tunnel to machine1 needs a retry.

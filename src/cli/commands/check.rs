@@ -13,7 +13,7 @@ use crate::alertmanager::strict;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::strict::Strict;
 use crate::config::{
-    self, Additions, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Peer, Rule,
+    self, Additions, AllKeys, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Peer, Rule,
 };
 use crate::doctor::drift::Drift;
 use crate::doctor::{conflicts, missing_forwarding};
@@ -46,7 +46,7 @@ pub(super) fn run(
             last_known_good.path().display()
         ));
     }
-    let ((config, keys), (for_all, additions)) = loaded?;
+    let ((config, (keys, _)), (for_all, additions)) = loaded?;
     config.warnings.iter().for_each(remark);
     let place = place_of(arguments.path(), &config);
     let mut obstacles = unit_sandbox::obstacles(place, &additions.key_files);
@@ -80,15 +80,15 @@ pub(super) fn run(
 }
 
 /// Reads a configuration as the service does.
-pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, AllKeys), Errors> {
     parse(&config::read(path)?, path, environment)
 }
 
-fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, AllKeys), Errors> {
     let parse = |place: Option<&Path>| {
         let service = place.and_then(Unit::find).as_ref().map(Unit::user);
         let environment = config::Environment { service, ..environment.config.clone() };
-        config::parse(text, path, &environment)
+        config::parse_with_standby_keys(text, path, &environment)
     };
     if !path.starts_with("/dev") {
         return parse(Some(path));

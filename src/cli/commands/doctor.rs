@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Environment, Failure, check, history, interface_name, start_command, unit_sandbox};
 use crate::cli;
-use crate::config::{self, Keys};
+use crate::config::{self, AllKeys};
 use crate::control::uapi::ClientError;
 use crate::doctor::{Facts, Finding, Outcome, Pod, conflicts, drift, fetch_settled, run_checks};
 use crate::process::LastKnownGood;
@@ -44,7 +44,7 @@ pub(super) fn run(
 fn collect(
     arguments: &cli::Doctor,
     environment: &Environment,
-) -> Result<(Facts, Option<Keys>), Failure> {
+) -> Result<(Facts, Option<AllKeys>), Failure> {
     // A file that cannot be read is one of the failures to show.
     let interface = interface_name(&arguments.running);
     let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
@@ -58,12 +58,13 @@ fn collect(
     let path = running.map_or(arguments.running.file.path(), |running| &running.path);
     let state_directory = environment.state_directory.as_deref();
     let last_good = LastKnownGood::of(path, state_directory);
-    let parse = |text: String| config::parse(&text, path, &environment.config).ok();
+    let parse =
+        |text: String| config::parse_with_standby_keys(&text, path, &environment.config).ok();
     let (file, errors) = match check::load(path, environment) {
         Ok(loaded) => (Some(loaded), None),
         Err(errors) => (None, Some(errors)),
     };
-    let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
+    let public_key = file.as_ref().map(|(_, (keys, _))| keys.private.public_key().to_string());
     let next = file.or_else(|| last_good.read().and_then(parse));
     let conflicts = next.as_ref().map(|(config, _)| conflicts(config, status.as_ref().ok()));
     let mut conflicts = conflicts.unwrap_or_default();

@@ -26,7 +26,9 @@ pub(super) fn run(
     let renewed = Unit::find(path).filter(has_new_key);
     let loaded = match &renewed {
         // Without the environment, which can name a directory with old copies of the keys.
-        Some(_) => check::load(path, &Environment::default()),
+        Some(_) => {
+            check::load(path, &Environment::default()).map(|(config, (keys, _))| (config, keys))
+        }
         None => config::load(path, &environment.config),
     };
     if loaded.is_err() && has_errors_for_all(path) {

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 use super::directory::connect_path;
-use super::reply::LABEL;
+use super::reply::{LABEL, SECOND_PRESHARED_KEY};
 use super::{ReloadOutcome, SOCKET_DIRECTORY};
 use crate::health::cluster::Cluster;
 use crate::health::history::outages::MachineRecord;
@@ -143,8 +143,10 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
 }
 
-/// Returns the preshared key that the hushwire of this interface uses for each peer.
-pub(crate) fn fetch_preshared_keys(interface: &str) -> Option<BTreeMap<PublicKey, PresharedKey>> {
+/// Returns the first and the second preshared keys that the hushwire of this interface has, by peer.
+pub(crate) fn fetch_preshared_keys(
+    interface: &str,
+) -> Option<[BTreeMap<PublicKey, PresharedKey>; 2]> {
     let mut stream =
         UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
     stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
@@ -152,16 +154,20 @@ pub(crate) fn fetch_preshared_keys(interface: &str) -> Option<BTreeMap<PublicKey
     // Unbuffered, so that only `line` holds keys, and is wiped.
     let mut reply = BufReader::with_capacity(1, stream);
     let mut line = Zeroizing::new(String::with_capacity(1024));
-    let (mut keys, mut peer) = (BTreeMap::new(), None);
+    let (mut first, mut second, mut peer) = (BTreeMap::new(), BTreeMap::new(), None);
     while reply.read_line(&mut line).ok()? > "\n".len() {
         match line.trim_end().split_once('=')? {
             ("public_key", key) => peer = PublicKey::from_hex(key).ok(),
-            ("preshared_key", key) => keys.extend(peer.zip(PresharedKey::from_hex(key).ok())),
+            ("preshared_key", key) => first.extend(peer.zip(PresharedKey::from_hex(key).ok())),
+            (SECOND_PRESHARED_KEY, both) => {
+                let (peer, key) = both.split_once(' ')?;
+                second.insert(PublicKey::from_hex(peer).ok()?, PresharedKey::from_hex(key).ok()?);
+            }
             _ => {}
         }
         line.clear();
     }
-    Some(keys)
+    Some([first, second])
 }
 
 /// Makes the hushwire that has this interface reload its configuration, and returns the outcome.

@@ -37,8 +37,8 @@ pub use client::{
 pub(crate) use client::{fetch_label, fetch_preshared_keys};
 pub(crate) use directory::{SERVICE_DIRECTORY, interfaces, link_service_sockets};
 pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
-pub(crate) use reply::with_label;
 pub use reply::{ReloadOutcome, Reply, render_get};
+pub(crate) use reply::{with_label, with_second_keys};
 pub use request::{Errno, Parser, Request, ZoneIndex, parse_request};
 pub use socket::{Call, Listener, ask};
 

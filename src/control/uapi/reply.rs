@@ -13,7 +13,7 @@ use super::request::Errno;
 use crate::health::cluster::Cluster;
 use crate::health::history::outages::MachineRecord;
 use crate::health::status::Status;
-use crate::tunnel::{KEY_LEN, PeerSnapshot, PresharedKey, Snapshot};
+use crate::tunnel::{KEY_LEN, PeerSnapshot, PresharedKey, PublicKey, Snapshot};
 
 /// The reply to a request.
 #[derive(Clone, Debug)]
@@ -92,6 +92,21 @@ pub(crate) fn with_label(text: Zeroizing<String>, label: &[u8]) -> Zeroizing<Str
         return text;
     }
     Zeroizing::new([LABEL, &base16ct::lower::encode_string(label), "\n", &text].concat())
+}
+
+/// The name of a line with a peer's public key and its second preshared key. `wg` ignores it.
+pub(super) const SECOND_PRESHARED_KEY: &str = "second_preshared_key";
+
+/// Appends the second preshared keys of a rotation to a reply to `get=1`.
+pub(crate) fn with_second_keys(
+    mut text: Zeroizing<String>,
+    keys: &[(PublicKey, PresharedKey)],
+) -> Zeroizing<String> {
+    for (peer, key) in keys {
+        let (peer, key) = (peer.to_hex(), key.to_hex());
+        text = Zeroizing::new([&text, SECOND_PRESHARED_KEY, "=", &peer, " ", &key, "\n"].concat());
+    }
+    text
 }
 
 /// Returns an upper bound for the length of the text, in bytes.

@@ -28,6 +28,7 @@ use tracing::{debug, info, warn};
 use crate::config::{self, Config, Environment, Keys, PeerEndpoint, StandbyKeys};
 use crate::control::uapi::{
     Call, Change, Errno, PeerChange, ReloadOutcome, Reply, Request, render_get, with_label,
+    with_second_keys,
 };
 use crate::health::fallback;
 use crate::health::history::outage_log::OutageLog;
@@ -326,15 +327,7 @@ impl Worker {
     /// Handles a request on the control socket.
     async fn handle_control(&mut self, Call { request, reply: client, sent }: Call) {
         let reply = match request {
-            Request::Get => match self.packets.with(|it, now| (it.snapshot(now), it.label())).await
-            {
-                Ok((device, label)) => {
-                    let (port, fwmark) = (self.underlay.port(), self.config.interface.fwmark);
-                    let text = render_get(&device, port, fwmark, &self.clock.wall());
-                    Reply::Get(with_label(text, &label))
-                }
-                Err(Ended) => Reply::Refused(Errno::Io),
-            },
+            Request::Get => self.get().await.unwrap_or(Reply::Refused(Errno::Io)),
             Request::Set(changes) => {
                 self.set(changes).await.map_or_else(Reply::Refused, |()| Reply::Done)
             }
@@ -351,6 +344,16 @@ impl Worker {
         };
         // The client may have closed its connection.
         let _ = client.send(reply);
+    }
+
+    /// Returns the state of the device for `wg show`, with what `doctor` and `wait` need besides.
+    async fn get(&self) -> Result<Reply, Ended> {
+        let read =
+            |it: &mut Device, now| (it.snapshot(now), it.label(), it.second_preshared_keys());
+        let (device, label, second_keys) = self.packets.with(read).await?;
+        let (port, fwmark) = (self.underlay.port(), self.config.interface.fwmark);
+        let text = render_get(&device, port, fwmark, &self.clock.wall());
+        Ok(Reply::Get(with_second_keys(with_label(text, &label), &second_keys)))
     }
 
     /// Returns the status, with the counters of the firewall.
