@@ -619,6 +619,9 @@ fn check_reports_files_that_the_sandbox_of_the_service_hides() {
         ("/var/tmp", "", "PrivateTmp=yes", 0, "valid, but gossip may fail"),
         ("/mnt", closed, "", 2, "the mode of /mnt denies that user"),
         ("/mnt", closed, "User=root", 0, good),
+        ("/mnt", "chmod 750 /mnt", "", 2, "the mode of /mnt denies that user"),
+        ("/mnt", "chmod 750 /mnt", "Group=root", 0, good),
+        ("/mnt", "chmod 750 /mnt", "SupplementaryGroups=7 0", 0, good),
         ("/mnt", "chmod 0 /mnt/f", "User=root", 2, "the mode of"),
         ("/mnt", "", "LoadCredential=a.psk:/mnt/a.psk", 0, "does not start without"),
     ] {

@@ -10,6 +10,7 @@ mod container;
 mod device;
 mod doctor;
 mod exec;
+mod file_access;
 mod firewall;
 mod history;
 mod init;

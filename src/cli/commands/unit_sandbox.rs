@@ -2,12 +2,10 @@
 //!
 //! `check` runs as root outside the sandbox, so the service may be unable to read a file that `check` can.
 
-use std::fs::{self, Metadata};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::file_access::Account;
 use super::unit::Unit;
-use crate::alertmanager::strict;
 
 const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
 const TEMPORARY_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
@@ -88,28 +86,15 @@ fn listed_paths<'a>(unit: &'a Unit, setting: &'a str) -> impl Iterator<Item = &'
 fn denied_by_mode(unit: &Unit, paths: &[PathBuf]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.values("User").last().unwrap_or(default);
-    let uid = strict::uids(&[user.to_owned()]).pop_first();
+    let supplementary = unit.values("SupplementaryGroups").flat_map(str::split_whitespace);
+    let account = Account::find(user, supplementary.chain(unit.values("Group").last()));
     let overrides_modes = |all: Vec<String>| all.iter().any(|it| it.starts_with("CAP_DAC_"));
-    if unit.capabilities().map_or(uid == Some(0), overrides_modes) {
+    if unit.capabilities().map_or(account.uid == Some(0), overrides_modes) {
         return None;
     }
-    let is_denied = |part: &&Path| fs::metadata(part).is_ok_and(|it| !may_read(uid, &it));
-    let part = paths.iter().flat_map(|path| path.ancestors()).find(is_denied)?;
+    let part = paths.iter().flat_map(|path| path.ancestors()).find(|it| !account.may_read(it))?;
     Some(format!(
         "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
         part.display()
     ))
-}
-
-/// Returns true unless a user surely cannot read a file or search a directory. `None` is a dynamic user.
-fn may_read(uid: Option<u32>, metadata: &Metadata) -> bool {
-    let needed = if metadata.is_dir() { 0o1 } else { 0o4 };
-    // Root is only in its own group. Another user may be in any other.
-    let may_be_in_group = (uid == Some(0)) == (metadata.gid() == 0);
-    let allowed = match uid == Some(metadata.uid()) {
-        true => needed << 6,
-        false if may_be_in_group => needed << 3 | needed,
-        false => needed,
-    };
-    metadata.mode() & allowed != 0
 }
