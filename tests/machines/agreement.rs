@@ -26,6 +26,7 @@ struct Site<'lab> {
 struct Fault {
     /// False leaves the Alertmanagers out, which saves time.
     needs_alertmanager: bool,
+    prepare: fn(&mut Site<'_>),
     inject: fn(&mut Site<'_>),
     repair: fn(&mut Site<'_>),
     /// The machines that can know the cause while it lasts.
@@ -38,6 +39,7 @@ struct Fault {
 
 const FAULT: Fault = Fault {
     needs_alertmanager: false,
+    prepare: |_| {},
     inject: |_| {},
     repair: |site| site.remove_rules(),
     observers: &[1, 2, 3],
@@ -87,6 +89,23 @@ faults! {
         cause: "machine2 does not answer",
         fix: "check that machine2 and its hushwire run",
         in_hindsight: Some("hushwire was stopped on machine2"),
+        ..FAULT
+    },
+    interface_is_missing: Fault {
+        prepare: |site| {
+            site.lab.machine(2).ip("netns add am");
+            let head = format!("[interface]\nnetns = \"/run/netns/am\"\n{GOSSIP_ONLY}");
+            site.tunnels[1].write_config(&shared_file(&head, &site.identities));
+            site.tunnels[1].terminate();
+            site.tunnels[1].restart();
+            site.tunnels[1].wait_until_attached();
+        },
+        inject: |site| drop(site.lab.machine(2).ip("netns del am")),
+        repair: |site| drop(site.lab.machine(2).ip("netns add am")),
+        // machine2 calls itself "this machine", and has the reason.
+        observers: &[1, 3],
+        cause: "the overlay interface is not up on machine2",
+        fix: "its log on machine2 has the reason",
         ..FAULT
     },
     firewall_drops_what_leaves_the_tunnel: Fault {
@@ -149,6 +168,7 @@ fn views_agree_on(fault: &Fault) {
         (Tunnel::start_all(&lab, &identities), Vec::new())
     };
     let mut site = Site { lab: &lab, identities, tunnels };
+    (fault.prepare)(&mut site);
     site.wait_until_connected();
 
     let injected = now();

@@ -198,6 +198,31 @@ fn time_without_an_interface_is_an_outage() {
     }
 }
 
+/// A rule beside that of the machine's own addresses comes before those of the overlay.
+#[test]
+fn time_with_a_route_around_the_tunnel_is_an_outage() {
+    let lab = Lab::new(2);
+    let (machine, tunnels) = (lab.machine(1), start(&lab, 2));
+    machine.ip("link add vpn0 type bridge");
+    machine.ip("link set vpn0 up");
+    machine.ip("route add 10.0.0.0/8 dev vpn0 table 52");
+    let began = timed(|| {
+        machine.ip("rule add pref 0 lookup 52");
+        report(&tunnels[0], 1);
+    });
+    let during = now();
+    sleep(seconds(2));
+    let ended = timed(|| {
+        machine.ip("rule del pref 0 lookup 52");
+        report(&tunnels[0], 0);
+    });
+    for tunnel in &tunnels {
+        let report = report(tunnel, 0);
+        let outage = report.only(during, "misrouted");
+        assert!(began.contains(&outage.from) && ended.contains(&outage.to.unwrap()), "{outage:?}");
+    }
+}
+
 #[test]
 fn quiet_time_between_repeated_outages_is_no_outage() {
     let lab = Lab::new(2);
@@ -282,9 +307,14 @@ fn window_and_time_zone_are_printed() {
         "ts=2025-01-22T02:12:31.123Z",
         "2025-01-21 21:12:31.123 -0500 EST",
         "Wed 2025-01-22 11:12:31 JST",
+        "2025-01-22 07:42:31 Asia/Kolkata",
+        "2025-01-21 23:12:31 America/Argentina/Buenos_Aires",
     ] {
         assert_eq!(window("CET-1CEST,M3.5.0,M10.5.0/3", time), berlin, "{time}");
     }
+    assert_eq!(window("Europe/Berlin", "2025-01-22 03:12:31"), berlin);
+    let unknown = window("UTC", "2025-01-22 03:12 Europe/Atlantis");
+    assert!(unknown.contains("\"Europe/Atlantis\" is unknown"), "{unknown}");
     let utc = "window: 2025-01-22 03:07:00 to 03:18:00 UTC";
     assert_eq!(window("Not/Installed", "2025-01-22 03:12"), utc);
 }

@@ -11,7 +11,7 @@ use crate::alerts::{Alerts, CONFIGURATION, EndOnDrop};
 use crate::migration::tls_flag;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab};
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel};
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, http, millis, seconds, wait_for};
 
 /// Three Alertmanagers without a disk of their own, as in containers, restart one after the other. All the time, each
@@ -132,6 +132,23 @@ fn wait_refuses_while_two_other_members_cannot_reach_each_other() {
         lab.machine(machine).run("nft", &["delete table inet cut"]);
     }
     wait_for_cluster(&tunnels[0]);
+}
+
+/// Members that listen on all addresses are in a migration, which `strict` ends.
+#[test]
+fn member_outside_the_overlay_is_accepted_only_during_a_migration() {
+    let lab = Lab::new(1);
+    let identities = Identity::all(1, Family::V4, &[Family::V4]);
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    let flags =
+        ["listen-address=0.0.0.0:9094", "advertise-address=192.0.2.1:9094", "settle-timeout=1s"];
+    let _alertmanager =
+        Alertmanager::start(lab.machine(1), &flags.map(|it| format!("--cluster.{it}")));
+    wait_for_cluster(&tunnels[0]);
+    tunnels[0]
+        .write_config(&shared_file(&format!("{GOSSIP_ONLY}strict = \"nobody\""), &identities));
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+    wait_for_refusal(&tunnels[0], "member 192.0.2.1:9094 is outside the overlay");
 }
 
 #[test]
