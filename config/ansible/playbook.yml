@@ -19,12 +19,12 @@
         name: prometheus-alertmanager
 
     # hushwire's package gives Alertmanager the flags of the overlay at each start. Your own stay in this file.
-    - name: Take out the flags that earlier versions needed
+    - name: Remove the flags that earlier versions needed
       ansible.builtin.command: hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager
       register: former_flags
       changed_when: former_flags.stdout is match('removed')
 
-    - name: Look whether Alertmanager was started with today's flags
+    - name: Check whether Alertmanager runs with the current flags
       ansible.builtin.command:
         argv: [grep, --quiet, --fixed-strings, --regexp, "{{ hushwire_alertmanager_flags }}", /run/hushwire-alertmanager]
       register: started
@@ -33,7 +33,7 @@
       check_mode: false
       notify: [Restart Alertmanager, Wait for the cluster]
 
-    - name: Look whether the cluster has all members
+    - name: Check whether the cluster has all members
       ansible.builtin.command: hushwire wait --cluster --timeout 2
       register: cluster
       changed_when: false

@@ -13,6 +13,7 @@ use std::process::Command;
 
 use crate::alerts::{Alerts, CONFIGURATION};
 use crate::doctor::failures;
+use crate::rolling::wait_for_cluster;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
@@ -130,6 +131,9 @@ fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], forwarders
         let tunnels = Tunnel::start_all(lab, &Identity::all(2, Family::V4, &[Family::V4]));
         for (step, index) in steps.iter().flat_map(|step| [(step, 1), (step, 0)]) {
             alertmanagers[index].restart_through(&tunnels[index].launcher(step), &old[index]);
+            if *step != STEPS[0] && !old[index].iter().any(|flag| flag.contains("tls")) {
+                wait_for_cluster(&tunnels[index]);
+            }
             wait_until_ready(&alertmanagers);
             for (from, to) in [(0, 1), (1, 0)] {
                 let id = alertmanagers[from].silence("in a migration");
