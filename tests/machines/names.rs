@@ -59,6 +59,25 @@ fn every_address_of_a_name_is_tried() {
 }
 
 #[test]
+fn name_with_a_tcp_fallback_is_logged_once() {
+    let lab = Lab::new(2);
+    let hosts = Hosts::new(lab.machine(1));
+    hosts.set(&[&underlay(2, Family::V4)]);
+    let mut identities = identities();
+    identities[1].endpoint = None;
+    identities[1].extra =
+        r#"endpoint = ["machine2.test:51820", "tcp:machine2.test:51820"]"#.to_owned();
+    let mut tunnels = Tunnel::start_all(&lab, &identities);
+    wait_for("both transports", seconds(30), || {
+        let json = tunnels[0].hushwire("status", &["--json"]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&json).ok()?;
+        let peer = &status["peers"][0];
+        (peer["tcp_fallback"] == "up" && peer["tcp_to"] == false).then_some(())
+    });
+    assert_eq!(tunnels[0].process().log().matches("endpoint resolved").count(), 1);
+}
+
+#[test]
 fn unknown_name_is_resolved_again() {
     let lab = Lab::new(2);
     let hosts = Hosts::new(lab.machine(1));

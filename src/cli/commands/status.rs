@@ -239,7 +239,8 @@ fn render_peer(status: &Status, peer: &PeerStatus) -> String {
     }
     text += &row("traffic", ", ", &traffic);
     if gossip_resent > 0 {
-        let resent = format!("{gossip_resent} gossip datagrams that it may have missed");
+        let plural = if gossip_resent == 1 { "" } else { "s" };
+        let resent = format!("{gossip_resent} gossip datagram{plural} that it may have missed");
         text += &row("sent again", ", ", &[resent]);
     }
     text + &render_drops(&peer.drops)

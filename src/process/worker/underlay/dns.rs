@@ -37,6 +37,8 @@ pub(in crate::process::worker) struct Resolved {
     name: NameOf,
     /// At least one, in order of preference (RFC 6724, sorted by the system's resolver).
     pub(super) addresses: Vec<SocketAddr>,
+    /// True if only their order is new, or another endpoint of the peer has them, such as its TCP fallback.
+    pub(super) is_known: bool,
 }
 
 /// The host names of the endpoints in the configuration.
@@ -108,7 +110,10 @@ impl Dns {
 
     /// Waits until the addresses of a name have changed. Cancel safe.
     pub(super) async fn next_change(&mut self) -> Resolved {
-        while let Some(resolved) = self.results.recv().await {
+        while let Some(mut resolved) = self.results.recv().await {
+            let mut names = self.names.iter().filter(|name| name.peer == resolved.peer);
+            resolved.is_known =
+                names.any(|name| is_permutation(&name.addresses, &resolved.addresses));
             if self.update(&resolved) {
                 return resolved;
             }
@@ -151,6 +156,10 @@ impl Dns {
     }
 }
 
+fn is_permutation(one: &[SocketAddr], other: &[SocketAddr]) -> bool {
+    one.len() == other.len() && one.iter().all(|address| other.contains(address))
+}
+
 /// Resolves a name until it has an address, and again on request.
 async fn keep_resolved(
     mut lookup: Lookup,
@@ -168,7 +177,8 @@ async fn keep_resolved(
             Ok(addresses) if is_found => {
                 is_reported = false;
                 // Fails only when the worker is exiting.
-                let _ = results.send(Resolved { peer, name: lookup.at, addresses });
+                let _ =
+                    results.send(Resolved { peer, name: lookup.at, addresses, is_known: false });
             }
             Ok(_) if !std::mem::replace(&mut is_reported, true) => {
                 warn!(

@@ -185,8 +185,10 @@ impl Underlay {
     pub(super) async fn update_endpoints(&mut self, config: &Config, resolved: Resolved) {
         let key = resolved.peer;
         let Some(peer) = config.peers.iter().find(|peer| peer.public_key == key) else { return };
-        let addresses = join(&resolved.addresses);
-        info!(peer = config.peer_label(&key), %addresses, "endpoint resolved");
+        if !resolved.is_known {
+            let addresses = join(&resolved.addresses);
+            info!(peer = config.peer_label(&key), %addresses, "endpoint resolved");
+        }
         self.tcp.set_addresses(key, self.dns.addresses(peer, Protocol::Tcp));
         let candidates = self.dns.candidates(peer, Protocol::Udp);
         let set = move |device: &mut Device, now| device.set_candidates(now, &key, candidates);
