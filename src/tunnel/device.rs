@@ -25,7 +25,7 @@ use super::path::{Candidate, Origin};
 use super::peer::{Context, Peer};
 use super::peer_table::PeerTable;
 use super::probe::{GossipPort, Probes, Step};
-use super::query::{self, Outgoing, Queries};
+use super::query::{self, Incoming, Outgoing, Queries};
 use super::resend::{Gossip, PendingGossip};
 use super::session::Opened;
 use super::sessions::Identity;
@@ -782,7 +782,8 @@ impl Device {
     fn receive_query(&mut self, now: Instant, id: PeerId, headers: &Headers, packet: &[u8]) {
         match query::Message::parse(headers, packet) {
             Some(message) => {
-                self.with_queries(now, |queries, cx| queries.receive(cx, id, headers, &message));
+                let incoming = Incoming { from: id, headers, message: &message };
+                self.with_queries(now, |queries, cx| queries.receive(cx, incoming));
             }
             None => self.with_peer(now, id, |peer, _| peer.dropped(DropReason::MalformedInner)),
         }

@@ -140,6 +140,71 @@ fn add_machine(status: &Status, out: &mut Families) {
     );
 }
 
+/// A family with one series for each peer.
+struct PeerFamily {
+    name: &'static str,
+    help: &'static str,
+    value: fn(&PeerStatus) -> f64,
+}
+
+const PEER_FAMILIES: &[PeerFamily] = &[
+    PeerFamily {
+        name: "hushwire_peer_up",
+        help: "Whether packets pass between this machine and the peer, in both directions.",
+        value: |peer| peer.up.into(),
+    },
+    PeerFamily {
+        name: "hushwire_peer_last_handshake_timestamp_seconds",
+        help: "Time of the last complete handshake with the peer; 0 if there was none.",
+        value: |peer| peer.last_handshake.unwrap_or_default(),
+    },
+    PeerFamily {
+        name: "hushwire_peer_last_heard_timestamp_seconds",
+        help: "Time of the last authenticated datagram from the peer; 0 if there was none.",
+        value: |peer| peer.last_heard.unwrap_or_default(),
+    },
+    PeerFamily {
+        name: "hushwire_peer_handshake_round_trip_seconds",
+        help: "Time between the last answered handshake initiation and its response; NaN if there was none.",
+        value: |peer| peer.round_trip_seconds.unwrap_or(f64::NAN),
+    },
+    PeerFamily {
+        name: "hushwire_peer_received_bytes_total",
+        help: "Number of bytes in authenticated datagrams from the peer.",
+        value: |peer| peer.counters.rx_bytes as f64,
+    },
+    PeerFamily {
+        name: "hushwire_peer_sent_bytes_total",
+        help: "Number of bytes in datagrams to the peer.",
+        value: |peer| peer.counters.tx_bytes as f64,
+    },
+    PeerFamily {
+        name: "hushwire_peer_received_packets_total",
+        help: "Number of packets from the peer that were delivered.",
+        value: |peer| peer.counters.rx_packets as f64,
+    },
+    PeerFamily {
+        name: "hushwire_peer_sent_packets_total",
+        help: "Number of packets to the peer.",
+        value: |peer| peer.counters.tx_packets as f64,
+    },
+    PeerFamily {
+        name: "hushwire_peer_lost_datagrams_total",
+        help: "Number of datagrams from the peer that were lost, in the network or in the local kernel.",
+        value: |peer| peer.counters.rx_lost as f64,
+    },
+    PeerFamily {
+        name: "hushwire_peer_gossip_resent_total",
+        help: "Number of gossip datagrams that were sent to the peer again, because it may have missed them.",
+        value: |peer| peer.counters.gossip_resent as f64,
+    },
+    PeerFamily {
+        name: "hushwire_peer_by_tcp",
+        help: "Whether the TCP fallback is in use in at least one direction, because UDP is dropped.",
+        value: |peer| f64::from(peer.tcp.reason().is_some()),
+    },
+];
+
 fn add_peers(peers: &[PeerStatus], out: &mut Families) {
     let info = |peer: &PeerStatus| {
         let endpoint = peer.endpoint.map(|endpoint| endpoint.to_string()).unwrap_or_default();
@@ -156,60 +221,9 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
         "The public key, the current endpoint and the overlay addresses of the peer.",
         peers.iter().map(|peer| (info(peer), 1.0)),
     );
-    let mut add = |name, help, value: fn(&PeerStatus) -> f64| {
+    for PeerFamily { name, help, value } in PEER_FAMILIES {
         out.add(name, help, peers.iter().map(|peer| ([("peer", peer.label())], value(peer))));
-    };
-    add(
-        "hushwire_peer_up",
-        "Whether packets pass between this machine and the peer, in both directions.",
-        |peer| peer.up.into(),
-    );
-    add(
-        "hushwire_peer_last_handshake_timestamp_seconds",
-        "Time of the last complete handshake with the peer; 0 if there was none.",
-        |peer| peer.last_handshake.unwrap_or_default(),
-    );
-    add(
-        "hushwire_peer_last_heard_timestamp_seconds",
-        "Time of the last authenticated datagram from the peer; 0 if there was none.",
-        |peer| peer.last_heard.unwrap_or_default(),
-    );
-    add(
-        "hushwire_peer_handshake_round_trip_seconds",
-        "Time between the last answered handshake initiation and its response; NaN if there was none.",
-        |peer| peer.round_trip_seconds.unwrap_or(f64::NAN),
-    );
-    add(
-        "hushwire_peer_received_bytes_total",
-        "Number of bytes in authenticated datagrams from the peer.",
-        |peer| peer.counters.rx_bytes as f64,
-    );
-    add("hushwire_peer_sent_bytes_total", "Number of bytes in datagrams to the peer.", |peer| {
-        peer.counters.tx_bytes as f64
-    });
-    add(
-        "hushwire_peer_received_packets_total",
-        "Number of packets from the peer that were delivered.",
-        |peer| peer.counters.rx_packets as f64,
-    );
-    add("hushwire_peer_sent_packets_total", "Number of packets to the peer.", |peer| {
-        peer.counters.tx_packets as f64
-    });
-    add(
-        "hushwire_peer_lost_datagrams_total",
-        "Number of datagrams from the peer that were lost, in the network or in the local kernel.",
-        |peer| peer.counters.rx_lost as f64,
-    );
-    add(
-        "hushwire_peer_gossip_resent_total",
-        "Number of gossip datagrams that were sent to the peer again, because it may have missed them.",
-        |peer| peer.counters.gossip_resent as f64,
-    );
-    add(
-        "hushwire_peer_by_tcp",
-        "Whether the TCP fallback is in use in at least one direction, because UDP is dropped.",
-        |peer| f64::from(peer.tcp.reason().is_some()),
-    );
+    }
     out.add(
         "hushwire_peer_trouble",
         "Whether this is the known reason why packets of the peer are lost.",

@@ -32,6 +32,14 @@ pub(super) struct Context<'a> {
     pub(super) rng: &'a mut fastrand::Rng,
 }
 
+/// A message, with the peer that has sent it and the headers of its packet.
+#[derive(Clone, Copy)]
+pub(super) struct Incoming<'a> {
+    pub(super) from: PeerId,
+    pub(super) headers: &'a Headers,
+    pub(super) message: &'a Message<'a>,
+}
+
 /// An unpadded packet for the device to send.
 pub(super) struct Outgoing {
     pub(super) to: PeerId,
@@ -95,23 +103,16 @@ impl Queries {
     pub(super) fn receive(
         &mut self,
         cx: &mut Context<'_>,
-        from: PeerId,
-        headers: &Headers,
-        message: &Message<'_>,
+        packet: Incoming<'_>,
     ) -> Option<Outgoing> {
-        match message.is_response {
-            true => self.receive_response(cx, from, headers, message),
-            false => self.receive_request(cx, from, headers, message),
+        match packet.message.is_response {
+            true => self.receive_response(cx, packet),
+            false => self.receive_request(cx, packet),
         }
     }
 
-    fn receive_request(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: PeerId,
-        headers: &Headers,
-        message: &Message<'_>,
-    ) -> Option<Outgoing> {
+    fn receive_request(&mut self, cx: &mut Context<'_>, packet: Incoming<'_>) -> Option<Outgoing> {
+        let Incoming { from: id, headers, message } = packet;
         self.received.retain(|it| cx.now < it.at + REQUEST_TTL);
         if self.received.iter().filter(|it| it.from == id).count() >= MAX_REQUESTS {
             return None;
@@ -143,13 +144,8 @@ impl Queries {
         None
     }
 
-    fn receive_response(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: PeerId,
-        headers: &Headers,
-        message: &Message<'_>,
-    ) -> Option<Outgoing> {
+    fn receive_response(&mut self, cx: &mut Context<'_>, packet: Incoming<'_>) -> Option<Outgoing> {
+        let Incoming { from: id, headers, message } = packet;
         let request = self.sent.iter_mut().find(|it| {
             it.to == id
                 && it.number == message.number
