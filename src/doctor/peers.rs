@@ -170,7 +170,9 @@ impl Prober<'_> {
     fn check_up<'a>(&self, peer: &'a PeerStatus, address: Option<IpAddr>) -> PeerResult<'a> {
         let mut result = PeerResult::new(peer, vec![self.describe_up(peer)]);
         result.checks.extend(endpoints::check_spare(peer));
-        let Some(address) = address else { return result };
+        // Without its interface, a peer answers no probe. The reports already name that.
+        let has_interface = self.view.direct_report(peer).is_none_or(|it| it.attached);
+        let Some(address) = address.filter(|_| has_interface) else { return result };
         let port = self.connect(peer, address);
         let replies = self.pings.wait().as_ref().ok().and_then(|all| all.get(&address));
         let answers_pings = replies.is_some_and(|it| it.count() > 0);
