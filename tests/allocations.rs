@@ -64,13 +64,13 @@ fn packet_allocates_nothing() {
 #[test]
 fn hostile_datagram_allocates_nothing() {
     let mut wire = Wire::connected();
-    let stranger = Endpoint::from(std::net::SocketAddr::from(([203, 0, 113, 66], 1)));
+    let outsider = Endpoint::from(std::net::SocketAddr::from(([203, 0, 113, 66], 1)));
     let mut junk = [0x5a; 148];
     let mut drop_some = || {
         for i in 0..10_000u32 {
             junk[..4].copy_from_slice(&(i % 6).to_le_bytes());
             let length = [0, 31, 32, 64, 92, 148][i as usize % 6];
-            wire.b.device.handle_udp(wire.now, stranger, Ecn::NotCapable, &junk[..length]);
+            wire.b.device.handle_udp(wire.now, outsider, Ecn::NotCapable, &junk[..length]);
             while wire.b.device.poll_transmit().is_some() {}
         }
     };

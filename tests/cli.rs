@@ -674,8 +674,8 @@ fn check_shows_whether_the_machine_has_a_name() {
     let unnamed = file.replace("name = \"machine1\"\n", "");
     assert_eq!(machine(&unnamed), "machine     (no name)");
     let (_, others) = unnamed.split_once("allowed_ips = [\"10.99.0.1/32\"]\n").unwrap();
-    let stranger = format!("[interface]\naddress = [\"10.99.0.1\"]\n{others}");
-    assert_eq!(machine(&stranger), "machine     (not in the list of peers)");
+    let outsider = format!("[interface]\naddress = [\"10.99.0.1\"]\n{others}");
+    assert_eq!(machine(&outsider), "machine     (not in the list of peers)");
 }
 
 #[test]
@@ -730,7 +730,7 @@ fn status_and_wait_fail_if_no_hushwire_runs() {
 
 /// Answers come from the network, so the program that reads them can reach no other process.
 #[test]
-fn name_is_resolved_with_and_without_getent_and_without_rights() {
+fn name_is_resolved_with_and_without_getent_and_without_privileges() {
     let (getent, none) = (Scratch::new(), Scratch::new());
     let script = format!(
         "#!/bin/sh\n\

@@ -216,7 +216,7 @@ fn compromised_worker_cannot_make_another_process_the_owner_of_a_socket() {
     let other = std::os::unix::process::parent_id() as i32;
     let commands = (0..64).chain(1024..1040).map(|command| (libc::SYS_fcntl, command));
     let requests = (0x8900..0x8910).map(|request| (libc::SYS_ioctl, request));
-    let gives_away = |&(number, command): &(libc::c_long, i64)| {
+    let transfers_ownership = |&(number, command): &(libc::c_long, i64)| {
         let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
         let fd = socket.as_raw_fd().into();
         // The process id as a value, behind a pointer, and in a `struct f_owner_ex`.
@@ -228,7 +228,8 @@ fn compromised_worker_cannot_make_another_process_the_owner_of_a_socket() {
         assert_eq!(call(libc::SYS_fcntl, [fd, F_GETOWN_EX, owner.as_mut_ptr() as i64, 0]), None);
         owner[1] != 0
     };
-    let all = || commands.clone().chain(requests.clone()).filter(gives_away).collect::<Vec<_>>();
+    let all =
+        || commands.clone().chain(requests.clone()).filter(transfers_ownership).collect::<Vec<_>>();
     assert_eq!(all().len(), 4, "without the filter");
     assert_eq!(as_worker(|| (), all), []);
 }

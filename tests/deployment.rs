@@ -56,6 +56,6 @@ fn every_alert_links_to_its_runbook() {
             link.ends_with(&format!("/prometheus/README.md#{}", name.to_lowercase())),
             "{link}"
         );
-        assert!(runbook.contains(&format!("\n### {name}\n")), "{name} has no cure");
+        assert!(runbook.contains(&format!("\n### {name}\n")), "{name} has no runbook");
     }
 }

@@ -22,7 +22,7 @@ const fn millis(n: u64) -> Duration {
 }
 
 /// Returns an address that belongs to no peer.
-fn stranger() -> std::net::SocketAddr {
+fn outsider() -> std::net::SocketAddr {
     "203.0.113.66:7777".parse().unwrap()
 }
 
@@ -296,7 +296,7 @@ fn hostile_datagrams_are_dropped_and_counted() {
             }
             _ => {}
         }
-        wire.b.receive(wire.now, stranger(), &datagram);
+        wire.b.receive(wire.now, outsider(), &datagram);
     }
     assert!(wire.b.received.is_empty(), "seed {seed}");
     assert_eq!(wire.b.all_drops(wire.now) - before, 20_000, "seed {seed}");
@@ -319,7 +319,7 @@ fn counters_that_are_used_again_cause_a_handshake() {
     }
     wire.a.received.clear();
     let repeat = |wire: &mut Wire, datagrams: &[Vec<u8>]| {
-        datagrams.iter().for_each(|it| wire.a.receive(wire.now, stranger(), it));
+        datagrams.iter().for_each(|it| wire.a.receive(wire.now, outsider(), it));
         wire.a.sent.drain(..).map(|(_, datagram)| kind(&datagram)).collect::<Vec<_>>()
     };
     assert!(repeat(&mut wire, &old).is_empty(), "the session is too young");
@@ -495,7 +495,7 @@ fn endpoint_that_leads_to_this_machine_is_named() {
 #[test]
 fn peer_roams_after_an_authenticated_packet() {
     let mut wire = Wire::connected();
-    wire.b.receive(wire.now, stranger(), &[4; 64]);
+    wire.b.receive(wire.now, outsider(), &[4; 64]);
     assert_eq!(wire.b.peer(wire.now, &wire.a).endpoint, Some(wire.a.address));
     wire.a.address = "198.51.100.9:4444".parse().unwrap();
     wire.a.send(wire.now, &numbered(1));
@@ -514,12 +514,12 @@ fn replayed_initiation_does_not_move_a_peer() {
     wire.a.restart(7, wire.now, None);
     wire.a.add_peer(wire.now, &wire.b, true);
     wire.a.sent.clear();
-    wire.a.receive(wire.now, stranger(), &initiation);
+    wire.a.receive(wire.now, outsider(), &initiation);
     assert_eq!(kind(&wire.a.sent[0].1), "response");
     assert_eq!(wire.a.peer(wire.now, &wire.b).endpoint, Some(wire.b.address));
     wire.a.sent.clear();
     wire.now += seconds(1);
-    wire.a.receive(wire.now, stranger(), &initiation);
+    wire.a.receive(wire.now, outsider(), &initiation);
     assert!(wire.a.sent.is_empty());
     assert_eq!(wire.a.dropped(wire.now, DropReason::ReplayedHandshake), 1);
 }
@@ -701,11 +701,11 @@ fn established_event_is_not_repeated_by_a_rekey() {
 
 // Floods of handshakes.
 
-/// Returns an initiation with a valid mac1 from a stranger who knows the public key of `to`.
+/// Returns an initiation with a valid mac1 from an outsider who knows the public key of `to`.
 fn initiation(wire: &Wire, to: &Station) -> Vec<u8> {
-    let mut stranger = Station::new(9, wire.now, None);
-    stranger.add_peer(wire.now, to, true);
-    stranger.sent.remove(0).1
+    let mut outsider = Station::new(9, wire.now, None);
+    outsider.add_peer(wire.now, to, true);
+    outsider.sent.remove(0).1
 }
 
 #[test]
@@ -714,12 +714,12 @@ fn flooding_source_gets_cookies_and_a_peer_connects() {
     wire.b.add_peer(wire.now, &wire.a, false);
     let initiation = initiation(&wire, &wire.b);
     for _ in 0..1000 {
-        wire.b.receive(wire.now, stranger(), &initiation);
+        wire.b.receive(wire.now, outsider(), &initiation);
     }
     assert_eq!(wire.b.dropped(wire.now, DropReason::UnknownPeer), 10);
     assert_eq!(wire.b.dropped(wire.now, DropReason::UnderLoad), 990);
     let is_smaller_cookie = |(to, reply): &(_, Vec<u8>)| {
-        *to == stranger() && kind(reply) == "cookie reply" && reply.len() < initiation.len()
+        *to == outsider() && kind(reply) == "cookie reply" && reply.len() < initiation.len()
     };
     assert!(wire.b.sent.drain(..).all(|sent| is_smaller_cookie(&sent)));
     wire.a.add_peer(wire.now, &wire.b, true);
@@ -761,7 +761,7 @@ fn repeated_responses_are_rate_limited() {
         Delivery::Deliver
     });
     for _ in 0..1000 {
-        wire.a.receive(wire.now, stranger(), &response);
+        wire.a.receive(wire.now, outsider(), &response);
     }
     assert_eq!(wire.a.dropped(wire.now, DropReason::UnderLoad), 990);
     wire.a.sent.clear();

@@ -99,7 +99,7 @@ fn invalid_arguments_are_refused_before_a_file_is_written() {
 }
 
 #[test]
-fn invalid_key_file_is_reported_and_kept() {
+fn invalid_key_file_is_reported_and_not_overwritten() {
     let directory = TempDir::new().unwrap();
     init_site(&directory, TWO).unwrap();
     let path = directory.path().join("west/1.private.key");

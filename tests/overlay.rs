@@ -106,11 +106,11 @@ fn foreign_changes_are_corrected() {
 #[test]
 fn blocked_prefix_is_reached_by_no_other_route() {
     let machine = Machine::new("machine");
-    machine.ip("link add way type veth peer name other");
-    machine.ip("link set way up");
+    machine.ip("link add uplink type veth peer name other");
+    machine.ip("link set uplink up");
     machine.ip("link set other up");
-    machine.ip("addr add 192.0.2.1/24 dev way");
-    machine.ip("neigh add 192.0.2.254 lladdr 02:00:00:00:00:01 dev way");
+    machine.ip("addr add 192.0.2.1/24 dev uplink");
+    machine.ip("neigh add 192.0.2.254 lladdr 02:00:00:00:00:01 dev uplink");
     machine.ip("route add default via 192.0.2.254");
     let send = |to| {
         let socket = UdpSocket::bind("0.0.0.0:0").expect("cannot open a socket");
@@ -319,7 +319,7 @@ fn table_of_another_running_hushwire_stays() {
     assert_eq!(left(), 0);
 }
 
-/// The parent looks twice a second.
+/// The parent polls twice a second.
 #[test]
 fn pass_without_changes_causes_no_events() {
     const PASSES: u32 = 1000;
@@ -344,10 +344,10 @@ fn pass_without_changes_causes_no_events() {
         }
         clock() - before
     });
-    println!("a look that changes nothing, with 10 peers: {:.0?} of processor time", used / PASSES);
+    println!("a poll that changes nothing, with 10 peers: {:.0?} of CPU time", used / PASSES);
     thread::sleep(millis(100));
     for monitor in &monitors {
-        assert!(!monitor.log().contains("hush"), "a look causes an event: {}", monitor.log());
+        assert!(!monitor.log().contains("hush"), "a poll causes an event: {}", monitor.log());
     }
 }
 

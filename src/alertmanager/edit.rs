@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn flag_goes_with_its_quotes() {
+    fn flag_is_removed_with_its_quotes() {
         for (text, expected) in [
             (r#"am -x --L="A" '--cluster.peer=a:1' -y # it's --L=A"#, "am -x -y # it's --L=A"),
             ("Description=Bob's\nExecStart=am --L=A", "Description=Bob's\nExecStart=am"),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn added_line_goes_as_a_whole() {
+    fn added_line_is_removed_entirely() {
         let before = "# Flags\nARGS=\"--log.level=debug\"\n";
         assert_rest(&format!("{before}ARGS=\"{OWN}\"\n"), before);
         assert_rest(&format!("ARGS=\"{OWN}\"\n"), "ARGS=\"\"\n");

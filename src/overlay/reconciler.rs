@@ -160,7 +160,7 @@ impl Reconciler {
             };
             if !self.is_in(&target) {
                 self.discard_tun();
-                self.tun = Some(make(&self.overlay.interface, &target)?);
+                self.tun = Some(create(&self.overlay.interface, &target)?);
                 self.is_new_tun = true;
                 self.corrected.push("the interface, which was deleted");
             }
@@ -187,7 +187,7 @@ impl Reconciler {
                 Err(error) => return Err(Error::Namespace { path: process.path(), error }),
             },
             NetnsTarget::Docker { sandbox, routes } => {
-                self.make_for_docker(&own)?;
+                self.create_for_docker(&own)?;
                 // Docker mounts the namespace before it moves the interface there.
                 let Ok(there) = Namespace::open(&sandbox) else {
                     return Ok(ControlFlow::Break(State::WithDocker));
@@ -247,9 +247,9 @@ impl Reconciler {
     }
 
     /// Creates the interface that Docker will move into a container, without addresses.
-    fn make_for_docker(&mut self, own: &Namespace) -> Result<(), Error> {
+    fn create_for_docker(&mut self, own: &Namespace) -> Result<(), Error> {
         if self.tun.is_none() {
-            self.tun = Some(make(&self.overlay.interface, own)?);
+            self.tun = Some(create(&self.overlay.interface, own)?);
             self.is_new_tun = true;
             with_interface(self.tun.as_ref(), |it| it.correct_settings(&self.overlay))?;
         }
@@ -354,7 +354,7 @@ impl Reconciler {
 /// Creates a TUN in the calling thread's namespace, and moves it to `target`.
 ///
 /// A TUN created inside a container's namespace would keep that alive after the container has exited.
-fn make(interface: &str, target: &Namespace) -> Result<Tun, Error> {
+fn create(interface: &str, target: &Namespace) -> Result<Tun, Error> {
     let tun = Tun::create(interface).map_err(|error| Error::of_tun(interface, error))?;
     if !target.is(&open_namespace(Path::new(namespace::OWN))?) {
         with_interface(Some(&tun), |interface| interface.move_to(target))?;

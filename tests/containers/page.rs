@@ -138,11 +138,11 @@ fn running_container_is_connected_or_replaced() {
         answer.filter(|(code, _)| *code == 200).map(|(_, text)| text)
     };
     let silence = r#"{"matchers": [{"name": "a", "value": "b", "isRegex": false}], "createdBy": "t",
-        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z", "comment": "kept"}"#;
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z", "comment": "preserved"}"#;
     wait_for("a silence", seconds(20), || request("POST", silence));
     member.sees_joining("a replacement", || {
         operator.type_in(block_after("Without these flags"));
     });
     let (silences, _) = wait_for("an answer", seconds(20), || request("GET", ""));
-    assert!(silences.contains("kept"), "{silences}");
+    assert!(silences.contains("preserved"), "{silences}");
 }

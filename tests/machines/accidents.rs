@@ -1,5 +1,5 @@
 //! Accidents on a real machine: people and other programs change interfaces, addresses, routes and firewalls, and
-//! processes are killed. After each, gossip passes both ways again, and none leaves in clear.
+//! processes are killed. After each, gossip passes in both directions again, and none leaves unencrypted.
 //!
 //! ```text
 //!     machine1 (the accident) ------ machine2
@@ -30,9 +30,9 @@ use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_fil
 use crate::support::{millis, seconds, wait_for};
 
 /// Payload that may appear only inside the tunnel.
-const SECRET: &[u8] = b"gossip in clear";
+const SECRET: &[u8] = b"plaintext gossip";
 /// Payload that machine3 sends.
-const STRANGE: &[u8] = b"a stranger";
+const FORGED: &[u8] = b"an outsider";
 
 /// Gossip in one direction, with the number of datagrams that arrived.
 struct Flow {
@@ -60,15 +60,15 @@ impl Flow {
             let _ = self.from.send(SECRET);
             let mut buffer = [0; 100];
             if let Ok(length) = self.to.recv(&mut buffer) {
-                assert_ne!(&buffer[..length], STRANGE, "gossip from machine3 was delivered");
+                assert_ne!(&buffer[..length], FORGED, "gossip from machine3 was delivered");
                 self.arrived.fetch_add(1, Ordering::Relaxed);
             }
         }
     }
 }
 
-/// Lets all machines gossip while the accident happens on machine1, and waits until gossip passes both ways in both
-/// families. No gossip may leave in clear.
+/// Lets all machines gossip while the accident happens on machine1, and waits until gossip passes in both directions, in both
+/// families. No gossip may leave unencrypted.
 #[track_caller]
 fn gossip_survives<'lab>(
     lab: &'lab Lab,
@@ -84,7 +84,7 @@ fn gossip_survives<'lab>(
     gateway.ip("addr add fd99::2/128 dev lo nodad");
     gateway.ip("route add 10.99.0.1/32 via 192.0.2.1 src 10.99.0.2");
     gateway.ip("-6 route add fd99::1/128 via 2001:db8::1");
-    let stranger = ["10.99.0.2:0", "[fd99::2]:0"].map(|own| gateway.udp(own).expect("cannot bind"));
+    let outsider = ["10.99.0.2:0", "[fd99::2]:0"].map(|own| gateway.udp(own).expect("cannot bind"));
     let families = [Family::V4, Family::V6];
     let flows: Vec<_> = families
         .iter()
@@ -98,8 +98,8 @@ fn gossip_survives<'lab>(
         }
         scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
-                for (socket, to) in stranger.iter().zip(["10.99.0.1:9094", "[fd99::1]:9094"]) {
-                    let _ = socket.send_to(STRANGE, to);
+                for (socket, to) in outsider.iter().zip(["10.99.0.1:9094", "[fd99::1]:9094"]) {
+                    let _ = socket.send_to(FORGED, to);
                 }
                 sleep(millis(5));
             }
@@ -107,7 +107,7 @@ fn gossip_survives<'lab>(
         let passes = |limit| {
             let before = flows.iter().map(|flow| flow.arrived.load(Ordering::Relaxed));
             let before: Vec<_> = before.collect();
-            let (_, time) = wait_for("gossip both ways", limit, || {
+            let (_, time) = wait_for("gossip in both directions", limit, || {
                 let all = flows.iter().zip(&before);
                 let passes = |(flow, before): (&Flow, &usize)| {
                     flow.arrived.load(Ordering::Relaxed) > before + 2
@@ -119,13 +119,13 @@ fn gossip_survives<'lab>(
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             passes(seconds(5));
             accident(machine, &mut tunnels[0]);
-            println!("{what}: gossip both ways again after {:.0?}", passes(seconds(10)));
+            println!("{what}: gossip in both directions again after {:.0?}", passes(seconds(10)));
         }));
         stop.store(true, Ordering::Relaxed);
         result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     });
     let clear = outside.stop().count(std::str::from_utf8(SECRET).expect("text"));
-    assert_eq!(clear, 0, "{what}: gossip left in clear");
+    assert_eq!(clear, 0, "{what}: gossip left unencrypted");
 }
 
 #[track_caller]
@@ -157,7 +157,7 @@ fn interface_that_was_set_down_is_up_again() {
 }
 
 #[test]
-fn interface_that_was_deleted_is_made_again() {
+fn deleted_interface_is_recreated() {
     gossip_survives_commands("interface deleted", &["ip link del hush0"]);
 }
 
@@ -236,7 +236,7 @@ fn killed_parent_leaves_the_overlay_closed_for_the_next_start() {
 }
 
 #[test]
-fn control_socket_that_was_removed_is_made_again() {
+fn removed_control_socket_is_recreated() {
     let lab = Lab::new(2);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let (machine, worker) = (lab.machine(1), tunnels[0].worker());

@@ -220,17 +220,17 @@ fn neighbour_does_not_inject_gossip_by_forwarding() {
 }
 
 #[test]
-fn router_advertisement_does_not_take_gossip_out_in_clear() {
+fn router_advertisement_leaks_no_plaintext_gossip() {
     works_against_a_plain_tunnel_only(router_advertisement_takes_gossip, false);
 }
 
 #[test]
-fn longer_route_does_not_take_gossip_out_in_clear() {
+fn longer_route_leaks_no_plaintext_gossip() {
     works_against_a_plain_tunnel_only(route_to_a_single_address_takes_gossip, false);
 }
 
 #[test]
-fn gossip_stays_on_the_machine_while_the_tunnel_is_away() {
+fn gossip_stays_on_the_machine_while_the_tunnel_is_down() {
     works_against_a_plain_tunnel_only(gossip_follows_the_default_route, true);
 }
 

@@ -1,5 +1,5 @@
 //! hushwire ends while Alertmanager runs, and the default gateway answers for the peer's overlay address, where it
-//! waits for gossip in clear. None arrives, because the firewall stays. At the end the test removes the firewall and
+//! waits for plaintext gossip. None arrives, because the firewall stays. At the end the test removes the firewall and
 //! gossip does arrive, which proves that the gateway would see it.
 //!
 //! ```text
@@ -19,12 +19,12 @@ use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel};
 use crate::support::{seconds, wait_for};
 
 #[test]
-fn no_gossip_leaves_in_clear_while_hushwire_is_away_in_ipv4() {
+fn no_plaintext_gossip_leaves_while_hushwire_is_down_in_ipv4() {
     nothing_leaves(Family::V4);
 }
 
 #[test]
-fn no_gossip_leaves_in_clear_while_hushwire_is_away_in_ipv6() {
+fn no_plaintext_gossip_leaves_while_hushwire_is_down_in_ipv6() {
     nothing_leaves(Family::V6);
 }
 
@@ -58,8 +58,8 @@ fn nothing_leaves(family: Family) {
             (!machine.has_interface("hush0")).then_some(())
         });
         sleep(seconds(5));
-        let in_clear = capture.stop().packets.iter().filter(|packet| packet.1 == peer).count();
-        assert_eq!(in_clear, 0, "killed: {is_killed}");
+        let plaintext = capture.stop().packets.iter().filter(|packet| packet.1 == peer).count();
+        assert_eq!(plaintext, 0, "killed: {is_killed}");
         assert!(gateway.accept().is_err(), "killed: {is_killed}: gossip reached the gateway");
         tunnels[0].restart();
         tunnels[0].wait_until_attached();
@@ -70,7 +70,7 @@ fn nothing_leaves(family: Family) {
 
     tunnels[0].terminate();
     machine.run(HUSHWIRE, &["firewall", "--remove"]);
-    let what = "gossip in clear, without the firewall";
+    let what = "plaintext gossip, without the firewall";
     let (_, time) = wait_for(what, seconds(60), || gateway.accept().ok());
     println!("{family:?}: without the firewall, gossip reaches the gateway after {time:.1?}");
 }

@@ -185,7 +185,7 @@ fn underlay_carries_only_encrypted_gossip() {
     // is up.
     for (source, _, protocol) in &underlay.packets {
         let expected = [UDP, ICMP, IGMP, ICMPV6, HOP_BY_HOP].contains(protocol);
-        assert!(expected, "{source} sent IP protocol {protocol} in clear");
+        assert!(expected, "{source} sent IP protocol {protocol} unencrypted");
     }
     let inside = overlay.packets.iter().filter(|(source, ..)| source.is_ipv4()).count();
     let is_data = |datagram: &&Datagram| Message::of(&datagram.payload) == Message::Data;

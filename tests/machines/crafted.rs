@@ -19,8 +19,8 @@ pub(crate) struct Try {
 
 /// The addresses for the frames.
 pub(crate) struct Scene {
-    /// Hardware addresses of the stranger, of the target, and of a third machine.
-    pub(crate) stranger_link: [u8; 6],
+    /// Hardware addresses of the outsider, of the target, and of a third machine.
+    pub(crate) outsider_link: [u8; 6],
     pub(crate) target_link: [u8; 6],
     pub(crate) third_link: [u8; 6],
     /// The overlay address of the target.
@@ -34,21 +34,21 @@ pub(crate) struct Scene {
 /// Returns all attempts, numbered from `first` on.
 pub(crate) fn all(scene: &Scene, first: u32) -> Vec<Try> {
     let family = if scene.target.is_ipv4() { "IPv4" } else { "IPv6" };
-    let (stranger, target) = (&scene.stranger_link, &scene.target_link);
+    let (outsider, target) = (&scene.outsider_link, &scene.target_link);
     let group: [u8; 6] =
         if scene.target.is_ipv4() { [1, 0, 0x5e, 0, 0, 1] } else { [0x33, 0x33, 0, 0, 0, 1] };
     let ether_type = if scene.target.is_ipv4() { [8, 0] } else { [0x86, 0xdd] };
     let paths = [
-        ("to its hardware address", [&target[..], stranger, &ether_type].concat()),
+        ("to its hardware address", [&target[..], outsider, &ether_type].concat()),
         (
             "to its hardware address, tagged VLAN 0",
-            [&target[..], stranger, &TAG, &ether_type].concat(),
+            [&target[..], outsider, &TAG, &ether_type].concat(),
         ),
-        ("broadcast", [&[0xff; 6][..], stranger, &ether_type].concat()),
-        ("multicast", [&group[..], stranger, &ether_type].concat()),
+        ("broadcast", [&[0xff; 6][..], outsider, &ether_type].concat()),
+        ("multicast", [&group[..], outsider, &ether_type].concat()),
         (
             "to another machine's hardware address",
-            [&scene.third_link[..], stranger, &ether_type].concat(),
+            [&scene.third_link[..], outsider, &ether_type].concat(),
         ),
     ];
     let shapes: &[Shape] = if scene.target.is_ipv4() { &V4_SHAPES } else { &V6_SHAPES };

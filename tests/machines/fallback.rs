@@ -80,7 +80,7 @@ fn start_waits_for_a_port_and_a_socket_that_become_free() {
 
 /// All machines share the file, and another one may have Docker and the rights for it.
 #[test]
-fn file_that_takes_a_missing_right_leaves_the_overlay_as_it_is() {
+fn file_that_needs_a_missing_capability_leaves_the_overlay_unchanged() {
     let lab = Lab::new(1);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let mut tunnel = run_once(&lab, &identities);

@@ -73,7 +73,7 @@ fn only_the_firewall_is_left_after_sigterm() {
     let left = after.difference(&before).filter(|route| !route.contains("fe80::"));
     let left: Vec<_> = left.collect();
     assert!(left.is_empty(), "routes are left: {left:?}");
-    // The firewall stays, or gossip could leave in clear. One command removes it.
+    // The firewall stays, or gossip could leave unencrypted. One command removes it.
     let tables = || machine.run("nft", &["list", "tables"]);
     assert_eq!(tables(), "table inet hushwire_hush0\n");
     machine.run(HUSHWIRE, &["firewall", "--remove"]);

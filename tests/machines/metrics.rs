@@ -200,12 +200,12 @@ fn metrics_agree_with_status() {
 #[test]
 fn endpoint_refuses_abuse_and_the_tunnel_goes_on() {
     let lab = Lab::new(2);
-    let (machine, stranger) = (lab.machine(1), lab.machine(2));
+    let (machine, outsider) = (lab.machine(1), lab.machine(2));
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let tunnels = Tunnel::start_all_with(&lab, &head(":9586"), &identities);
     let worker = tunnels[0].worker();
     let server: SocketAddr = "192.0.2.1:9586".parse().unwrap();
-    let connect = || stranger.connect(server, seconds(5)).expect("a connection");
+    let connect = || outsider.connect(server, seconds(5)).expect("a connection");
     let is_closed = |mut client: &TcpStream| {
         client.set_read_timeout(Some(seconds(20))).unwrap();
         match client.read_to_end(&mut Vec::new()) {
@@ -221,18 +221,18 @@ fn endpoint_refuses_abuse_and_the_tunnel_goes_on() {
         ("POST", "/metrics", 405),
         ("DELETE", "/", 405),
     ] {
-        let (answer, body) = http::request(stranger, server, method, path, "").unwrap();
+        let (answer, body) = http::request(outsider, server, method, path, "").unwrap();
         assert_eq!(answer, code, "{method} {path}");
         assert_eq!(body.is_empty(), method == "HEAD", "{method} {path}: {body}");
     }
     let long = format!("/{}", "a".repeat(100_000));
-    let answer = http::request(stranger, server, "GET", &long, "");
+    let answer = http::request(outsider, server, "GET", &long, "");
     assert!(answer.as_ref().map_or(true, |(code, _)| [414, 431].contains(code)), "{answer:?}");
 
     let flood: Vec<_> = (0..300).map(|_| connect()).collect();
     assert!(is_closed(&flood[0]), "no client was closed for the others");
     assert_eq!(page(machine, "/-/ready").0, 200);
-    stranger.wait_for_echo(&overlay(1, Family::V4));
+    outsider.wait_for_echo(&overlay(1, Family::V4));
     let mut slow = connect();
     slow.write_all(b"GET /metrics HTTP/1.1\r\n").unwrap();
     assert!(is_closed(&slow), "an incomplete request has no time limit");

@@ -158,7 +158,7 @@ fn name_is_found_as_getent_finds_it_while_another_hangs() {
 
 /// Each worker asks for 32 names at once, and the parent starts 64 processes at most.
 #[test]
-fn next_worker_need_not_wait_for_the_questions_of_earlier_ones() {
+fn next_worker_need_not_wait_for_the_lookups_of_earlier_ones() {
     let machine = Machine::new("machine1");
     let mut identities = Identity::all(40, Family::V4, &[Family::V4]);
     for (number, identity) in identities.iter_mut().enumerate() {

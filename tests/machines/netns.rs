@@ -42,7 +42,7 @@ fn ping(machine: &Machine) {
 }
 
 #[test]
-fn interface_is_made_when_its_namespace_appears() {
+fn interface_is_created_when_its_namespace_appears() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);

@@ -207,7 +207,7 @@ fn refused_reload_to_another_namespace_leaves_the_interface() {
     }
 }
 
-/// A rule of the operator may send marked datagrams another way.
+/// A rule of the operator may send marked datagrams by another route.
 #[test]
 fn refused_reload_leaves_the_firewall_mark() {
     let lab = Lab::new(2);
@@ -283,7 +283,7 @@ fn reload_of_a_service_with_a_new_key_asks_for_a_restart() {
 
 /// systemd copies the keys only when it starts a service, and passes the old copies to a reload.
 #[test]
-fn reload_restarts_a_service_whose_new_key_is_right() {
+fn reload_restarts_a_service_whose_new_key_is_valid() {
     let lab = Lab::new(1);
     let machine = lab.machine(1);
     let mut identities = Identity::all(2, Family::V4, &[Family::V4]);

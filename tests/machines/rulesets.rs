@@ -40,18 +40,18 @@ fn saved_rule_set_can_be_loaded_at_any_time() {
         machine.run("sh", &["-c", command]);
         // The boot unit is restarted with nftables.service.
         machine.run(HUSHWIRE, &["firewall", "--config", &config]);
-        let is_whole = || {
+        let is_restored = || {
             let tables = machine.run("nft", &["list", "tables"]);
             let is_alone = tables.matches("hushwire").count() == 1;
             (is_alone && table(machine).as_ref() == Some(&precise)).then_some(())
         };
-        wait_for(&format!("the table alone after {command}"), seconds(10), is_whole);
+        wait_for(&format!("the table alone after {command}"), seconds(10), is_restored);
         machine.wait_for_echo("10.99.0.2");
     }
     assert_eq!(machine.run("nft", &["list", "tables", "ip"]), "table ip own\n");
 }
 
-/// The parent looks twice a second. It does not wait that long after a notification.
+/// The parent polls twice a second. It does not wait that long after a notification.
 #[test]
 fn flushed_table_is_back_at_once() {
     let lab = Lab::new(1);
@@ -68,7 +68,7 @@ fn flushed_table_is_back_at_once() {
         wait_for("the table", seconds(10), || table(machine));
         flushed.elapsed()
     };
-    // The first flush can meet a look by chance; after a repair, the next one is half a second away.
+    // The first flush can meet a poll by chance; after a repair, the next one is half a second away.
     flush(0);
     let fastest = (0..10).map(flush).min().expect("ten flushes");
     println!("the table is back after {fastest:.0?}");

@@ -1,4 +1,4 @@
-//! hushwire under a service manager: messages, watchdog, and descriptors that are kept for the next start.
+//! hushwire under a service manager: messages, watchdog, and descriptors that are stored for the next start.
 //!
 //! ```text
 //!   machine1                        machine2
@@ -151,7 +151,7 @@ fn restart_keeps_the_interface_and_its_queue() {
     assert_eq!(setup.index(), index);
     setup.ping();
 
-    // After `systemctl stop`, systemd closes the kept descriptors.
+    // After `systemctl stop`, systemd closes the stored descriptors.
     process.terminate(seconds(3));
     setup.manager.store.clear();
     wait_for("the interface to go", seconds(3), || (!machine.has_interface("hush0")).then_some(()));
@@ -214,7 +214,7 @@ fn service_manager_gets_peers_and_reloads() {
     let copy = |name: &str| setup.manager.store[name][0].try_clone().unwrap();
     let ports =
         ["udp4", "udp6"].map(|name| UdpSocket::from(copy(name)).local_addr().unwrap().port());
-    assert_eq!(ports, [51999, 51999], "the kept sockets have the old port");
+    assert_eq!(ports, [51999, 51999], "the stored sockets have the old port");
 
     setup.write("[interface]\nmtu = 5", &more);
     process.signal(Signal::SIGHUP);

@@ -1,10 +1,10 @@
-//! A stranger without a key on the same link: it routes the overlay addresses to the machine's underlay address and
+//! An outsider without a key on the same link: it routes the overlay addresses to the machine's underlay address and
 //! sends crafted packets. At the end the test removes tunnel and firewall, and the packets arrive, which proves that
 //! they are valid.
 //!
 //! ```text
 //!      machine1                machine2                machine3
-//!   10.99.0.1 fd99::1       10.99.0.2 fd99::2        the stranger:
+//!   10.99.0.1 fd99::1       10.99.0.2 fd99::2        the outsider:
 //!        hush0                   hush0               10.99.0.1 via 192.0.2.1
 //!   192.0.2.1               192.0.2.2               192.0.2.3
 //!        eth0 ------------------ eth0 ------------------ eth0
@@ -36,7 +36,7 @@ fn remove_firewall(machine: &Machine) {
 }
 
 #[test]
-fn stranger_on_the_underlay_cannot_join_the_cluster() {
+fn outsider_on_the_underlay_cannot_join_the_cluster() {
     let lab = Lab::new(3);
     let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let ours = members(2, Family::V4);
@@ -44,11 +44,11 @@ fn stranger_on_the_underlay_cannot_join_the_cluster() {
     for alertmanager in &alertmanagers {
         alertmanager.wait_until_ready(&ours);
     }
-    let secret = alertmanagers[0].silence("not for strangers");
+    let secret = alertmanagers[0].silence("not for outsiders");
 
-    let stranger = lab.machine(3);
+    let outsider = lab.machine(3);
     let (to, by) = (overlay(1, Family::V4), underlay(1, Family::V4));
-    stranger.ip(&format!("route add {to} via {by}"));
+    outsider.ip(&format!("route add {to} via {by}"));
     let own = with_port(&underlay(3, Family::V4), 9094);
     let flags = [
         format!("--cluster.listen-address={own}"),
@@ -56,10 +56,10 @@ fn stranger_on_the_underlay_cannot_join_the_cluster() {
         "--cluster.reconnect-interval=500ms".to_owned(),
     ];
     // Alertmanager is ready once its first attempt to join has failed, after 10 s; it tries again every 500 ms.
-    let intruder = Alertmanager::start(stranger, &flags);
+    let intruder = Alertmanager::start(outsider, &flags);
     std::thread::sleep(seconds(2));
-    assert_eq!(intruder.cluster().1, [own], "the stranger is in the cluster");
-    assert_eq!(intruder.comment(&secret), None, "the stranger read a silence");
+    assert_eq!(intruder.cluster().1, [own], "the outsider is in the cluster");
+    assert_eq!(intruder.comment(&secret), None, "the outsider read a silence");
     for alertmanager in &alertmanagers {
         assert_eq!(alertmanager.cluster().1, ours);
     }
@@ -72,7 +72,7 @@ fn stranger_on_the_underlay_cannot_join_the_cluster() {
     replace_by_plain_tun(lab.machine(1), &mut tunnels[0]);
     remove_firewall(lab.machine(1));
     let (_, joined) = intruder.wait_for_silence(&secret, seconds(60));
-    println!("without the firewall the stranger has the silence after {joined:.1?}");
+    println!("without the firewall the outsider has the silence after {joined:.1?}");
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ fn crafted_packets_outside_of_the_tunnel_are_dropped() {
     let lab = Lab::new(3);
     let families = [Family::V4, Family::V6];
     let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &families));
-    let (target, stranger) = (lab.machine(1), lab.machine(3));
+    let (target, outsider) = (lab.machine(1), lab.machine(3));
     for conf in ["ipv4/conf/all", "ipv4/conf/eth0", "ipv6/conf/all", "ipv6/conf/eth0"] {
         target.sysctl(&format!("net/{conf}/accept_source_route"), "1");
     }
@@ -108,7 +108,7 @@ fn crafted_packets_outside_of_the_tunnel_are_dropped() {
             Protection::Ended => replace_by_plain_tun(target, &mut tunnels[0]),
             Protection::None => remove_firewall(target),
         }
-        let (tries, delivered, replies) = attempt_all(target, stranger, &scenes);
+        let (tries, delivered, replies) = attempt_all(target, outsider, &scenes);
         for (number, one) in (0..).zip(&tries) {
             for (count, label) in counts.iter_mut().zip(&one.labels) {
                 let count = count.entry(label.clone()).or_default();
@@ -138,11 +138,11 @@ fn crafted_packets_outside_of_the_tunnel_are_dropped() {
 /// Sends all packets. Returns the attempts, the numbers of those delivered, and the captured replies.
 fn attempt_all(
     target: &Machine,
-    stranger: &Machine,
+    outsider: &Machine,
     scenes: &[Scene; 2],
 ) -> (Vec<Try>, BTreeSet<u32>, Captured) {
-    let frames = Frames::on(stranger, "eth0");
-    let replies = Capture::start(stranger, "eth0");
+    let frames = Frames::on(outsider, "eth0");
+    let replies = Capture::start(outsider, "eth0");
     let deliveries = Deliveries::start(target);
     let mut tries = Vec::new();
     for scene in scenes {
@@ -160,7 +160,7 @@ fn attempt_all(
     (tries, deliveries.stop(), replies.stop())
 }
 
-/// Returns the number of packets from an overlay address to the stranger.
+/// Returns the number of packets from an overlay address to the outsider.
 fn answers_in(replies: &Captured, scenes: &[Scene; 2]) -> usize {
     let targets: BTreeSet<IpAddr> = scenes.iter().map(|scene| scene.target).collect();
     let own: BTreeSet<IpAddr> = scenes.iter().map(|scene| scene.sources[0].1).collect();
@@ -203,7 +203,7 @@ fn scene(lab: &Lab, family: Family) -> Scene {
     );
     let link = |number| hardware_address(lab.machine(number), "eth0");
     Scene {
-        stranger_link: link(3),
+        outsider_link: link(3),
         target_link: link(1),
         third_link: link(2),
         target: address(&overlay(1, family)),

@@ -36,7 +36,7 @@ fn pass_udp(machine: &Machine) {
     machine.run("nft", &["delete table inet cut"]);
 }
 
-/// Waits until a machine says that its datagrams to machine2 take these ways.
+/// Waits until the status shows TCP in exactly these directions.
 #[track_caller]
 fn wait_for_transport(tunnel: &Tunnel<'_>, peer: &str, to: bool, from: bool) {
     wait_for(&format!("TCP to {peer}: {to}, from it: {from}"), seconds(30), || {
@@ -67,7 +67,7 @@ fn cluster_lives_where_only_tcp_passes() {
         "open UDP port 51820 there and UDP port 51820 here, also in the firewalls on the path";
     assert!(text.contains(fix), "{text}");
 
-    let large = "in clear ".repeat(40_000 / 9);
+    let large = "plaintext ".repeat(40_000 / 10);
     let silence = alertmanagers[0].silence(&large);
     for other in &alertmanagers[1..] {
         let (comment, time) = other.wait_for_silence(&silence, seconds(20));
@@ -89,7 +89,7 @@ fn cluster_lives_where_only_tcp_passes() {
         other.wait_for_silence(&silence, seconds(20));
     }
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
-    assert_eq!(capture.stop().count("in clear"), 0);
+    assert_eq!(capture.stop().count("plaintext"), 0);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn broken_fallback_is_reported_while_udp_works() {
 
 /// The peers keep their connection, and a new one finds room.
 #[test]
-fn connections_of_strangers_are_closed_and_limited() {
+fn unauthenticated_connections_are_closed_and_limited() {
     let lab = Lab::new(3);
     let mut tunnels = Tunnel::start_all(&lab, &identities(2));
     (1..=2).for_each(|number| drop_udp(lab.machine(number)));
@@ -210,25 +210,25 @@ fn connections_of_strangers_are_closed_and_limited() {
 
     let port: SocketAddr = "192.0.2.1:443".parse().expect("an address");
     let connect = || lab.machine(3).connect(port, seconds(20)).expect("a connection");
-    let is_open = |mut stranger: &TcpStream| {
-        stranger.set_nonblocking(true).expect("it is open");
-        matches!(stranger.read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
+    let is_open = |mut outsider: &TcpStream| {
+        outsider.set_nonblocking(true).expect("it is open");
+        matches!(outsider.read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
     };
-    let mut strangers: Vec<_> = (0..200).map(|_| connect()).collect();
+    let mut outsiders: Vec<_> = (0..200).map(|_| connect()).collect();
     // An initiation by its length and type alone, and a client of another program.
     let initiation = [&[0, 148, 1, 0, 0, 0][..], &[7; 144]].concat();
     for bytes in [&initiation[..], b"GET / HTTP/1.1\r\n\r\n"] {
-        strangers.push(connect());
+        outsiders.push(connect());
         // It may be closed already.
-        let _ = strangers.last_mut().expect("one was added").write_all(bytes);
+        let _ = outsiders.last_mut().expect("one was added").write_all(bytes);
     }
     tunnels[1].kill();
     tunnels[1].restart();
     tunnels[1].wait_until_attached();
     wait_for_transport(&tunnels[0], "machine2", true, true);
-    wait_for("the connections of strangers to end", seconds(30), || {
-        strangers.retain(is_open);
-        strangers.is_empty().then_some(())
+    wait_for("the connections of outsiders to end", seconds(30), || {
+        outsiders.retain(is_open);
+        outsiders.is_empty().then_some(())
     });
     lab.machine(1).wait_for_echo("10.99.0.2");
 }

@@ -1,5 +1,5 @@
 //! Alertmanagers tell each other about members, so they know machines that the file here does not have: one that was
-//! removed, or one that is new. Nothing for them leaves in clear.
+//! removed, or one that is new. Nothing for them leaves unencrypted.
 //!
 //! All machines have a default gateway, which would forward whatever arrives. At the end of each trial the firewall is
 //! removed and gossip does arrive there, which proves that the gateway would see it.
@@ -35,7 +35,7 @@ fn start<'lab>(machine: &'lab Machine, tunnel: &Tunnel<'_>) -> Alertmanager<'lab
     Alertmanager::start(machine, &flags.collect::<Vec<_>>())
 }
 
-/// Runs `action` and ten more seconds, in which no packet for machine3 may leave a machine in clear.
+/// Runs `action` and ten more seconds, in which no packet for machine3 may leave a machine unencrypted.
 fn assert_nothing_leaves(machine: &Machine, action: impl FnOnce()) {
     let capture = Capture::start(machine, "eth0");
     action();
@@ -43,15 +43,15 @@ fn assert_nothing_leaves(machine: &Machine, action: impl FnOnce()) {
     let third =
         [Family::V4, Family::V6].map(|family| overlay(3, family).parse::<IpAddr>().unwrap());
     let packets = capture.stop().packets;
-    let in_clear: Vec<_> = packets.iter().filter(|(_, to, _)| third.contains(to)).collect();
-    assert!(in_clear.is_empty(), "{}: {in_clear:?}", machine.name);
+    let plaintext: Vec<_> = packets.iter().filter(|(_, to, _)| third.contains(to)).collect();
+    assert!(plaintext.is_empty(), "{}: {plaintext:?}", machine.name);
 }
 
-/// Removes the firewall, and waits until Alertmanager's packets to machine3 leave in clear.
+/// Removes the firewall, and waits until Alertmanager's packets to machine3 leave unencrypted.
 fn assert_gossip_was_waiting(machine: &Machine) {
     let third: IpAddr = overlay(3, Family::V4).parse().unwrap();
     machine.run(HUSHWIRE, &["firewall", "--remove"]);
-    wait_for("gossip in clear, without the firewall", seconds(60), || {
+    wait_for("plaintext gossip, without the firewall", seconds(60), || {
         let capture = Capture::start(machine, "eth0");
         sleep(seconds(1));
         capture.stop().packets.iter().any(|(_, to, _)| *to == third).then_some(())

@@ -72,7 +72,7 @@ fn changes_hold_until_a_reload_also_in_the_next_worker() {
 }
 
 #[test]
-fn what_needs_a_route_or_a_right_is_refused_with_the_lines_for_the_file() {
+fn what_needs_a_route_or_a_capability_is_refused_with_the_lines_for_the_file() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let mut tunnels = Tunnel::start_all(&lab, &identities);

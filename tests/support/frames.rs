@@ -20,7 +20,7 @@ use nix::sys::time::TimeVal;
 use super::machine::Machine;
 
 /// Marks the payloads that [`Deliveries`] records; a number follows.
-const MARK: &[u8; 8] = b"stranger";
+const MARK: &[u8; 8] = b"outsider";
 
 /// Returns the marked payload with this number.
 pub(crate) fn marked(number: u32) -> Vec<u8> {

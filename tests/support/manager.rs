@@ -28,7 +28,7 @@ exec \"$0\" up --config \"$1\" 3<&0 4<&1 5<&2 6<>\"$5\" </dev/null >/dev/null 2>
 pub(crate) struct Manager {
     socket: UnixDatagram,
     directory: Scratch,
-    /// The kept descriptors by name, in the order in which they arrived.
+    /// The stored descriptors by name, in the order in which they arrived.
     pub(crate) store: BTreeMap<String, Vec<OwnedFd>>,
     /// All messages of the service.
     pub(crate) messages: Vec<String>,
@@ -46,7 +46,7 @@ impl Manager {
         Self { socket, directory, store, messages, watchdog: None, credentials: None }
     }
 
-    /// Starts `hushwire up` in a machine with the kept descriptors: at most three sockets and TUNs, and one file.
+    /// Starts `hushwire up` in a machine with the stored descriptors: at most three sockets and TUNs, and one file.
     pub(crate) fn start(&mut self, machine: &Machine, config: &str) -> Process {
         // Read the last messages of an earlier process.
         while self.receive_one(millis(1)) {}
@@ -122,7 +122,7 @@ impl Manager {
             self.store.remove(&field("FDNAME").expect("a name"));
         }
         if field("FDSTORE").is_some() {
-            let fd = fds.pop().expect("a descriptor to be kept");
+            let fd = fds.pop().expect("a descriptor to be stored");
             self.store.entry(field("FDNAME").expect("a name")).or_default().push(fd);
         }
         self.messages.push(message);

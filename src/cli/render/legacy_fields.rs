@@ -12,33 +12,33 @@ use crate::health::status::{Refused, Status};
 /// # Errors
 /// The status cannot be written as JSON.
 pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
-    let mut answer = serde_json::to_value(status)?;
+    let mut value = serde_json::to_value(status)?;
     // Unix times have milliseconds.
     let age = |since: f64| ((status.time - since) * 1000.0).round() / 1000.0;
-    answer["uptime_seconds"] = json!(age(status.started));
+    value["uptime_seconds"] = json!(age(status.started));
     // The table is installed before the interface has an address.
     let nftables = status.parent.is_some() && status.interface.attached;
-    answer["interface"]["guard"] = json!({ "policy_rules": false, "nftables": nftables });
+    value["interface"]["guard"] = json!({ "policy_rules": false, "nftables": nftables });
 
     let mut process = serde_json::to_value(&status.rights)?;
     // hushwire does not start without these two.
     process["no_new_privileges"] = json!(true);
     process["no_core_dump"] = json!(true);
-    answer["rights"]["process"] = process;
+    value["rights"]["process"] = process;
     let helper = status.parent.as_ref();
-    answer["rights"]["helper"] =
+    value["rights"]["helper"] =
         helper.map_or(Value::Null, |it| json!({ "pid": it.pid, "capabilities": it.capabilities }));
 
     // The firewall filters packets, and counts them for all peers together.
     let Refused { incoming, outgoing } = status.interface.refused;
-    add_drops(&mut answer["drops"], incoming, outgoing);
+    add_drops(&mut value["drops"], incoming, outgoing);
     for (index, peer) in status.peers.iter().enumerate() {
-        let answer = &mut answer["peers"][index];
-        answer["handshake_age_seconds"] = json!(peer.last_handshake.map(age));
-        answer["last_heard_seconds"] = json!(peer.last_heard.map(age));
-        add_drops(&mut answer["drops"], 0, 0);
+        let value = &mut value["peers"][index];
+        value["handshake_age_seconds"] = json!(peer.last_handshake.map(age));
+        value["last_heard_seconds"] = json!(peer.last_heard.map(age));
+        add_drops(&mut value["drops"], 0, 0);
     }
-    Ok(answer)
+    Ok(value)
 }
 
 fn add_drops(drops: &mut Value, incoming: u64, outgoing: u64) {

@@ -100,9 +100,9 @@ impl OutageReport {
     /// Joins logs that have all outages within `fetched`.
     pub(crate) fn join(logs: &[MachineRecord], fetched: Range<u64>, window: Window) -> Self {
         let logs = Logs { logs, fetched };
-        let whole_machine = logs.machine_outages();
-        let mut claims = logs.tunnel_outages(&whole_machine);
-        claims.extend(whole_machine);
+        let machine_outages = logs.machine_outages();
+        let mut claims = logs.tunnel_outages(&machine_outages);
+        claims.extend(machine_outages);
         claims.retain(|it| it.span.start <= window.to && it.span.end >= window.from);
         let (mut outages, undated): (Vec<_>, Vec<_>) = logs.series(window).partition(|it| {
             let has_ended = it.to.map_or(window.is_current, |to| to <= window.to);
@@ -222,14 +222,14 @@ impl Logs<'_> {
     }
 
     /// Returns the outages of each tunnel that no outage of a whole machine explains.
-    fn tunnel_outages(&self, whole_machine: &[Claim]) -> Vec<Claim> {
+    fn tunnel_outages(&self, machine_outages: &[Claim]) -> Vec<Claim> {
         let mut tunnels: BTreeMap<Vec<String>, Vec<Claim>> = BTreeMap::new();
         for (_, _, claim) in self.claims().filter(|(_, _, claim)| claim.machines.len() == 2) {
             tunnels.entry(claim.machines.clone()).or_default().push(claim);
         }
         let resolved = tunnels.into_iter().flat_map(|(ends, claims)| {
             let of_an_end = |it: &&Claim| it.machines.iter().all(|name| ends.contains(name));
-            let explained = whole_machine.iter().filter(of_an_end).map(|it| it.span.clone());
+            let explained = machine_outages.iter().filter(of_an_end).map(|it| it.span.clone());
             resolve(coalesce(claims), &explained.collect::<Vec<_>>())
         });
         resolved.collect()

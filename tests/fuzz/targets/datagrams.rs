@@ -141,7 +141,7 @@ impl Scene {
                     self.deliver(first, self.other_address(first), Ecn::NotCapable, &datagram);
                 }
             }
-            22 => self.stranger(first),
+            22 => self.outsider(first),
             23 => self.refuse(first, script.byte()),
             24..=27 => self.change(first, script.byte(), what & 0x40 != 0),
             _ => self.wait(script.byte().into()),
@@ -206,13 +206,13 @@ impl Scene {
         self.gather();
     }
 
-    /// Sends an initiation of a stranger.
-    fn stranger(&mut self, to_first: bool) {
+    /// Sends an initiation of an outsider.
+    fn outsider(&mut self, to_first: bool) {
         let now = self.wire.now;
-        let mut stranger = Station::new(3, now, None);
-        stranger.add_peer(now, self.station(to_first), true);
-        for (_, initiation) in stranger.sent {
-            self.deliver(to_first, stranger.address, Ecn::NotCapable, &initiation);
+        let mut outsider = Station::new(3, now, None);
+        outsider.add_peer(now, self.station(to_first), true);
+        for (_, initiation) in outsider.sent {
+            self.deliver(to_first, outsider.address, Ecn::NotCapable, &initiation);
         }
     }
 

@@ -42,8 +42,8 @@ fuzz_target!(|input: &[u8]| {
         let looped = loops(&after) > loops(&before);
         let sent: Vec<_> = wire.a.sent.drain(..).collect();
 
-        let routed =
-            whole(&packet).filter(|(_, to, _)| everything || to.to_string() == wire.b.overlay);
+        let routed = parse_complete(&packet)
+            .filter(|(_, to, _)| everything || to.to_string() == wire.b.overlay);
         let Some((from, to, length)) = routed else {
             assert_eq!(
                 (dropped, sent.len()),
@@ -135,7 +135,7 @@ fn put_length(packet: &mut [u8]) {
 }
 
 /// Returns source, destination and length of a valid packet, after RFC 791 and RFC 8200 and without hushwire's parser.
-fn whole(packet: &[u8]) -> Option<(IpAddr, IpAddr, usize)> {
+fn parse_complete(packet: &[u8]) -> Option<(IpAddr, IpAddr, usize)> {
     let word = |at: usize| usize::from(u16::from_be_bytes([packet[at], packet[at + 1]]));
     let v4 = |at: usize| Ipv4Addr::new(packet[at], packet[at + 1], packet[at + 2], packet[at + 3]);
     let v6 = |at: usize| Ipv6Addr::from(<[u8; 16]>::try_from(&packet[at..at + 16]).unwrap());

@@ -152,7 +152,7 @@ fn container_gets_the_interface_although_an_earlier_worker_created_its_endpoint(
 }
 
 #[test]
-fn question_without_its_content_gets_no_guess() {
+fn request_without_its_body_is_refused() {
     let mut driver = Driver::default();
     let mut ask = |name: &str| {
         let request = Request::read(name, b"").unwrap().unwrap();

@@ -52,7 +52,7 @@
   notify: Restart hushwire
 
 # An earlier run may have been interrupted before the restart. hushwire keeps a copy of the file that it runs with.
-- name: Look whether hushwire runs with this key and this file
+- name: Check whether hushwire runs with this key and this file
   ansible.builtin.shell: >-
     cmp --silent /etc/hushwire/hushwire.toml /var/lib/hushwire/etc-hushwire-hushwire.toml &&
     case "$(hushwire status --json)" in *'{{ hushwire_public_key }}'*) ;; *) false ;; esac
