@@ -361,7 +361,7 @@ causes! {
     }
     ConnectionsUnanswered = "connections_unanswered", Symptom, "Host firewall", Same {
         message: "{machine} does not answer connections to its gossip port",
-        fix: "if {machine} has a firewall, allow the overlay interface there",
+        fix: "`hushwire doctor` on {machine} checks its firewall and its routes",
         trouble: Peer "firewall_there";
     }
     UnderlayFirewall = "underlay_firewall", Located, "One direction", Services {

@@ -82,7 +82,8 @@ impl ClusterView {
                 Cause::IngressFirewall => rule(Direction::In),
                 Cause::EgressFirewall => rule(Direction::Out),
                 Cause::ConnectionsUnanswered => {
-                    format!("if a firewall drops them, {}", rule(Direction::In))
+                    let general = diagnosis.fix(&self.cluster);
+                    format!("{general}; if a firewall drops them, {}", rule(Direction::In))
                 }
                 _ => diagnosis.fix(&self.cluster),
             };
