@@ -45,7 +45,10 @@ fn mappings(pid: u32) -> Vec<Mapping> {
 fn places(pid: u32, needle: &[u8]) -> Vec<(String, Vec<String>)> {
     let memory = std::fs::File::open(format!("/proc/{pid}/mem")).expect("we may trace it");
     let mut found = Vec::new();
-    for mapping in mappings(pid) {
+    // Code, and address space that is only reserved, are most of the mappings.
+    let is_data =
+        |flags: &[String]| flags.iter().any(|it| it == "rd") && !flags.iter().any(|it| it == "ex");
+    for mapping in mappings(pid).into_iter().filter(|mapping| is_data(&mapping.flags)) {
         let mut bytes = vec![0; (mapping.end - mapping.begin) as usize];
         // Some mappings, such as the vsyscall page, cannot be read.
         if memory.read_exact_at(&mut bytes, mapping.begin).is_err() {

@@ -43,7 +43,9 @@ use std::time::Duration;
 use stopwatch::Stopwatch;
 use tempfile::TempDir;
 
-/// Calls `probe` every 5 ms until it returns a value; panics with `what` after `limit` on a machine that is not busy.
+/// Calls `probe` until it returns a value; panics with `what` after `limit` on a machine that is not busy.
+///
+/// Most probes start processes, so the interval grows with the time waited, from 5 to 200 ms.
 #[track_caller]
 pub(crate) fn wait_for<T>(
     what: &str,
@@ -57,7 +59,7 @@ pub(crate) fn wait_for<T>(
         }
         let waited = watch.elapsed();
         assert!(!watch.is_over(limit), "waited {waited:.1?} ({limit:?} if idle) for: {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        std::thread::sleep((waited / 16).clamp(millis(5), millis(200)));
     }
 }
 
