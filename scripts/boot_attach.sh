@@ -145,7 +145,7 @@ rollback() {
 notifies() {
   listens "$1"
   alert "alert$((++alerts))_"
-  nothing_in_clear
+  no_plaintext
 }
 
 # faults COMMAND...: the command restarts Alertmanager.
@@ -369,7 +369,7 @@ has_two_members() {
 # This step gossips in plaintext, and so comes last.
 former_cluster() {
   succeeds docker-compose -f /root/launcher.yml down
-  nothing_in_clear
+  no_plaintext
   refuses 'strict blocks' hushwire attach own --migrate listen
   sed -i '/^strict/d' "$tree/etc/hushwire/hushwire.toml"
   succeeds systemctl reload hushwire

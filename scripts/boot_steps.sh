@@ -51,7 +51,7 @@ is_well() {
   [[ $(on systemctl is-active hushwire) == active ]] && says 'hush0: 1 of 1 peers up' && has_table >/dev/null && is_whole
 }
 
-nothing_in_clear() {
+no_plaintext() {
   [[ ! -s $BOOT/clear ]] || fail "in clear: $(head -n 5 "$BOOT/clear")"
 }
 
@@ -73,7 +73,7 @@ accident() {
   echo "$name: no packet passed for $gap ms"
   ((gap <= SOON)) || fail "$name: the interruption is too long"
   [[ $(metric alertmanager_cluster_peers_left_total) == "$left" ]] || fail "$name: a member was lost"
-  nothing_in_clear
+  no_plaintext
 }
 
 # renewed PROCESS COMMAND...: runs a command, and waits until the function PROCESS prints another process id.
@@ -174,7 +174,7 @@ way_back() {
   on dpkg --install /root/previous.deb >"$BOOT/install" 2>&1 || fail "dpkg: $(cat "$BOOT/install")"
   is_whole_within 30
   [[ $(on nft list tables | grep hushwire) == 'table inet hushwire-hush0' ]] || fail "tables: $(on nft list tables)"
-  nothing_in_clear
+  no_plaintext
   accident 'upgrade from version 0.2' renewed main_pid on dpkg --install /root/new.deb >"$BOOT/upgrade"
   tail -n 1 "$BOOT/upgrade"
 }
@@ -303,7 +303,7 @@ firewall_without_hushwire() {
   on systemctl start prometheus-alertmanager
   on systemctl start hushwire
   is_whole_within 30
-  nothing_in_clear
+  no_plaintext
 }
 
 # Alertmanager does not wait for a hushwire whose port another program has. That one starts again until the port is free.
@@ -328,7 +328,7 @@ network_after_hushwire() {
   on systemctl restart systemd-networkd
   until_true 15 carries_gossip || fail 'the largest gossip datagram does not fit'
   is_whole_within 30
-  nothing_in_clear
+  no_plaintext
 }
 
 carries_gossip() {
@@ -349,7 +349,7 @@ faulty_configuration() {
   boot
   alert with_copy
   is_whole_within 30
-  nothing_in_clear
+  no_plaintext
   status_text
   says 'old configuration' || fail 'the status does not mention the old configuration'
   repair_configuration
@@ -365,7 +365,7 @@ faulty_without_copy() {
   power_off
   boot
   alert without_copy
-  nothing_in_clear
+  no_plaintext
   alertmanager=$(main_pid prometheus-alertmanager)
   repair_configuration
   start=$SECONDS
@@ -485,7 +485,7 @@ removal() {
   power_off
   boot
   alert after_reboot
-  nothing_in_clear
+  no_plaintext
   on dpkg --install /root/new.deb >"$BOOT/install" 2>&1 || fail "dpkg: $(cat "$BOOT/install")"
   on systemctl restart hushwire prometheus-alertmanager || fail 'hushwire or Alertmanager does not start again'
   is_whole_within 30
@@ -558,7 +558,7 @@ quadlet() {
   [[ $(pod_process) == "$before" ]] || fail 'Alertmanager was restarted'
   renewed pod_process on podman kill hushwire alertmanager-app >/dev/null || fail 'Alertmanager does not come back'
   is_whole_within 30
-  nothing_in_clear
+  no_plaintext
 }
 
 pod_process() {

@@ -25,21 +25,21 @@
 //! - [`migration`]: an existing cluster moves to hushwire, while [`alerts`] fire; [`rolling`]: its Alertmanagers restart
 //! - [`doctor`]: each cause that `hushwire doctor` can name
 //! - [`agreement`]: status, doctor and history name the same cause; [`evidence`]: no false verdicts
-//! - [`past`]: earlier outages, which it names also after a reboot
+//! - [`history`]: `doctor --at` names earlier outages, also after a reboot
 //! - [`host_firewall`]: ufw, firewalld and nftables that deny by default, with the README's rules
 //! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container
 //! - [`attacker`]: a peer with a valid key; [`networks`]: hosts behind a peer
-//! - [`stranger`]: a neighbour without a key sends [`crafted`] packets outside of the tunnel
-//! - [`attacks`]: ways around the tunnel that version 0.1 allowed; [`accidents`]: changes by other programs
+//! - [`outsider`]: a neighbour without a key sends [`crafted`] packets outside of the tunnel
+//! - [`attacks`]: bypasses of the tunnel that version 0.1 allowed; [`accidents`]: changes by other programs
 //! - [`rulesets`]: rules of all firewalls are flushed, saved and loaded
-//! - [`closed`]: no gossip leaves in clear while hushwire does not run
+//! - [`closed`]: no gossip leaves in plaintext while hushwire does not run
 //! - [`unlisted`]: nor for members that the file here does not have
 //! - [`privileges`]: capabilities and file access of each process; [`older`]: older kernels
 //! - [`tcp`]: UDP is dropped, and TCP connections carry the gossip; [`proxy`]: through an HTTP proxy
 //! - [`vpn`]: another VPN has routes and policies for overlay addresses
 //! - [`uplinks`]: the default route moves to another uplink
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
-//! - [`questions`]: all machines show the same cluster
+//! - [`queries`]: all machines show the same cluster
 //! - [`lifecycle`]: shutdown, leftovers of a crash, a second hushwire, descriptors, memory
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
@@ -78,6 +78,7 @@ mod networks;
 mod offload;
 mod older;
 mod outage;
+mod outsider;
 mod pair;
 mod privileges;
 mod proxy;
@@ -89,7 +90,6 @@ mod rulesets;
 mod service;
 mod sidecar;
 mod start;
-mod stranger;
 mod stray;
 #[expect(dead_code, reason = "other suites and the bench use the rest")]
 #[path = "../support/mod.rs"]

@@ -150,7 +150,7 @@ fn tcp4(implementation: Implementation, pace: &Pace) -> Samples {
     transfers(implementation, &[Direction::LeftToRight], 4, pace, names)
 }
 
-/// Transfers data by TCP, one way after the other. The names are those of speed, processor time, and segments sent again
+/// Transfers data by TCP in each direction in turn. The names are those of throughput, CPU time, retransmissions
 /// and bytes lost by the tunnel.
 fn transfers(
     implementation: Implementation,
