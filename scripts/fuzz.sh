@@ -6,7 +6,7 @@
 # how to repeat them. Inputs that reach new code are kept in target/fuzz/corpus.
 set -euo pipefail
 
-readonly USAGE='usage: scripts/fuzz.sh [SECONDS [TARGET...]]'
+readonly USAGE='usage: scripts/fuzz.sh [SECONDS [TARGET...] | --build]'
 readonly TARGETS=(datagrams control_socket configuration packets questions offload memberlist dns)
 # A counter for each edge, a table of the edges, and the operands of comparisons.
 readonly COVERAGE='-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4
@@ -15,7 +15,7 @@ readonly COVERAGE='-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=
 
 main() {
   local seconds=${1-60} targets=("${@:2}") target failed=
-  [[ $seconds =~ ^[0-9]+$ ]] || { echo "$USAGE" >&2 && exit 2; }
+  [[ $seconds =~ ^([0-9]+|--build)$ ]] || { echo "$USAGE" >&2 && exit 2; }
   ((${#targets[@]})) || targets=("${TARGETS[@]}")
   for target in "${targets[@]}"; do
     [[ " ${TARGETS[*]} " == *" $target "* ]] || { echo "$USAGE; targets: ${TARGETS[*]}" >&2 && exit 2; }
@@ -30,6 +30,7 @@ main() {
   trap 'rm -rf "$scratch"' EXIT
 
   build
+  [[ $seconds != --build ]] || return 0
   printf '%-16s%12s%10s%10s%14s\n' target executions 'per s' coverage corpus
   # Run two targets at a time.
   local running=()

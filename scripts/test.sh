@@ -6,11 +6,12 @@
 set -euo pipefail
 
 readonly USAGE='usage: scripts/test.sh [--quick | --all]
-  --quick  omits tests that take over half a minute
-  --all    also runs the fuzz targets, the benchmark and the tests with Docker, podman, systemd and Kubernetes, builds
-           all packages, and checks the dependencies'
+  --quick  also omits tests/netns, and tests that wait for over a minute
+  --all    also runs the bulk transfers, migrations and simulations, the fuzz
+           targets, the benchmark, and the tests with Docker, podman, systemd
+           and Kubernetes; builds all packages, and checks the dependencies'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
-readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage notified_once)
+readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
   ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go cc:build-essential
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
@@ -21,76 +22,136 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
 
-# Packages of tests. They share dependencies with the program in target/.
-readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target)
+# The test packages. They have a directory of their own, whose lock no test waits for.
+readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target/workspace)
 
+# Builds need the CPUs, and most tests wait. So each stage has two lanes, which run at the same time.
 main() {
   mode=${1-}
   [[ $# -le 1 && $mode =~ ^(--quick|--all)?$ ]] || { echo "$USAGE" >&2; exit 2; }
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/common.sh
+  results=$(mktemp -d)
+  trap 'rm -r "$results"' EXIT
 
-  part 'programs' everything_there
+  programs cc:build-essential
+  together lane_build lane_tools
+  together lane_machines lane_checks
+  if [[ $mode == --all ]]; then
+    together lane_systems lane_simulations
+    together lane_transfers lane_smoke
+    # Without builds beside them: on a busy machine, Alertmanagers behind HAProxy and socat have notified an alert twice.
+    together lane_migrations lane_notifications
+  fi
+  echo
+  cat "$results/times"
+  echo "All checks passed in $SECONDS s."
+  omitted
+}
+
+lane_build() {
+  part 'build of the tests' build
+}
+
+lane_tools() {
+  part 'programs' install_programs
   part 'format' format
+}
+
+lane_machines() {
+  part 'machines' machines
+}
+
+lane_checks() {
+  part 'unit and integration tests' small_suites
+  [[ -n $mode ]] || part 'netns' netns --skip gibibyte
+  use_idle_cpu_only
   part 'lints' lints
   part 'Python' python_checks
   part 'documentation' documentation
   part 'manifests' manifests
-  part 'build of the tests' build
   part 'units and manual' units_and_manual
-  if [[ $mode == --all ]]; then
-    part 'dependencies' dependencies
-    part 'packages' scripts/release.sh --no-advisories
-  fi
-  part 'tests' tests
+  [[ $mode != --all ]] || part 'dependencies' dependencies
+}
+
+lane_systems() {
+  part 'packages' scripts/release.sh --no-advisories
+  part 'containers' containers
+  part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
+  part 'booted system' as_root scripts/boot.sh --short
+  part 'Kubernetes' kubernetes
+}
+
+lane_simulations() {
+  use_idle_cpu_only
   part 'virtual time' virtual_time
-  if [[ $mode == --all ]]; then
-    part 'containers' containers
-    part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
-    part 'booted system' as_root scripts/boot.sh --short
-    part 'Kubernetes' kubernetes
-    part 'fuzz' fuzz
-    part 'bench, shortly' env HUSHWIRE=target/image/hushwire scripts/bench.sh --quick start
-    part 'notifications, shortly' as_root notifications
+  part 'lints of the test packages' lints_of_test_packages
+  part 'build of the fuzz targets' scripts/fuzz.sh --build
+}
+
+lane_transfers() {
+  HUSHWIRE=$PWD/target/image/hushwire part 'netns, with the packaged binary' netns
+}
+
+# A short run of the fuzzers finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.
+lane_smoke() {
+  HUSHWIRE=target/image/hushwire part 'bench, briefly' scripts/bench.sh --quick start
+  part 'fuzz, briefly' scripts/fuzz.sh 10
+}
+
+lane_migrations() {
+  part 'migrations' run_tests --test machines -- --test-threads=8 --show-output notified_once
+}
+
+lane_notifications() {
+  part 'notifications, briefly' as_root notifications
+}
+
+# together LANE LANE: runs two functions in parallel. Unlike background jobs, both ends of a pipeline get Ctrl-C.
+together() {
+  { "$1" >&3 | "$2"; } 3>&1
+}
+
+# Keeps the rest of a lane from delaying the tests of the other one.
+use_idle_cpu_only() {
+  chrt --idle --pid 0 "$BASHPID"
+}
+
+# part NAME COMMAND...: runs a command, and prints its output when it has ended. After a failure, no other part starts.
+part() {
+  local name=$1 start=$SECONDS log=$results/$BASHPID.log status=0
+  [[ ! -e $results/failed ]] || { cat "$results/failed" >&2; exit 1; }
+  echo "started: $name"
+  "${@:2}" </dev/null >"$log" 2>&1 3>&- || status=$?
+  printf '\n== %s\n%s\n' "$name" "$(<"$log")"
+  if ((status != 0)); then
+    echo "Failed: $name" | tee --append "$results/failed" >&2
+    exit 1
   fi
-  echo
-  printf '%s\n' "${took[@]}"
-  omitted
+  printf '%5d s  %s\n' $((SECONDS - start)) "$name" >>"$results/times"
 }
 
 # Says which tests did not run, and which command runs them.
 omitted() {
-  echo 'All checks passed.'
   if [[ $mode == --quick ]]; then
-    echo "Omitted, scripts/test.sh runs them: tests/netns, and tests named *$(sed 's/ /*, */g' <<<"${SLOW[*]}")*"
+    echo 'Omitted, scripts/test.sh runs them: tests/netns, and tests with these words:'
+    echo "  ${SLOW[*]}"
   fi
   if [[ $mode != --all ]]; then
-    echo 'Omitted, scripts/test.sh --all runs them: containers, boot, Kubernetes, fuzz targets, benchmark, packages, dependencies'
+    echo 'Omitted, scripts/test.sh --all runs them: bulk transfers, migrations, virtual'
+    echo '  time, containers, boot, Kubernetes, fuzzing, benchmarks, packages, dependencies'
   fi
-  echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of scripts/boot.sh and scripts/unstable.sh'
+  echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of'
+  echo '  scripts/boot.sh and scripts/unstable.sh'
 }
 
-took=()
-
-part() {
-  local name=$1 start=$SECONDS
-  shift
-  printf '\n== %s\n' "$name"
-  if ! "$@"; then
-    printf '\nFailed: %s\n' "$name" >&2
-    exit 1
-  fi
-  took+=("$(printf '%5d s  %s' $((SECONDS - start)) "$name")")
-}
-
-everything_there() {
+install_programs() {
   local component
   # shellcheck disable=SC2086
   programs $PROGRAMS && crate boringtun-cli "$BORINGTUN" || return 1
-  if [[ $mode == --all ]]; then
-    # shellcheck disable=SC2086
-    programs $MORE_PROGRAMS && crate cargo-deny "$DENY" --debug || return 1
-  fi
+  [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || scripts/packages.sh tzdata || return 1
+  # shellcheck disable=SC2086
+  [[ $mode != --all ]] || programs $MORE_PROGRAMS || return 1
   for component in fmt clippy; do
     cargo "$component" --version >/dev/null 2>&1 && continue
     rustup component add "${component/fmt/rustfmt}" || return 1
@@ -106,8 +167,12 @@ format() {
 lints() {
   shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,notifications,unpack-unstable}.sh \
     tests/kubernetes/*.sh config/pod/podman/pod.sh || return 1
-  cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings &&
-    cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings
+  cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
+}
+
+lints_of_test_packages() {
+  cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings &&
+    cargo clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples --quiet -- -D warnings
 }
 
 # Checks and tests the benchmark of notifications.
@@ -134,8 +199,7 @@ notifications() {
 build() {
   local suites=(--all-targets --test netns)
   [[ $mode != --all ]] || suites+=(--test containers)
-  cargo test --locked --no-run --quiet "${suites[@]}" &&
-    cargo test "${PACKAGES[@]}" --package hushwire-time --no-run --quiet
+  cargo test --locked --no-run --quiet "${suites[@]}"
 }
 
 documentation() {
@@ -144,7 +208,7 @@ documentation() {
 
 # Checks licences and sources, and known vulnerabilities if GitHub, which has their list, can be reached.
 dependencies() {
-  cargo deny --config tests/deny.toml check licenses bans sources || return 1
+  crate cargo-deny "$DENY" --debug && cargo deny --config tests/deny.toml check licenses bans sources || return 1
   if cargo deny --config tests/deny.toml fetch db 2>/dev/null; then
     cargo deny --config tests/deny.toml check advisories
   else
@@ -217,35 +281,32 @@ containers() {
     return
   fi
   cargo test --locked --test containers --no-run --quiet &&
-    in_namespaces cargo test --locked --offline --quiet --test containers -- --test-threads=3 --show-output
+    run_tests --test containers -- --test-threads=3 --show-output
 }
 
-tests() {
-  local run=(in_namespaces cargo test --locked --offline --quiet) skip=(--skip notified_once) word log failed=
+run_tests() {
+  in_namespaces cargo test --locked --offline --quiet "$@"
+}
+
+machines() {
+  local skip=(--skip notified_once) word
   if [[ $mode == --quick ]]; then
     for word in "${SLOW[@]}"; do skip+=(--skip "$word"); done
-    "${run[@]}" -- --test-threads=8 --show-output "${skip[@]}"
-    return
   fi
-  # Most of the other tests wait most of the time. With --all, this suite tests the program of the packages.
-  log=$(mktemp)
-  (
-    [[ $mode != --all ]] || export HUSHWIRE=$PWD/target/image/hushwire
-    "${run[@]}" --test netns -- --test-threads=1 --show-output
-  ) >"$log" 2>&1 &
-  "${run[@]}" -- --test-threads=8 --show-output "${skip[@]}" || failed=yes
-  wait $! || failed=yes
-  cat "$log"
-  rm "$log"
-  [[ -z $failed ]] || return 1
-  # Run these alone: on a busy machine, Alertmanagers behind HAProxy and socat have notified an alert twice.
-  "${run[@]}" --test machines -- --show-output notified_once
+  run_tests --test machines -- --test-threads=16 --show-output "${skip[@]}"
 }
 
-# A short run finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.
-fuzz() {
-  cargo clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples --quiet -- -D warnings &&
-    scripts/fuzz.sh 10
+# Runs all that `cargo test` runs, except tests/machines.
+small_suites() {
+  local suites
+  suites=$(cargo metadata --no-deps --format-version 1 | jq --raw-output --exit-status '.packages[0].targets[] |
+    select(.kind == ["test"] and .test and .name != "machines") | "--test=" + .name') || return 1
+  # shellcheck disable=SC2086
+  run_tests --lib --bins $suites -- --test-threads=8 --show-output && run_tests --doc
+}
+
+netns() {
+  run_tests --test netns -- --test-threads=1 --show-output "$@"
 }
 
 main "$@"
