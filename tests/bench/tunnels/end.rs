@@ -12,6 +12,9 @@ use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::wireguard::{PeerOptions, settings};
 use crate::support::{Scratch, iperf3, seconds};
 
+/// The MTU that hushwire chooses over IPv4. The other tunnels get it too.
+const MTU: u16 = 1440;
+
 pub(crate) struct End<'m> {
     implementation: Implementation,
     machine: &'m Machine,
@@ -97,7 +100,7 @@ fn files_for_wg(own: &Identity, peers: &[&Identity]) -> Scratch {
     let directory = Scratch::new("end");
     // One route to the whole overlay is enough for any number of peers.
     let address = own.allowed_ips[0].replace("/32", "/16");
-    let ip = format!("addr add {address} dev wg0\nlink set wg0 mtu 1420 up\n");
+    let ip = format!("addr add {address} dev wg0\nlink set wg0 mtu {MTU} up\n");
     let wg = settings(own, peers, PeerOptions::default());
     for (name, text) in [("wg0.conf", wg), ("wg0.ip", ip)] {
         std::fs::write(directory.path().join(name), text).expect("cannot write a file");

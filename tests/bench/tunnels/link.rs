@@ -43,7 +43,7 @@ enum Ends<'g> {
 }
 
 impl<'g> Tunnel<'g> {
-    /// Starts both ends. The right one is configured first: an initiation to a closed port would be repeated only
+    /// Starts one end after the other, the right one first: an initiation to a closed port would be repeated only
     /// after 5 s, and the bench would measure that.
     pub(crate) fn start(link: &'g Link, implementation: Implementation) -> Self {
         match implementation {
@@ -55,13 +55,13 @@ impl<'g> Tunnel<'g> {
         }
         let identities = Identity::all(2, Family::V4, &[Family::V4]);
         let [left, right] = [&identities[0], &identities[1]];
-        let ends = [
-            End::start(implementation, &link.left, left, &[right]),
-            End::start(implementation, &link.right, right, &[left]),
-        ];
-        ends[1].configure();
-        ends[0].configure();
-        Self { link, ends: Ends::WireGuard(ends) }
+        let ends = [(&link.right, right, left), (&link.left, left, right)];
+        let [right, left] = ends.map(|(machine, own, peer)| {
+            let end = End::start(implementation, machine, own, &[peer]);
+            end.configure();
+            end
+        });
+        Self { link, ends: Ends::WireGuard([left, right]) }
     }
 
     /// Returns the address at which the left machine reaches the right one.

@@ -4,7 +4,7 @@
 //!          left                                              right
 //!  +---------------------+                           +---------------------+
 //!  |  generator          |                           |       sink, echo    |
-//!  |    wg0 10.99.0.1/24 |                           | 10.99.0.2/24 wg0    |  overlay
+//!  |    wg0 10.99.0.1/24 |                           | 10.99.0.2/24 wg0    |  overlay, MTU 1440
 //!  |     |               |                           |               |     |
 //!  |   tunnel            |                           |            tunnel   |
 //!  |     |               |                           |               |     |
@@ -88,7 +88,7 @@ fn show_in(directory: &Path, results: &Results) {
 
 fn measure(arguments: &Arguments) -> Results {
     let present = Implementation::present();
-    let mut results = Results::new( arguments.pace, &present);
+    let mut results = Results::new(arguments.pace, &present);
     for round in 0..arguments.pace.rounds {
         for measure in measures::ALL.iter().filter(|measure| arguments.wants(measure.name)) {
             let mut order = present.clone();
@@ -97,9 +97,8 @@ fn measure(arguments: &Arguments) -> Results {
                 let what =
                     format!("round {}: {}, {}", round + 1, measure.name, implementation.name());
                 eprintln!("{what}");
-                let samples = attempt(&what, &mut results, || {
-                    (measure.run)( implementation, &arguments.pace)
-                });
+                let samples =
+                    attempt(&what, &mut results, || (measure.run)(implementation, &arguments.pace));
                 for (metric, value) in samples.into_iter().flatten() {
                     results.add(metric, implementation, value);
                 }

@@ -136,13 +136,7 @@ const MODERATE: u32 = 20_000;
 
 fn tcp(implementation: Implementation, pace: &Pace) -> Samples {
     let names = ["tcp_gbps", "tcp_cpu_s_per_gb", "tcp_resent_per_gb", "tcp_lost_percent"];
-    transfers(
-        implementation,
-        &[Direction::LeftToRight, Direction::RightToLeft],
-        1,
-        pace,
-        names,
-    )
+    transfers(implementation, &[Direction::LeftToRight, Direction::RightToLeft], 1, pace, names)
 }
 
 fn tcp4(implementation: Implementation, pace: &Pace) -> Samples {

@@ -44,7 +44,8 @@ pub(crate) struct Conditions {
 impl Results {
     /// Returns empty results with the conditions of this run.
     pub(crate) fn new(pace: Pace, present: &[Implementation]) -> Self {
-        let shell = |script: &str| succeed(Command::new("sh").args(["-c", script])).trim().to_owned();
+        let shell =
+            |script: &str| succeed(Command::new("sh").args(["-c", script])).trim().to_owned();
         let version = |implementation: &Implementation| {
             Some((implementation.name().to_owned(), implementation.version()?))
         };
