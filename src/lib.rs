@@ -42,7 +42,7 @@
 //! 6. `tunnel/sessions.rs`, `seal`: encrypts it
 //! 7. `packets/mod.rs`, `send`: sends the datagram to the peer
 //! 8. `packets/mod.rs`, `receive`: the peer's loop receives it
-//! 9. `tunnel/device.rs`, `handle_udp`: finds the session by its index
+//! 9. `tunnel/device.rs`, `handle_burst`: finds the session by its index
 //! 10. `tunnel/sessions.rs`, `open`: decrypts it
 //! 11. `packets/mod.rs`, `write`: writes the packet to the TUN
 //!

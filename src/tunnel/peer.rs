@@ -119,9 +119,10 @@ impl Peer {
         self.want_handshake(cx);
     }
 
-    /// Seals and queues a segment of a large packet, whose last one updates the timers. Returns false without a session.
+    /// Seals and queues a segment of a large packet, and leaves the timers to its last one. Returns false without a session.
     pub(super) fn send_segment(&mut self, cx: &mut Context<'_>, segment: &[u8]) -> bool {
-        let to = self.path.select(cx.now, Purpose::Data { is_overdue: false });
+        let purpose = Purpose::Data { is_overdue: self.timers.is_overdue(cx.now) };
+        let to = self.path.select(cx.now, purpose);
         let Some((to, len)) = to.and_then(|to| Some((to, self.encrypt(cx, segment)?))) else {
             return false;
         };
@@ -215,9 +216,10 @@ impl Peer {
             self.replace_session(cx);
         }
         let Received { opened, missing, is_older, is_newer } = received?;
-        if follows_packet && missing == 0 && !is_older && !is_newer {
+        if follows_packet && opened != Opened::Keepalive && missing == 0 && !is_older && !is_newer {
             self.counters.rx_bytes += data.len() as u64;
             self.path.score(0);
+            self.timers.ack_wanted(cx.now);
             return Ok(opened);
         }
         self.heard_on(cx, &from);
