@@ -1,7 +1,7 @@
 //! The buffers for packets from the TUN.
 //!
 //! musl's allocator returns large blocks to the kernel at once, so a new buffer costs system calls and page faults. A
-//! stream therefore reuses all of its buffers, and they are freed only when it has ended.
+//! stream therefore reuses its buffers, and they are freed only when it has ended.
 
 use std::time::{Duration, Instant};
 
@@ -9,16 +9,16 @@ use crate::sys::tun;
 
 /// Size of the largest packet with its virtio header. Joined datagrams are not larger.
 pub(super) const BUFFER: usize = tun::HEADROOM + (1 << 16);
-/// Packets in waiting that keep their whole buffer, however short they are. One stream has fewer.
-const MAX_UNTRIMMED: usize = 128;
-/// Time without a large packet after which the spare buffers are freed.
+/// Maximum number of spare buffers, and the queue length up to which short packets keep a full one. One stream needs fewer.
+const MAX_SPARE: usize = 128;
+/// Time without a queue after which the spare buffers are freed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Buffers {
     /// The last one was used last, and may still be in the cache.
     spare: Vec<Vec<u8>>,
-    /// When a packet last had to wait; `None` if the spare buffers were freed since.
+    /// When a packet last had to wait behind another; `None` if the spare buffers were freed since.
     last_busy: Option<Instant>,
 }
 
@@ -28,15 +28,17 @@ impl Buffers {
     }
 
     pub(super) fn recycle(&mut self, buffer: Vec<u8>) {
-        if buffer.len() == BUFFER {
+        if buffer.len() == BUFFER && self.spare.len() < MAX_SPARE {
             self.spare.push(buffer);
         }
     }
 
     /// Handles a buffer with `used` bytes that is queued behind others. In a long queue, a short one is trimmed.
     pub(super) fn queued(&mut self, now: Instant, buffer: &mut Vec<u8>, used: usize, ahead: usize) {
-        self.last_busy = Some(now);
-        if ahead >= MAX_UNTRIMMED
+        if ahead > 0 {
+            self.last_busy = Some(now);
+        }
+        if ahead >= MAX_SPARE
             && used < BUFFER / 2
             && let Some(short) = buffer.get(..used).map(<[u8]>::to_vec)
         {
@@ -60,13 +62,15 @@ mod tests {
     #[test]
     fn buffers_of_a_stream_are_kept_until_it_has_ended() {
         let (mut buffers, now) = (Buffers::default(), Instant::now());
-        let mut taken: Vec<_> = (0..100).map(|_| buffers.take()).collect();
+        let mut taken: Vec<_> = (0..2 * MAX_SPARE).map(|_| buffers.take()).collect();
         for (ahead, buffer) in taken.iter_mut().enumerate() {
-            buffers.queued(now, buffer, 3000, ahead);
+            buffers.queued(now, buffer, BUFFER, ahead);
         }
         taken.into_iter().for_each(|buffer| buffers.recycle(buffer));
+        // A lone large packet needs no spare buffers.
+        buffers.queued(now + IDLE_TIMEOUT / 2, &mut Vec::new(), 0, 0);
         buffers.free_if_idle(now + IDLE_TIMEOUT / 2);
-        assert_eq!(buffers.spare.len(), 100);
+        assert_eq!(buffers.spare.len(), MAX_SPARE);
         buffers.free_if_idle(now + IDLE_TIMEOUT);
         assert_eq!(buffers.spare.len(), 1);
     }
@@ -75,7 +79,7 @@ mod tests {
     fn short_packet_in_a_long_queue_gets_a_buffer_of_its_size() {
         let mut buffers = Buffers::default();
         let mut buffer = vec![7; BUFFER];
-        buffers.queued(Instant::now(), &mut buffer, 3000, MAX_UNTRIMMED);
+        buffers.queued(Instant::now(), &mut buffer, 3000, MAX_SPARE);
         assert_eq!(buffer, [7; 3000]);
         buffers.recycle(buffer);
         assert_eq!(buffers.spare.iter().map(Vec::len).collect::<Vec<_>>(), [BUFFER]);
