@@ -15,7 +15,7 @@ use crate::alertmanager::api::{self, Api, Cluster};
 use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::listeners::{self, Listener, Program};
-use crate::alertmanager::memberlist::{self, Member};
+use crate::alertmanager::memberlist::{self, Alive, Member};
 use crate::cause::{Cause, Context};
 use crate::config::Config;
 use crate::control::uapi::fetch_label;
@@ -288,26 +288,41 @@ pub(super) fn check_launch() -> Option<Check> {
 
 /// Removes the sockets of other clusters that use the port of `own` at another address. `program` listens on `own`.
 ///
-/// Such a socket belongs to another Alertmanager, or lists members without ours. Any other may forward to ours.
+/// Such a socket belongs to another Alertmanager, or lists other members than ours. Any other may forward to ours.
 fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, program: Option<&Program>) {
     let is_other_alertmanager = |other: &Program| {
         program.is_some_and(|program| program.pid != other.pid)
             && other.pid.parse().is_ok_and(|pid| Process { pid }.may_gossip())
     };
-    let lacks_our_member = |address: SocketAddr| {
-        let member = Member { name: String::new(), address };
-        let members = memberlist::fetch_members(&[member], "", QUERY_TIMEOUT).pop();
-        matches!(members, Some(Ok(alive)) if alive.iter().all(|(it, _)| *it != own))
-    };
+    let on_same_port = all.iter().filter(|it| {
+        let address = it.address;
+        it.is_tcp && address.port() == own.port() && address != own && !address.ip().is_loopback()
+    });
+    let (known, unknown): (Vec<_>, Vec<_>) =
+        on_same_port.partition(|it| it.program.as_ref().is_some_and(is_other_alertmanager));
     // A gossip port has both protocols, so no other program gets a request.
-    let has_udp = |address| all.iter().any(|it| it.address == address && !it.is_tcp);
-    let is_other = |it: &&Listener| {
-        (it.is_tcp && it.address.port() == own.port() && it.address != own)
-            && (it.program.as_ref().is_some_and(is_other_alertmanager)
-                || has_udp(it.address) && lacks_our_member(it.address))
-    };
-    let others: Vec<_> = all.iter().filter(is_other).map(|it| it.address).collect();
+    let has_udp = |address: &_| all.iter().any(|it| it.address == *address && !it.is_tcp);
+    let unknown: Vec<_> = unknown.iter().map(|it| it.address).filter(has_udp).collect();
+    let mut others = with_other_members(&unknown, own);
+    others.extend(known.iter().map(|it| it.address));
     all.retain(|it| !others.contains(&it.address));
+}
+
+/// Returns those of the gossip ports whose member list cannot be that of `own`.
+fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
+    if addresses.is_empty() {
+        return Vec::new();
+    }
+    let member = |&address| Member { name: String::new(), address };
+    let members: Vec<_> = addresses.iter().chain([&own]).map(member).collect();
+    let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
+    // A port that forwards to ours fails as ours does, or has its members.
+    let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
+    let is_other = |list: &Alive| {
+        !list.is_empty() && list.is_disjoint(&ours) && list.iter().all(|(it, _)| *it != own)
+    };
+    let lists = addresses.iter().zip(lists);
+    lists.filter(|(_, list)| list.as_ref().is_ok_and(is_other)).map(|(it, _)| *it).collect()
 }
 
 /// Queries the API of the process that owns the gossip port. The error completes "its API …".
