@@ -28,15 +28,23 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Looks up a user, who also has these groups.
-    pub(super) fn find<'a>(user: &str, groups: impl Iterator<Item = &'a str>) -> Self {
+    /// Looks up a user, who also has the supplementary groups. `group` replaces the primary one.
+    pub(super) fn find<'a>(
+        user: &str,
+        is_dynamic: bool,
+        group: Option<&'a str>,
+        supplementary: impl Iterator<Item = &'a str>,
+    ) -> Self {
         let uid = strict::uids(&[user.to_owned()]).pop_first();
         let own = match uid {
             Some(_) => output_of(&["id", "-G", user]),
-            None => Some(String::new()),
+            None => is_dynamic.then(String::new),
         };
-        let groups = own
-            .and_then(|own| own.split_whitespace().map(gid_of).chain(groups.map(gid_of)).collect());
+        let groups = own.and_then(|own| {
+            // `id` prints the primary group first.
+            let own = own.split_whitespace().skip(usize::from(group.is_some())).map(gid_of);
+            own.chain(supplementary.chain(group).map(gid_of)).collect()
+        });
         Self { uid, groups }
     }
 

@@ -87,7 +87,8 @@ fn denied_by_mode(unit: &Unit, paths: &[PathBuf]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.values("User").last().unwrap_or(default);
     let supplementary = unit.values("SupplementaryGroups").flat_map(str::split_whitespace);
-    let account = Account::find(user, supplementary.chain(unit.values("Group").last()));
+    let group = unit.values("Group").last();
+    let account = Account::find(user, unit.user().is_dynamic, group, supplementary);
     let overrides_modes = |all: Vec<String>| all.iter().any(|it| it.starts_with("CAP_DAC_"));
     if unit.capabilities().map_or(account.uid == Some(0), overrides_modes) {
         return None;
