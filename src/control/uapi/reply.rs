@@ -99,14 +99,17 @@ pub(super) const SECOND_PRESHARED_KEY: &str = "second_preshared_key";
 
 /// Appends the second preshared keys of a rotation to a reply to `get=1`.
 pub(crate) fn with_second_keys(
-    mut text: Zeroizing<String>,
+    text: Zeroizing<String>,
     keys: &[(PublicKey, PresharedKey)],
 ) -> Zeroizing<String> {
+    // A string that grows would leave copies of the keys behind.
+    let line_len = SECOND_PRESHARED_KEY.len() + 2 * 64 + 3;
+    let mut all = Zeroizing::new(String::with_capacity(text.len() + keys.len() * line_len));
+    all.push_str(&text);
     for (peer, key) in keys {
-        let (peer, key) = (peer.to_hex(), key.to_hex());
-        text = Zeroizing::new([&text, SECOND_PRESHARED_KEY, "=", &peer, " ", &key, "\n"].concat());
+        all.extend([SECOND_PRESHARED_KEY, "=", &peer.to_hex(), " ", &key.to_hex(), "\n"]);
     }
-    text
+    all
 }
 
 /// Returns an upper bound for the length of the text, in bytes.
