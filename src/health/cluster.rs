@@ -92,7 +92,7 @@ impl Machine {
         }
     }
 
-    /// Returns true if this machine has only just begun to try another one.
+    /// Returns true if this machine is in its first handshake with `other`.
     pub(crate) fn is_connecting_to(&self, other: &Machine) -> bool {
         self.view_of(other).is_some_and(|view| is_connecting(view.down_for, view.trouble))
     }

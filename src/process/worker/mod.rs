@@ -346,7 +346,7 @@ impl Worker {
         let _ = client.send(reply);
     }
 
-    /// Returns the state of the device for `wg show`, with what `doctor` and `wait` need besides.
+    /// Returns the state of the device for `wg show`, plus the fields that `doctor` and `wait` need.
     async fn get(&self) -> Result<Reply, Ended> {
         let read =
             |it: &mut Device, now| (it.snapshot(now), it.label(), it.second_preshared_keys());
