@@ -25,7 +25,7 @@ readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compos
 # The test packages. They have a directory of their own, whose lock no test waits for.
 readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target/workspace)
 
-# Builds need the CPUs, and most tests wait. So each stage has two lanes, which run at the same time.
+# Builds need the CPUs, and most tests wait. So each stage has several lanes, which run at the same time.
 main() {
   mode=${1-}
   [[ $# -le 1 && $mode =~ ^(--quick|--all)?$ ]] || { echo "$USAGE" >&2; exit 2; }
@@ -36,7 +36,7 @@ main() {
 
   programs cc:build-essential
   together lane_build lane_tools
-  together lane_machines lane_checks
+  together lane_machines lane_small_suites lane_netns lane_checks
   if [[ $mode == --all ]]; then
     together lane_systems lane_simulations
     together lane_transfers lane_smoke
@@ -62,9 +62,16 @@ lane_machines() {
   part 'machines' machines
 }
 
-lane_checks() {
+lane_small_suites() {
   part 'unit and integration tests' small_suites
+}
+
+# --all runs the whole suite later.
+lane_netns() {
   [[ -n $mode ]] || part 'netns' netns --skip gibibyte
+}
+
+lane_checks() {
   use_idle_cpu_only
   part 'lints' lints
   part 'Python' python_checks
@@ -107,12 +114,12 @@ lane_notifications() {
   part 'notifications, briefly' as_root notifications
 }
 
-# together LANE LANE: runs two functions in parallel. Unlike background jobs, both ends of a pipeline get Ctrl-C.
+# together LANE...: runs functions in parallel. Unlike background jobs, all commands of a pipeline get Ctrl-C.
 together() {
-  { "$1" >&3 | "$2"; } 3>&1
+  (($# == 0)) || { "$1" >&3 | together "${@:2}"; } 3>&1
 }
 
-# Keeps the rest of a lane from delaying the tests of the other one.
+# Keeps the rest of a lane from delaying the tests of the others.
 use_idle_cpu_only() {
   chrt --idle --pid 0 "$BASHPID"
 }
@@ -165,7 +172,7 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,notifications,unpack-unstable}.sh \
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,notifications,test,unpack-unstable}.sh \
     tests/kubernetes/*.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
 }
@@ -203,7 +210,8 @@ build() {
 }
 
 documentation() {
-  RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' cargo doc --locked --no-deps --document-private-items --quiet
+  RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' cargo doc --locked --no-deps --document-private-items --quiet &&
+    cargo test --locked --doc --quiet
 }
 
 # Checks licences and sources, and known vulnerabilities if GitHub, which has their list, can be reached.
@@ -250,8 +258,10 @@ units_and_manual() {
 # Unknown keys are only warnings for systemd, so fail on any message about these units. Other units may have warnings.
 verify() {
   local said
-  said=$(systemd-analyze verify --man=no "$@" 2>&1) && [[ $said != *"$(dirname "$1")"* ]] ||
-    { echo "$said" >&2; return 1; }
+  if ! said=$(systemd-analyze verify --man=no "$@" 2>&1) || [[ $said == *"$(dirname "$1")"* ]]; then
+    echo "$said" >&2
+    return 1
+  fi
 }
 
 # Checks the operator's resource against its published type, which comes from the npm registry.
@@ -296,13 +306,13 @@ machines() {
   run_tests --test machines -- --test-threads=16 --show-output "${skip[@]}"
 }
 
-# Runs all that `cargo test` runs, except tests/machines.
+# Runs the suites of `cargo test`, except tests/machines.
 small_suites() {
   local suites
   suites=$(cargo metadata --no-deps --format-version 1 | jq --raw-output --exit-status '.packages[0].targets[] |
     select(.kind == ["test"] and .test and .name != "machines") | "--test=" + .name') || return 1
   # shellcheck disable=SC2086
-  run_tests --lib --bins $suites -- --test-threads=8 --show-output && run_tests --doc
+  run_tests --lib --bins $suites -- --test-threads=8 --show-output
 }
 
 netns() {
