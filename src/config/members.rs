@@ -12,14 +12,14 @@ use super::{Config, Peer};
 impl Config {
     /// Returns the overlay address at which the Alertmanager of this machine listens.
     pub fn own_address(&self) -> Option<IpAddr> {
-        choose(&self.own_addresses(), self.prefers_ipv4())
+        self.choose(&self.own_addresses())
     }
 
     /// Returns the overlay address at which the Alertmanager of a peer listens.
     ///
     /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer has only subnets.
     pub fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
-        choose(&single(peer), self.prefers_ipv4())
+        self.choose(&single(peer))
     }
 
     /// Returns true if traffic to an address goes through the tunnel or is dropped.
@@ -35,6 +35,14 @@ impl Config {
         self.interface.has_alertmanager
             && peer.has_alertmanager
             && self.rules_for(peer).is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
+    }
+
+    /// Returns the first address of the members' family, or else the first of the other one.
+    fn choose(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
+        // The family depends on all peers, and this runs for each peer in each poll.
+        let prefers_ipv4 = (addresses.len() > 1).then(|| self.prefers_ipv4());
+        let of_family = addresses.iter().find(|address| Some(address.is_ipv4()) == prefers_ipv4);
+        of_family.or(addresses.first()).copied()
     }
 
     /// Returns true if the members use IPv4.
@@ -63,12 +71,6 @@ impl Config {
 
 fn single(peer: &Peer) -> Vec<IpAddr> {
     peer.single_addresses().map(|net| net.addr()).collect()
-}
-
-/// Returns the first address of the preferred family, or else the first of the other one.
-fn choose(addresses: &[IpAddr], prefers_ipv4: bool) -> Option<IpAddr> {
-    let of_family = addresses.iter().find(|address| address.is_ipv4() == prefers_ipv4);
-    of_family.or(addresses.first()).copied()
 }
 
 #[cfg(test)]

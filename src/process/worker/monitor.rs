@@ -117,8 +117,8 @@ impl Monitor {
         self.interface_down_since = (!has_interface).then_some(since);
         let faults = config.peers.iter().filter_map(|peer| {
             let Health { down_since, trouble } = *self.health.get(&peer.public_key)?;
-            let is_misrouted =
-                config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
+            let is_misrouted = !state.misrouted.is_empty()
+                && config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
             let of_tunnel = match trouble {
                 _ if down_since.is_some() => trouble.or(Some(Trouble::Silent)),
                 // With a copied key, gossip still passes while the tunnel is up.
