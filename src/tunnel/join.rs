@@ -44,7 +44,11 @@ impl Join {
 
     pub(super) fn syn_sent(&mut self, now: Instant, syn: Segment) {
         self.started.take_if(|started| now > *started + JOIN_TIMEOUT);
-        self.pending = Some((now, syn));
+        // Linux retransmits each second, which would postpone the reset again and again on a slow path.
+        let is_late = self.started.is_some_and(|started| now > started + GRACE_PERIOD);
+        if !(is_late && self.pending.is_some_and(|(_, pending)| pending == syn)) {
+            self.pending = Some((now, syn));
+        }
     }
 
     pub(super) fn responded(&mut self, now: Instant) {
@@ -89,10 +93,14 @@ mod tests {
         join.begin(start);
         assert_eq!(join.deadline(|| false), Some(start + GRACE_PERIOD));
         let late = start + 3 * SECOND;
-        join.syn_sent(late, syn());
+        let next = Segment { sequence: 1000, ..syn() };
+        join.syn_sent(late, next);
         assert_eq!(join.deadline(|| false), Some(late));
         join.set_round_trip(SECOND);
-        assert!(join.deadline(|| true) > Some(late + SECOND));
+        let deadline = join.deadline(|| true);
+        assert!(deadline > Some(late + SECOND));
+        join.syn_sent(late + SECOND, next);
+        assert_eq!(join.deadline(|| true), deadline, "a retransmission has postponed the reset");
     }
 
     #[test]
