@@ -303,7 +303,7 @@ machines() {
   if [[ $mode == --quick ]]; then
     for word in "${SLOW[@]}"; do skip+=(--skip "$word"); done
   fi
-  run_tests --test machines -- --test-threads=16 --show-output "${skip[@]}"
+  run_tests --test machines -- --test-threads=12 --show-output "${skip[@]}"
 }
 
 # Runs the suites of `cargo test`, except tests/machines.
@@ -312,7 +312,7 @@ small_suites() {
   suites=$(cargo metadata --no-deps --format-version 1 | jq --raw-output --exit-status '.packages[0].targets[] |
     select(.kind == ["test"] and .test and .name != "machines") | "--test=" + .name') || return 1
   # shellcheck disable=SC2086
-  run_tests --lib --bins $suites -- --test-threads=8 --show-output
+  run_tests --lib --bins $suites -- --test-threads=4 --show-output
 }
 
 netns() {
