@@ -1,7 +1,7 @@
 //! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
 //!
 //! Status, log, metrics, doctor and history take labels, wording and precedence from here. A message states what was
-//! observed; what is only likely belongs in the fix. To add a cause, add a row and its detector, and a paragraph to
+//! observed. Guesses go into the fix. To add a cause, add a row and its detector, and a paragraph to
 //! hushwire(8) if the section is new.
 
 use std::cmp::Reverse;

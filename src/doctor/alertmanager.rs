@@ -288,7 +288,7 @@ pub(super) fn check_launch() -> Option<Check> {
 
 /// Removes the sockets of other clusters that use the port of `own` at another address. `program` listens on `own`.
 ///
-/// Such a socket belongs to another Alertmanager, or lists other members than ours. Any other may forward to ours.
+/// A socket is removed if another Alertmanager owns it, or if it lists different members. The rest may forward to ours.
 fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, program: Option<&Program>) {
     let is_other_alertmanager = |other: &Program| {
         program.is_some_and(|program| program.pid != other.pid)

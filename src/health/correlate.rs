@@ -170,7 +170,7 @@ fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnos
     let machines = &cluster.machines;
     let (first, second) = (machines.get(one)?, machines.get(other)?);
     if first.is_connecting_to(second) || second.is_connecting_to(first) {
-        // What the other end has missed until now says nothing about the path.
+        // Silence during the first handshake is no evidence of a blocked path.
         return None;
     }
     let third = |senders: &[usize], except| witness(cluster, senders, except).map(Machine::label);
