@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use zeroize::Zeroizing;
+use zeroize::{Zeroize, Zeroizing};
 
 /// Maximum size of a file that hushwire reads. The configuration of 300 machines takes 60,000 bytes.
 pub const MAX_LEN: usize = 1 << 20;
@@ -39,8 +39,12 @@ pub fn read(path: &Path, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
 /// The stream is longer, or cannot be read.
 pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     // With this capacity, the buffer does not grow. Growing would leave a copy of a key in memory.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(max_len + 1));
-    stream.take(max_len as u64 + 1).read_to_end(&mut bytes)?;
+    let mut buffer = Vec::with_capacity(max_len + 1);
+    let result = stream.take(max_len as u64 + 1).read_to_end(&mut buffer);
+    // `Zeroizing` wipes the entire capacity, so it gets a copy of the used part.
+    let bytes = Zeroizing::new(buffer.clone());
+    buffer.as_mut_slice().zeroize();
+    result?;
     if bytes.len() > max_len {
         let limit = if max_len < MAX_LEN { format!("{max_len} bytes") } else { "1 MiB".to_owned() };
         let error = format!("it is larger than {limit}, the limit for such a file");

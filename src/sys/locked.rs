@@ -123,11 +123,8 @@ unsafe impl<T: Send> Send for Locked<T> {}
 unsafe impl<T: Sync> Sync for Locked<T> {}
 
 /// Overwrites the part of this thread's stack that returned functions have used.
-#[inline(never)]
 pub fn wipe_stack() {
-    let mut stack = [0u8; STACK];
-    stack.zeroize();
-    std::hint::black_box(&mut stack);
+    zeroize::zeroize_stack::<STACK>();
 }
 
 #[cfg(test)]
