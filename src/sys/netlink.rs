@@ -4,6 +4,7 @@
 //! number and a value, which can consist of attributes itself. Nothing here depends on the meaning of a message.
 
 use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 
@@ -102,9 +103,9 @@ impl Netlink {
 
     fn receive(&self) -> io::Result<Option<Vec<u8>>> {
         // On the stack: musl maps and unmaps a heap buffer of this size for each call.
-        let mut buffer = [0_u8; DATAGRAM];
-        match rustix::net::recv(&self.0, &mut buffer[..], RecvFlags::empty()) {
-            Ok((length, _)) => Ok(Some(buffer.get(..length).unwrap_or_default().to_vec())),
+        let mut buffer = [MaybeUninit::uninit(); DATAGRAM];
+        match rustix::net::recv(&self.0, &mut buffer, RecvFlags::empty()) {
+            Ok(((received, _), _)) => Ok(Some(received.to_vec())),
             Err(Errno::AGAIN) => Ok(None),
             Err(error) => Err(error.into()),
         }

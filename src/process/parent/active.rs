@@ -185,7 +185,7 @@ impl Active {
         if let Some(blocked) = blocked {
             self.overlay.set_routes(usable_routes(self.config(), self.overlay.reconciler().tun()));
             self.overlay.set_blocked(blocked);
-            self.conflicts.invalidate();
+            self.conflicts.on_host_change();
         }
         let pass = self.overlay.reconcile(service, self.worker.as_ref());
         if pass.has_come_up {

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while interfaces or routes change, as they do all the time on a container host.
+const BUSY_SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// Both lists must fit into one message to the worker.
 const MAX_CONFLICTS: usize = 20;
 const MAX_MISROUTED: usize = 500;
@@ -20,11 +22,18 @@ pub(super) struct Conflicts {
     /// Overlay addresses of peers that are routed through another interface.
     misrouted: Vec<IpAddr>,
     last_scan: Option<Instant>,
+    has_host_changed: bool,
 }
 
 impl Conflicts {
     pub(super) fn is_scan_due(&self) -> bool {
-        self.last_scan.is_none_or(|last| last.elapsed() >= SCAN_INTERVAL)
+        let interval = if self.has_host_changed { BUSY_SCAN_INTERVAL } else { SCAN_INTERVAL };
+        self.last_scan.is_none_or(|last| last.elapsed() >= interval)
+    }
+
+    /// Makes the next scan due sooner, because an interface or a route has changed.
+    pub(super) fn on_host_change(&mut self) {
+        self.has_host_changed = true;
     }
 
     /// Makes the next scan due at once.
@@ -39,7 +48,8 @@ impl Conflicts {
             warn!("{new}");
         }
         let misrouted = misrouted.iter().map(|(address, _)| *address).take(MAX_MISROUTED).collect();
-        *self = Self { messages, misrouted, last_scan: Some(Instant::now()) };
+        *self =
+            Self { messages, misrouted, last_scan: Some(Instant::now()), has_host_changed: false };
     }
 
     pub(super) fn messages(&self) -> &[String] {

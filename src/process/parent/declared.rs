@@ -1,5 +1,6 @@
 //! Derives the declared overlay from a configuration and the other interfaces of the host.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use ipnet::IpNet;
@@ -37,7 +38,7 @@ pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay
 ///
 /// Such a route would cut the host off from that subnet. A host route cuts off nothing else, and always stays.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
-    let foreign = foreign_addresses(config, tun, |_, _| true);
+    let foreign = LazyCell::new(|| foreign_addresses(config, tun, |_, _| true));
     let is_usable = |route: &IpNet| {
         route.prefix_len() == route.max_prefix_len()
             || !foreign.iter().any(|(address, _)| route.contains(address))
