@@ -92,7 +92,8 @@ impl Inner {
         }
         let max_len = 65_535 - inner.headers() + if v6 { 40 } else { 0 };
         let length = [random.usize(0..=200), random.usize(0..=3000), random.usize(0..=max_len)];
-        inner.payload = (0..length[random.usize(..3)]).map(|_| random.u8(..)).collect();
+        inner.payload = vec![0; length[random.usize(..3)]];
+        random.fill(&mut inner.payload);
         inner
     }
 

@@ -66,6 +66,8 @@ impl Machine {
         command.args(["--net", "--mount", "--", "setpriv", "--pdeathsig", "KILL", "--", program]);
         // hushwire keeps its last configuration here, and not in /var/lib/hushwire of the host.
         command.env("STATE_DIRECTORY", "/run/state");
+        // cargo sets it, and each of thousands of processes would search its directories for libraries.
+        command.env_remove("LD_LIBRARY_PATH");
         command
     }
 

@@ -45,7 +45,8 @@ use tempfile::TempDir;
 
 /// Calls `probe` until it returns a value; panics with `what` after `limit` on a machine that is not busy.
 ///
-/// Most probes start processes, so the interval grows with the time waited, from 5 to 200 ms.
+/// Most probes start processes, so the interval grows with the time waited, from 5 to 200 ms. On a busy machine, it also
+/// grows with the duration of a probe.
 #[track_caller]
 pub(crate) fn wait_for<T>(
     what: &str,
@@ -54,12 +55,13 @@ pub(crate) fn wait_for<T>(
 ) -> (T, Duration) {
     let watch = Stopwatch::start();
     loop {
+        let before = watch.elapsed();
         if let Some(value) = probe() {
             return (value, watch.elapsed());
         }
         let waited = watch.elapsed();
         assert!(!watch.is_over(limit), "waited {waited:.1?} ({limit:?} if idle) for: {what}");
-        std::thread::sleep((waited / 16).clamp(millis(5), millis(200)));
+        std::thread::sleep((waited / 16).max(waited - before).clamp(millis(5), millis(200)));
     }
 }
 
