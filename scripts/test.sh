@@ -36,7 +36,7 @@ main() {
 
   programs cc:build-essential
   together lane_build lane_tools
-  together lane_machines lane_small_suites lane_netns lane_checks
+  together lane_machines lane_slow_machines lane_small_suites lane_netns lane_checks
   if [[ $mode == --all ]]; then
     together lane_systems lane_simulations
     together lane_transfers lane_smoke
@@ -60,6 +60,11 @@ lane_tools() {
 
 lane_machines() {
   part 'machines' machines
+}
+
+# These tests mostly wait, and would hold up the others.
+lane_slow_machines() {
+  [[ $mode == --quick ]] || part 'machines, slow tests' run_tests --test machines -- --test-threads=3 --show-output "${SLOW[@]}"
 }
 
 lane_small_suites() {
@@ -299,11 +304,7 @@ run_tests() {
 }
 
 machines() {
-  local skip=(--skip notified_once) word
-  if [[ $mode == --quick ]]; then
-    for word in "${SLOW[@]}"; do skip+=(--skip "$word"); done
-  fi
-  run_tests --test machines -- --test-threads=12 --show-output "${skip[@]}"
+  run_tests --test machines -- --test-threads=12 --show-output --skip=notified_once "${SLOW[@]/#/--skip=}"
 }
 
 # Runs the suites of `cargo test`, except tests/machines.
