@@ -41,10 +41,13 @@ pub(super) fn check_silent(
 pub(super) fn check_spare(peer: &PeerStatus) -> Vec<Check> {
     let has_several = peer.udp_endpoints().nth(1).is_some();
     let check = |endpoint: &str| {
-        let addresses = match addresses_of(peer, endpoint) {
+        let addresses = match resolve(endpoint) {
             Ok(addresses) => addresses,
+            Err(error) if error.kind() == ErrorKind::TimedOut => {
+                return Some(Check::skipped(format!("DNS is slow for {endpoint}: {error}")));
+            }
             // The peer may have connected from its side.
-            Err(failure) => return Some(failure),
+            Err(error) => return Some(unresolved(peer, endpoint, &error)),
         };
         let is_used = peer.endpoint.is_some_and(|used| addresses.contains(&used));
         let spare = *addresses.first().filter(|_| has_several && !is_used)?;
@@ -64,9 +67,9 @@ pub(super) fn check_spare(peer: &PeerStatus) -> Vec<Check> {
 /// Returns a failure for each TCP endpoint of a peer that accepts no connection.
 pub(super) fn check_tcp(peer: &PeerStatus) -> Vec<Check> {
     let check = |endpoint| {
-        let address = match addresses_of(peer, endpoint) {
+        let address = match resolve(endpoint) {
             Ok(addresses) => *addresses.first()?,
-            Err(failure) => return Some(failure),
+            Err(error) => return Some(unresolved(peer, endpoint, &error)),
         };
         let cause = match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).err()?.kind() {
             ErrorKind::ConnectionRefused => Cause::TcpRefused,
@@ -110,9 +113,9 @@ fn check_silent_endpoint(
     configured: &str,
     is_running: bool,
 ) -> Option<Check> {
-    let addresses = match addresses_of(peer, configured) {
+    let addresses = match resolve(configured) {
         Ok(addresses) => addresses,
-        Err(failure) => return Some(failure),
+        Err(error) => return Some(unresolved(peer, configured, &error)),
     };
     let is_only = peer.udp_endpoints().nth(1).is_none();
     let is_name = configured.parse::<SocketAddr>().is_err();
@@ -144,17 +147,11 @@ fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
     Check::failed(cause, Context { machine: peer.label(), peer: THIS_MACHINE, detail })
 }
 
-/// Returns the addresses of an endpoint, at least one.
-fn addresses_of(peer: &PeerStatus, endpoint: &str) -> Result<Vec<SocketAddr>, Check> {
-    let detail = match resolve(endpoint) {
-        Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
-        Ok(_) => endpoint.to_owned(),
-        Err(error) => format!("{endpoint}: {error}"),
-    };
-    Err(failure(Cause::Unresolved, peer, &detail))
+fn unresolved(peer: &PeerStatus, endpoint: &str, error: &io::Error) -> Check {
+    failure(Cause::Unresolved, peer, &format!("{endpoint}: {error}"))
 }
 
-/// Resolves an endpoint as the running hushwire does.
+/// Returns the addresses of an endpoint, at least one. It uses the resolver of the running hushwire, which waits far longer.
 fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = endpoint.parse() {
         return Ok(vec![address]);
@@ -170,8 +167,11 @@ fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
         sender.send(bytes)
     });
     match response.recv_timeout(RESOLVE_TIMEOUT) {
-        Ok(bytes) => Ok(resolver::addresses(&bytes, port.parse().unwrap_or_default())),
-        Err(_) => Err(io::Error::other("no answer after 2 s")),
+        Ok(bytes) => match resolver::addresses(&bytes, port.parse().unwrap_or_default()) {
+            addresses if addresses.is_empty() => Err(io::Error::other("no address found")),
+            addresses => Ok(addresses),
+        },
+        Err(_) => Err(io::Error::new(ErrorKind::TimedOut, "no answer after 2 s")),
     }
 }
 

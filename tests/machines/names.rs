@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use crate::support::lab::{Family, Lab, underlay};
 use crate::support::machine::Machine;
-use crate::support::tunnel::{Identity, Tunnel, shared_file};
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 use hushwire::tunnel::Trouble;
 
@@ -123,6 +123,10 @@ fn name_that_getent_resolves_slowly_is_resolved() {
     let _other = Tunnel::start(lab.machine(2), &identities[1], &file);
     tunnel.wait_until_attached();
     wait_for_session(&tunnel, &address, 40);
+    let config = tunnel.config_path().display().to_string();
+    let doctor = lab.machine(1).attempt("env", &[&path, HUSHWIRE, "doctor", "--config", &config]);
+    let doctor = String::from_utf8_lossy(&doctor.stdout);
+    assert!(doctor.contains("DNS is slow for") && !doctor.contains("cannot resolve"), "{doctor}");
 }
 
 /// A name can come from any source that the machine has, such as mDNS. One name server never answers.
