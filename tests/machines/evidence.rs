@@ -103,6 +103,8 @@ fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
         for name in ["pair.psk", "other.psk"] {
             machine.run(HUSHWIRE, &["genpsk", "--out", &path(name)]);
         }
+        let as_powershell = r"umask 077; sed 's/$/\r/' $0 | iconv --to-code UTF-16 >$1";
+        machine.run("sh", &["-ec", as_powershell, &path("pair.psk"), &path("copy.psk")]);
         let output = machine.attempt(HUSHWIRE, &["check", "--config", &path("hushwire.toml")]);
         assert!(output.status.success(), "the other machine may have a file of its own");
         String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned()
@@ -113,6 +115,7 @@ fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
         assert_says(&said, "in the [[peer]] block of machine2, but not in that of machine1");
         assert!(!said.contains(": good"), "{said}");
         assert_says(&check([key, key], own), ": good");
+        assert_says(&check([key, "preshared_key_file = \"copy.psk\""], own), ": good");
         let other = "preshared_key_file = \"other.psk\"";
         assert_says(&check([key, other], own), "name different preshared keys");
         assert!(!check(["", "allow = [\"icmp\"]"], own).contains(": good"));

@@ -20,13 +20,11 @@ use crate::doctor::{conflicts, missing_forwarding};
 use crate::health::status::Status;
 use crate::overlay;
 use crate::process::{LastKnownGood, Removed, netns_capabilities};
-use crate::sys::file;
 use crate::text::wrap;
+use crate::tunnel::PresharedKey;
 
 /// The column at which the values begin.
 const INDENT: usize = 12;
-/// The maximum number of bytes read from a key file.
-const MAX_KEY_FILE: usize = 4096;
 
 pub(super) fn run(
     arguments: &ConfigFile,
@@ -108,7 +106,7 @@ fn one_sided_key(
 ) -> Option<String> {
     let read = |name: &Path| {
         let paths = config::key_paths(name, &config.path, &environment.config);
-        paths.iter().find_map(|path| file::read(path, MAX_KEY_FILE).ok())
+        paths.iter().find_map(|path| config::read_key::<PresharedKey>(path).ok())
     };
     let common = additions.common_key_file.as_deref().and_then(read);
     let has_own_key = |name: &Option<PathBuf>| {
@@ -116,9 +114,8 @@ fn one_sided_key(
     };
     let key_of = |index: usize| additions.block_key_files.get(index)?.as_deref().and_then(read);
     let own_key = key_of(config.interface.block?);
-    let differs = |index: &usize| {
-        own_key.as_ref().zip(key_of(*index)).is_some_and(|(a, b)| a.trim_ascii() != b.trim_ascii())
-    };
+    let differs =
+        |index: &usize| own_key.as_ref().zip(key_of(*index)).is_some_and(|(a, b)| *a != b);
     // Among more machines, each pair may have a key of its own under the same file name.
     if let Some(other) = (0..2).find(differs).filter(|_| for_all.peers.len() == 2) {
         return Some(format!(
