@@ -76,3 +76,20 @@ pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str
     };
     by_interface.into_iter().map(describe).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_of_the_host_shorten_the_scan_interval_but_do_not_remove_it() {
+        let scanned_at = |time| Conflicts { last_scan: Some(time), ..Conflicts::default() };
+        // In the future, so that a busy machine cannot make it due.
+        let mut fresh = scanned_at(Instant::now() + Duration::from_secs(3600));
+        let mut old = scanned_at(Instant::now() - BUSY_SCAN_INTERVAL);
+        fresh.on_host_change();
+        old.on_host_change();
+        assert!(!fresh.is_scan_due());
+        assert!(old.is_scan_due());
+    }
+}
