@@ -9,6 +9,7 @@ short_steps() {
   step 'the RPM: install, reinstall and erase' rpm_package
   step 'install version 0.3, and upgrade' upgrade_from_0_3
   step 'beside another WireGuard' other_wireguard
+  step 'a second overlay, hushwire@office' short_instance
   step 'TCP port 443' https_port
   step 'systemd without LoadCredential=' old_systemd
   step "Debian's unit, with flags of the operator" debian_unit

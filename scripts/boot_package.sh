@@ -82,6 +82,17 @@ other_wireguard() {
   wg_finds hush0
 }
 
+# The instances share their directories, so the end of one must not affect the other.
+short_instance() {
+  instance
+  wg_finds office0
+  succeeds systemctl stop hushwire@office hushwire-firewall@office
+  succeeds nft delete table inet hushwire_office0
+  succeeds rm /etc/hushwire/office.toml /etc/hushwire/office.key
+  succeeds test ! -e /run/wireguard/office0.sock
+  wg_finds hush0
+}
+
 https_port() {
   local file=$tree/etc/hushwire/hushwire.toml
   cp "$file" "$BOOT/hushwire.toml"
