@@ -98,6 +98,7 @@ lane_simulations() {
   use_idle_cpu_only
   part 'virtual time' virtual_time
   part 'lints of the test packages' lints_of_test_packages
+  part 'other architectures' other_architectures
   part 'build of the fuzz targets' scripts/fuzz.sh --build
 }
 
@@ -185,6 +186,13 @@ lints() {
 lints_of_test_packages() {
   cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings &&
     cargo clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples --quiet -- -D warnings
+}
+
+# Type-checks the seccomp filter of each architecture, and the stub for all others. ring's C code need not be compiled.
+other_architectures() {
+  local targets=({aarch64,riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
+  rustup --quiet target add "${targets[@]}" &&
+    TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/cross "${targets[@]/#/--target=}"
 }
 
 # Checks and tests the benchmark of notifications.

@@ -45,8 +45,8 @@ use tempfile::TempDir;
 
 /// Calls `probe` until it returns a value; panics with `what` after `limit` on a machine that is not busy.
 ///
-/// Most probes start processes, so the interval grows with the time waited, from 5 to 200 ms. On a busy machine, it also
-/// grows with the duration of a probe.
+/// Most probes start processes, so the interval grows with the time waited and with the duration of a probe, from 5 to
+/// 200 ms.
 #[track_caller]
 pub(crate) fn wait_for<T>(
     what: &str,
