@@ -6,8 +6,8 @@
 set -euo pipefail
 
 readonly USAGE='usage: scripts/test.sh [--quick | --all]
-  --quick  also omits tests/netns, and tests that wait for over a minute
-  --all    also runs the bulk transfers, migrations and simulations, the fuzz
+  --quick  also omits the tests that wait longest
+  --all    also runs tests/netns, the migrations and simulations, the fuzz
            targets, the benchmark, and the tests with Docker, podman, systemd
            and Kubernetes; builds all packages, and checks the dependencies'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
@@ -36,7 +36,7 @@ main() {
 
   programs cc:build-essential
   together lane_build lane_tools
-  together lane_machines lane_slow_machines lane_small_suites lane_netns lane_checks
+  together lane_machines lane_slow_machines lane_small_suites lane_checks
   if [[ $mode == --all ]]; then
     together lane_systems lane_simulations
     together lane_transfers lane_smoke
@@ -69,11 +69,6 @@ lane_slow_machines() {
 
 lane_small_suites() {
   part 'unit and integration tests' small_suites
-}
-
-# --all runs the whole suite later.
-lane_netns() {
-  [[ -n $mode ]] || part 'netns' netns --skip gibibyte
 }
 
 lane_checks() {
@@ -147,11 +142,11 @@ part() {
 # Says which tests did not run, and which command runs them.
 omitted() {
   if [[ $mode == --quick ]]; then
-    echo 'Omitted, scripts/test.sh runs them: tests/netns, and tests with these words:'
+    echo 'Omitted, scripts/test.sh runs them: tests with these words:'
     echo "  ${SLOW[*]}"
   fi
   if [[ $mode != --all ]]; then
-    echo 'Omitted, scripts/test.sh --all runs them: bulk transfers, migrations, virtual'
+    echo 'Omitted, scripts/test.sh --all runs them: tests/netns, migrations, virtual'
     echo '  time, containers, boot, Kubernetes, fuzzing, benchmarks, packages, dependencies'
   fi
   echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of'
@@ -217,8 +212,8 @@ notifications() {
 
 # Builds everything before the tests, which run without a network.
 build() {
-  local suites=(--all-targets --test netns)
-  [[ $mode != --all ]] || suites+=(--test containers)
+  local suites=(--all-targets)
+  [[ $mode != --all ]] || suites+=(--test netns --test containers)
   cargo test --locked --no-run --quiet "${suites[@]}"
 }
 
@@ -325,7 +320,7 @@ small_suites() {
 }
 
 netns() {
-  run_tests --test netns -- --test-threads=1 --show-output "$@"
+  run_tests --test netns -- --test-threads=1 --show-output
 }
 
 main "$@"
