@@ -1,8 +1,8 @@
 //! Datagrams to two devices with a session. A script controls the path and its attackers, which deliver, lose, reorder,
 //! replay, reflect, change and forge datagrams.
 //!
-//! A packet arrives unchanged and at most once. Gossip that may have been lost arrives up to five times: it is sent again
-//! after two outages, twice each time. A forged datagram delivers nothing. Every datagram is delivered, answered, received
+//! A packet arrives unchanged and at most once. Gossip that may have been lost arrives up to seven times: it is resent
+//! after three outages, twice each time. A forged datagram delivers nothing. Every datagram is delivered, answered, received
 //! or counted as one drop. After any script, the devices can exchange packets again over a good path.
 #![no_main]
 
@@ -338,7 +338,7 @@ impl Scene {
                 *times += 1;
                 let gossip = self.gossip && packet[22..24] == GOSSIP.to_be_bytes();
                 assert!(
-                    *times <= if gossip { 5 } else { 1 },
+                    *times <= if gossip { 7 } else { 1 },
                     "packet {serial} arrived {times} times"
                 );
             }
