@@ -197,6 +197,14 @@ pub(crate) fn hide_keys(paths: &[PathBuf]) -> Result<(), SandboxError> {
     step("key files", files::hide(paths))
 }
 
+/// Restricts this process and its children to the Unix sockets at or below these paths.
+///
+/// # Errors
+/// [`SandboxError`] if the kernel refuses; one that cannot restrict sockets is not an error.
+pub(crate) fn only_connect_to(paths: &[&str]) -> Result<(), SandboxError> {
+    step("Unix sockets", files::restrict_sockets(paths))
+}
+
 /// Returns the names of the capabilities that the calling thread can use.
 pub fn capabilities() -> Vec<String> {
     let permitted = thread::capabilities(None).map(|sets| sets.permitted);

@@ -3,6 +3,7 @@
 use std::fs;
 
 use hushwire::sys::sandbox::{self, Files, Landlock};
+use landlock::{AccessFs, CompatLevel, Compatible, Ruleset, RulesetAttr};
 use nix::sys::signal::Signal;
 
 use crate::bare::Device;
@@ -117,9 +118,10 @@ fn bare_device_keeps_capabilities_for_wg() {
     assert_rights("bare device", device.id(), NET_ADMIN | NET_BIND_SERVICE | SYS_ADMIN);
 }
 
-/// The resolver runs `getent`, whose input comes from the network. This one reports what it can read.
+/// The resolver runs `getent`, whose input comes from the network. This one reports what it can reach, through the
+/// socket of a name service.
 #[test]
-fn resolver_reads_no_key_from_a_file_or_the_control_socket() {
+fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
     let machine = Machine::new("machine1");
     let (_directory, path) = fake_program(
         "getent",
@@ -127,7 +129,8 @@ fn resolver_reads_no_key_from_a_file_or_the_control_socket() {
            if [ \"$(cat \"$file\")\" ]; then read=\"$read ${file##*/}\"; fi
          done
          if wg show hush0 private-key | grep -q =; then read=\"$read socket\"; fi
-         echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/report",
+         if socat -u /dev/null UNIX-CONNECT:/run/docker.sock; then read=\"$read docker\"; fi
+         echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/avahi-daemon/socket",
     );
     let identities = names::identities();
     let file = shared_file("[interface]\npreshared_key_file = \"cluster.psk\"", &identities);
@@ -135,8 +138,15 @@ fn resolver_reads_no_key_from_a_file_or_the_control_socket() {
     let directory = keys.path().display().to_string();
     let copy = "cd $0; cp -p private.key cluster.psk; mkdir /run/elsewhere; cp private.key /run/elsewhere/copy.key";
     machine.run("sh", &["-ec", copy, &directory]);
-    let _report = machine
-        .start("socat", &["-u", "UNIX-LISTEN:/run/report,fork", "OPEN:/run/read,creat,append"]);
+    machine.run("mkdir", &["/run/avahi-daemon"]);
+    let _servers = ["/run/docker.sock", "/run/avahi-daemon/socket"].map(|socket| {
+        let listen = format!("UNIX-LISTEN:{socket},fork");
+        let server = machine.start("socat", &["-u", &listen, "OPEN:/run/read,creat,append"]);
+        wait_for(socket, seconds(10), || {
+            machine.attempt("test", &["-S", socket]).status.success().then_some(())
+        });
+        server
+    });
     let (keys, config) = (format!("KEYS={directory}"), format!("{directory}/hushwire.toml"));
     let environment = [&path, &keys, "CREDENTIALS_DIRECTORY=/run/elsewhere"];
     let _hushwire =
@@ -147,11 +157,18 @@ fn resolver_reads_no_key_from_a_file_or_the_control_socket() {
     });
     let has_landlock = std::thread::spawn(|| sandbox::confine(&Files::default()).expect("it may"));
     let expected = match has_landlock.join().expect("no panic") {
-        Landlock::NotInForce => "read passwd private.key cluster.psk copy.key.",
+        Landlock::NotInForce => "read passwd private.key cluster.psk copy.key docker.",
+        _ if !can_restrict_sockets() => "read passwd docker.",
         _ => "read passwd.",
     };
     assert_eq!(report, expected);
     assert!(machine.run("wg", &["show", "hush0", "private-key"]).contains('='), "root is refused");
+}
+
+/// Returns true if Landlock can restrict Unix sockets, as it can since Linux 7.1.
+fn can_restrict_sockets() -> bool {
+    let ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+    ruleset.handle_access(AccessFs::ResolveUnix).is_ok()
 }
 
 /// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.

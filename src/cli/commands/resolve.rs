@@ -15,6 +15,15 @@ use crate::sys::sandbox;
 /// Directories that hold keys, also those of other instances.
 const KEY_DIRECTORIES: [&str; 4] =
     ["/etc/hushwire", "/run/credentials", "/run/secrets", KEY_COPIES];
+/// The sockets of nscd, systemd-resolved, Avahi, SSSD, nslcd and Winbind, which nsswitch.conf(5) can name for hosts.
+const NAME_SERVICES: [&str; 6] = [
+    "/run/nscd",
+    "/run/systemd/resolve",
+    "/run/avahi-daemon",
+    "/var/lib/sss/pipes/nss",
+    "/run/nslcd",
+    "/run/samba/winbindd",
+];
 
 pub(super) fn run(
     name: &str,
@@ -28,6 +37,10 @@ pub(super) fn run(
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
     sandbox::hide_keys(&hidden).map_err(Failure::failed)?;
     sandbox::only_read().map_err(Failure::failed)?;
+    // For root, systemd and Docker would run any command, and so reveal the keys.
+    if rustix::process::geteuid().is_root() {
+        sandbox::only_connect_to(&NAME_SERVICES).map_err(Failure::failed)?;
+    }
     if resolver::print(name, out)? {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use landlock::{
     ABI, Access, AccessFs, BitFlags, CompatLevel, Compatible, PathBeneath, PathFd, Ruleset,
-    RulesetAttr, RulesetCreated, RulesetCreatedAttr, RulesetStatus,
+    RulesetAttr, RulesetCreated, RulesetCreatedAttr, RulesetStatus, Scope,
 };
 
 use super::Landlock;
@@ -98,6 +98,26 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
         for opened in others.filter_map(|path| PathFd::new(path).ok()) {
             // Some files take no rule, such as a mounted namespace.
             let _ = (&mut rules).add_rule(PathBeneath::new(opened, AccessFs::ReadFile));
+        }
+        rules.restrict_self()?;
+        Ok::<_, Refusal>(())
+    };
+    restrict().map_err(io::Error::other)
+}
+
+/// Restricts the calling thread, and what it starts later, to the Unix sockets at or below some paths. Linux can do this
+/// since 7.1, and deny abstract sockets since 6.12.
+///
+/// # Errors
+///
+/// Fails if the kernel has Landlock and refuses a rule.
+pub(super) fn restrict_sockets(allowed: &[&str]) -> io::Result<()> {
+    let restrict = || {
+        let ruleset = Ruleset::default().set_compatibility(CompatLevel::BestEffort);
+        let ruleset = ruleset.scope(Scope::AbstractUnixSocket)?;
+        let mut rules = ruleset.handle_access(AccessFs::ResolveUnix)?.create()?;
+        for path in allowed {
+            rules = allow(rules, Path::new(path), AccessFs::ResolveUnix.into())?;
         }
         rules.restrict_self()?;
         Ok::<_, Refusal>(())
