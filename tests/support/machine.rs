@@ -60,10 +60,19 @@ impl Machine {
 
     /// Returns a command that runs in this machine, in directory `/`, and dies with the calling thread.
     pub(crate) fn command(&self, program: &str) -> Command {
+        self.enter(&["setpriv", "--pdeathsig", "KILL", "--"], program)
+    }
+
+    /// Returns a command that runs in this machine, in directory `/`, for at most [`LIMIT`].
+    fn short_command(&self, program: &str) -> Command {
+        self.enter(&["timeout", "--kill-after=1", LIMIT], program)
+    }
+
+    fn enter(&self, wrapper: &[&str], program: &str) -> Command {
         need(program);
         let mut command = Command::new("nsenter");
         command.arg(format!("--target={}", self.pid()));
-        command.args(["--net", "--mount", "--", "setpriv", "--pdeathsig", "KILL", "--", program]);
+        command.args(["--net", "--mount", "--"]).args(wrapper).arg(program);
         // hushwire keeps its last configuration here, and not in /var/lib/hushwire of the host.
         command.env("STATE_DIRECTORY", "/run/state");
         // cargo sets it, and each of thousands of processes would search its directories for libraries.
@@ -74,17 +83,13 @@ impl Machine {
     /// Runs a command here and returns its output; panics unless it succeeds.
     #[track_caller]
     pub(crate) fn run(&self, program: &str, arguments: &[&str]) -> String {
-        need(program);
-        let mut command = self.command("timeout");
-        succeed(command.args(["--kill-after=1", LIMIT, program]).args(arguments))
+        succeed(self.short_command(program).args(arguments))
     }
 
     /// Runs a command here and returns its exit status and output.
     #[track_caller]
     pub(crate) fn attempt(&self, program: &str, arguments: &[&str]) -> Output {
-        need(program);
-        let mut command = self.command("timeout");
-        finish(command.args(["--kill-after=1", LIMIT, program]).args(arguments))
+        finish(self.short_command(program).args(arguments))
     }
 
     /// Runs `ip` here with arguments separated by spaces.
