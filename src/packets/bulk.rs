@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 
-/// The longest wait before a stream is told to slow down. With half of it, four processes on two CPUs (both ends of the
-/// stream and of the tunnel) sometimes have nothing to do.
+/// The longest wait before a stream is told to slow down. This trades throughput for latency: with twice as much, a stream
+/// on two CPUs is about a tenth faster, but gossip waits a third longer behind it in the peer's socket.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 /// A stream with no more bytes than these in the queue need not slow down. It is one of many, or it was the packet loop that
 /// waited for a CPU.
