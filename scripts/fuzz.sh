@@ -3,7 +3,7 @@
 # counters that libFuzzer needs.
 #
 # Two targets run at a time, and each prints one line. Crashes are kept in target/fuzz/findings, and the script prints
-# how to repeat them. Inputs that reach new code are kept in target/fuzz/corpus.
+# how to repeat them. Inputs that reach new code are kept in target/fuzz/corpus. SEED=N fixes the seed of the mutations.
 set -euo pipefail
 
 readonly USAGE='usage: scripts/fuzz.sh [SECONDS [TARGET...] | --build]'
@@ -63,7 +63,7 @@ run() {
   [[ ! -f tests/fuzz/$target.dict ]] || options+=("-dict=tests/fuzz/$target.dict")
   # An input that takes over 10 s counts as a crash.
   if ! TMPDIR=$scratch "$binary" -max_total_time="$seconds" -max_len="$(max_len "$target")" \
-    -timeout=10 -print_final_stats=1 -verbosity=1 -artifact_prefix="$findings/$target-" \
+    -seed="${SEED:-0}" -timeout=10 -print_final_stats=1 -verbosity=1 -artifact_prefix="$findings/$target-" \
     "${options[@]}" "$corpus" "${seeds[@]}" >"$log" 2>&1; then
     grep -A 8 -E "panicked at|^==[0-9]+== ERROR" "$log" >&2 || tail -n 30 "$log" >&2
     finding=$(sed -n 's/.*Test unit written to //p' "$log")

@@ -104,7 +104,7 @@ lane_transfers() {
 # A short run of the fuzzers finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.
 lane_smoke() {
   HUSHWIRE=target/image/hushwire part 'bench, briefly' scripts/bench.sh --quick start
-  part 'fuzz, briefly' scripts/fuzz.sh 10
+  SEED=1 part 'fuzz, briefly' scripts/fuzz.sh 10
 }
 
 lane_migrations() {
