@@ -32,7 +32,7 @@ main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/common.sh
   results=$(mktemp -d)
-  trap 'rm -r "$results"' EXIT
+  trap finish EXIT
 
   programs cc:build-essential
   together lane_build lane_tools
@@ -128,15 +128,22 @@ use_idle_cpu_only() {
 # part NAME COMMAND...: runs a command, and prints its output when it has ended. After a failure, no other part starts.
 part() {
   local name=$1 start=$SECONDS log=$results/$BASHPID.log status=0
-  [[ ! -e $results/failed ]] || { cat "$results/failed" >&2; exit 1; }
+  [[ ! -e $results/failed ]] || exit 1
   echo "started: $name"
   "${@:2}" </dev/null >"$log" 2>&1 3>&- || status=$?
   printf '\n== %s\n%s\n' "$name" "$(<"$log")"
   if ((status != 0)); then
-    echo "Failed: $name" | tee --append "$results/failed" >&2
+    echo "Failed: $name"
+    printf '\n== %s, the last lines\n%s\nFailed: %s\n' "$name" "$(tail -n 40 "$log")" "$name" >>"$results/failed"
     exit 1
   fi
   printf '%5d s  %s\n' $((SECONDS - start)) "$name" >>"$results/times"
+}
+
+# Repeats the failures, because other lanes have printed their output since.
+finish() {
+  [[ ! -e $results/failed ]] || cat "$results/failed" >&2
+  rm -r "$results"
 }
 
 # Says which tests did not run, and which command runs them.
