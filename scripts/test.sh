@@ -8,8 +8,9 @@ set -euo pipefail
 readonly USAGE='usage: scripts/test.sh [--quick | --all]
   --quick  also omits the tests that wait longest
   --all    also runs tests/netns, the migrations and simulations, the fuzz
-           targets, the benchmark, and the tests with Docker, podman, systemd
-           and Kubernetes; builds all packages, and checks the dependencies'
+           targets, the benchmark, and the tests with boringtun-cli, Docker,
+           podman, systemd and Kubernetes; builds all packages, and checks the
+           documentation and the dependencies'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
@@ -74,11 +75,12 @@ lane_small_suites() {
 lane_checks() {
   use_idle_cpu_only
   part 'lints' lints
-  part 'Python' python_checks
-  part 'documentation' documentation
   part 'manifests' manifests
   part 'units and manual' units_and_manual
-  [[ $mode != --all ]] || part 'dependencies' dependencies
+  [[ $mode == --all ]] || return 0
+  part 'Python' python_checks
+  part 'documentation' documentation
+  part 'dependencies' dependencies
 }
 
 lane_systems() {
@@ -154,7 +156,8 @@ omitted() {
   fi
   if [[ $mode != --all ]]; then
     echo 'Omitted, scripts/test.sh --all runs them: tests/netns, migrations, virtual'
-    echo '  time, containers, boot, Kubernetes, fuzzing, benchmarks, packages, dependencies'
+    echo '  time, boringtun-cli, containers, boot, Kubernetes, fuzzing, benchmarks with'
+    echo '  their Python checks, packages, rustdoc, dependencies'
   fi
   echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of'
   echo '  scripts/boot.sh and scripts/unstable.sh'
@@ -163,10 +166,10 @@ omitted() {
 install_programs() {
   local component
   # shellcheck disable=SC2086
-  programs $PROGRAMS && crate boringtun-cli "$BORINGTUN" || return 1
+  programs $PROGRAMS || return 1
   [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || scripts/packages.sh tzdata || return 1
   # shellcheck disable=SC2086
-  [[ $mode != --all ]] || programs $MORE_PROGRAMS || return 1
+  [[ $mode != --all ]] || { programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN"; } || return 1
   for component in fmt clippy; do
     cargo "$component" --version >/dev/null 2>&1 && continue
     rustup component add "${component/fmt/rustfmt}" || return 1
@@ -314,7 +317,10 @@ run_tests() {
 }
 
 machines() {
-  run_tests --test machines -- --test-threads=12 --show-output --skip=notified_once "${SLOW[@]/#/--skip=}"
+  local skipped=(notified_once "${SLOW[@]}")
+  # Building boringtun-cli takes longer than its tests.
+  [[ $mode == --all ]] || skipped+=(boringtun)
+  run_tests --test machines -- --test-threads=12 --show-output "${skipped[@]/#/--skip=}"
 }
 
 # Runs the suites of `cargo test`, except tests/machines.

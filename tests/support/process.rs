@@ -60,7 +60,7 @@ pub(crate) fn need(program: &str) -> PathBuf {
     paths.find(|path| path.is_file()).unwrap_or_else(|| {
         assert!(
             !program.ends_with("/boringtun-cli"),
-            "{program} is not there: run scripts/test.sh, which installs it from crates.io"
+            "{program} is not there: run scripts/test.sh --all, which installs it from crates.io"
         );
         let package = PACKAGES.iter().find(|(name, _)| *name == program);
         let package = package.map_or(program, |(_, package)| package);

@@ -13,7 +13,7 @@ use super::{Scratch, seconds, wait_for};
 pub(crate) enum Program {
     /// The package of Debian.
     WireguardGo,
-    /// boringtun-cli from crates.io, in the version that `scripts/test.sh` installs.
+    /// boringtun-cli from crates.io, in the version that `scripts/test.sh --all` installs.
     Boringtun,
     /// `hushwire NAME`.
     Bare,
