@@ -130,7 +130,7 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
          done
          if wg show hush0 private-key | grep -q =; then read=\"$read socket\"; fi
          if socat -u /dev/null UNIX-CONNECT:/run/docker.sock; then read=\"$read docker\"; fi
-         echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/avahi-daemon/socket",
+         echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/systemd/resolve/io.systemd.Resolve",
     );
     let identities = names::identities();
     let file = shared_file("[interface]\npreshared_key_file = \"cluster.psk\"", &identities);
@@ -138,8 +138,10 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
     let directory = keys.path().display().to_string();
     let copy = "cd $0; cp -p private.key cluster.psk; mkdir /run/elsewhere; cp private.key /run/elsewhere/copy.key";
     machine.run("sh", &["-ec", copy, &directory]);
-    machine.run("mkdir", &["/run/avahi-daemon"]);
-    let _servers = ["/run/docker.sock", "/run/avahi-daemon/socket"].map(|socket| {
+    machine.run("mkdir", &["-p", "/run/systemd/resolve", "/run/wireguard"]);
+    // Landlock then allows the control socket, as it does for other users and on older kernels. The worker must refuse.
+    machine.run("ln", &["-s", "wireguard", "/run/nscd"]);
+    let _servers = ["/run/docker.sock", "/run/systemd/resolve/io.systemd.Resolve"].map(|socket| {
         let listen = format!("UNIX-LISTEN:{socket},fork");
         let server = machine.start("socat", &["-u", &listen, "OPEN:/run/read,creat,append"]);
         wait_for(socket, seconds(10), || {

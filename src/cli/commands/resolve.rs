@@ -18,7 +18,7 @@ const KEY_DIRECTORIES: [&str; 4] =
 /// The sockets of nscd, systemd-resolved, Avahi, SSSD, nslcd and Winbind, which nsswitch.conf(5) can name for hosts.
 const NAME_SERVICES: [&str; 6] = [
     "/run/nscd",
-    "/run/systemd/resolve",
+    "/run/systemd/resolve/io.systemd.Resolve",
     "/run/avahi-daemon",
     "/var/lib/sss/pipes/nss",
     "/run/nslcd",

@@ -2,7 +2,8 @@
 //!
 //! The C library's resolver supports several name servers, mDNS and the other sources of nsswitch.conf(5). The packaged
 //! binary is static and has none of that. A name server can also respond late, never, or with a malicious datagram. So
-//! each lookup runs in its own process, which has no keys and no capabilities.
+//! each lookup runs in its own process, which has no keys and no capabilities. Its sandbox is in
+//! cli/commands/resolve.rs.
 
 pub mod dns;
 
