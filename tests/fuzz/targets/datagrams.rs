@@ -16,6 +16,8 @@ use hushwire_fuzz::wire::{self, GOSSIP, Station, Wire, preshared, udp};
 use hushwire_fuzz::{Script, drops, sign};
 use libfuzzer_sys::fuzz_target;
 
+/// As in src/tunnel/resend.rs.
+const MAX_RESENDS: u32 = 3;
 /// Most steps of a script. More take time and find nothing new.
 const STEPS: usize = 150;
 /// Milliseconds that can pass at once: close to the timeouts of the device.
@@ -338,7 +340,7 @@ impl Scene {
                 *times += 1;
                 let gossip = self.gossip && packet[22..24] == GOSSIP.to_be_bytes();
                 assert!(
-                    *times <= if gossip { 7 } else { 1 },
+                    *times <= if gossip { 1 + 2 * MAX_RESENDS } else { 1 },
                     "packet {serial} arrived {times} times"
                 );
             }
