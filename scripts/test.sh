@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the checks: format, lints, documentation, and the tests that need no container engine and no booted system.
+# Runs the checks: format, lints, and the tests that need no container engine and no booted system.
 #
 # As root, the script installs missing Debian packages; programs from crates.io go to target/tools. Tests that need
 # namespaces run in a new network and mount namespace, and without root also in a new user namespace.
@@ -9,8 +9,8 @@ readonly USAGE='usage: scripts/test.sh [--quick | --all]
   --quick  also omits the tests that wait longest
   --all    also runs tests/netns, the migrations and simulations, the fuzz
            targets, the benchmark, and the tests with boringtun-cli, Docker,
-           podman, systemd and Kubernetes; builds all packages, and checks the
-           documentation and the dependencies'
+           podman, systemd and Kubernetes; builds all packages, and checks
+           rustdoc, the Python code and the dependencies'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux

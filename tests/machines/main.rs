@@ -1,5 +1,5 @@
 //! Tests with real processes in network namespaces, real Alertmanagers, and other WireGuard implementations.
-//! `scripts/test.sh` runs them; they need root or a user namespace.
+//! `scripts/test.sh` runs most of them, and with `--all` the rest. They need root or a user namespace.
 //!
 //! They are one test program, so that tests that mostly wait (a rekey takes two minutes) run in parallel with the
 //! others. Rules that can be tested at a lower level are tested in `src/` and `tests/`.
