@@ -190,3 +190,22 @@ impl ResendBuffer {
         }
     }
 }
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "the start of the test")]
+mod tests {
+    use super::*;
+
+    /// The fuzz target `datagrams` limits duplicates accordingly.
+    #[test]
+    fn packet_is_resent_after_three_outages_and_repeated_once_each_time() {
+        let (mut buffer, now) = (ResendBuffer::new(Duration::from_secs(30)), Instant::now());
+        buffer.push(now, b"gossip".to_vec());
+        let copies = [(); 5].map(|()| {
+            buffer.hold();
+            buffer.release();
+            buffer.take_lost(now).len() + buffer.take_repeats().len()
+        });
+        assert_eq!(copies, [2, 2, 2, 0, 0]);
+    }
+}
