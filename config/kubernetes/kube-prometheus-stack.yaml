@@ -10,7 +10,7 @@ alertmanager:
         hushwire: member
     initContainers:
       - name: hushwire-launcher
-        image: &image hushwire:0.4.0 # in your registry
+        image: &image hushwire:0.5.0 # in your registry
         args: [install-launcher, /opt/hushwire]
         resources: &resources
           requests: {cpu: 10m, memory: 16Mi}
