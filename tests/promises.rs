@@ -1,4 +1,5 @@
-//! Users of versions 0.1, 0.2 and 0.3 wrote configuration, commands, names of files and Rust. All of it goes on working.
+//! Users of versions 0.1 to 0.4 wrote configuration, commands, names of files, chart values and Rust, and those versions
+//! left files behind. All of it goes on working.
 //!
 //! `promises/` has them, each with the version that allowed it. `config_files/` has whole files, and
 //! `running/status_of_0_1.json` the fields of `hushwire status --json`.
@@ -7,11 +8,18 @@
 
 #[path = "promises/api_of_0_3.rs"]
 mod api_of_0_3;
+#[path = "promises/api_of_0_4.rs"]
+mod api_of_0_4;
+#[path = "promises/chart.rs"]
+mod chart;
+#[path = "promises/records.rs"]
+mod records;
 #[expect(dead_code, reason = "other suites use the rest")]
 #[path = "support/mod.rs"]
 mod support;
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use hushwire::config::{Environment, load};
@@ -39,6 +47,8 @@ fn lines_of_earlier_configurations_are_accepted() {
         for name in ["cluster.psk", "machine2.psk"] {
             fs::copy(path("private.key"), path(name)).expect("any key can be a preshared one");
         }
+        fs::copy(path("private.key"), path("new.psk")).expect("a file with the mode of a key");
+        fs::write(path("new.psk"), identities[1].private_key.to_base64()).expect("another key");
         if let Err(errors) = load(&path("hushwire.toml"), &Environment::default()) {
             broken += &format!("version {version} accepted {line} in {section}:\n{errors}\n\n");
         }
@@ -61,6 +71,9 @@ fn entries(text: &str) -> Vec<(&str, &str, &str)> {
 
 /// Returns a file with one more line. In the block of machine2, it replaces the line with the same key.
 fn file_with(section: &str, line: &str, identities: &[Identity]) -> String {
+    if section == "[filter]" && !line.starts_with("allow") {
+        return shared_file(&format!("{GOSSIP_ONLY}{line}"), identities);
+    }
     if section != "[[peer]]" {
         return shared_file(&format!("{section}\n{line}"), identities);
     }
@@ -158,6 +171,61 @@ fn state_of_version_0_3_is_read() {
     for part in ["13:52:09", "no route", "13:52:15", "13:52:20", "stopped"] {
         assert!(history.contains(part), "no {part} in:\n{history}");
     }
+}
+
+/// Version 0.4 wrote these files for /run/hushwire.toml, with `strict` for root. machine3 was removed, then the link
+/// went down twice, and hushwire was stopped.
+#[test]
+fn state_of_version_0_4_is_read() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    machine.ip("route replace default via 192.0.2.2");
+    let state = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/state_of_0_4");
+    let script = "cd /run; cp -r \"$0\" state; (cat state/*.toml; echo broken) >hushwire.toml
+        umask 077; echo \"$1\" >private.key";
+    machine.run("sh", &["-ec", script, state, &PrivateKey::from_random([1; 32]).to_base64()]);
+    let send = |to| {
+        let socket = machine.udp("0.0.0.0:0").expect("a free port");
+        socket.send_to(b"gossip", to).map(drop).map_err(|error| error.kind())
+    };
+    let (stray, removed) = ("192.0.2.2:9094", "10.99.0.3:9");
+    assert_eq!([send(stray), send(removed)], [Ok(()); 2]);
+
+    // Before hushwire has started, the launcher has nothing but the `.member` file.
+    let exec = ["exec", "--dry-run", "--no-timers", "--config", "/run/hushwire.toml", "--", "echo"];
+    let flags = "--cluster.listen-address=10.99.0.1:9094 --cluster.peer=10.99.0.2:9094";
+    assert_eq!(machine.run(HUSHWIRE, &exec), format!("echo {flags}\n"));
+
+    let _hushwire = machine.start(HUSHWIRE, &["up", "--config", "/run/hushwire.toml"]);
+    machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
+    assert_eq!(send(stray), Err(ErrorKind::PermissionDenied), "strict is off");
+    assert!(send(removed).is_err(), "packets to the removed machine leave unencrypted");
+    let history =
+        ["TZ=UTC", HUSHWIRE, "doctor", "--interface", "hush0", "--at", "2026-12-26T10:43:00Z"];
+    let history = String::from_utf8(machine.attempt("env", &history).stdout).expect("text");
+    for part in ["machine3", "10:42:35", "10:42:54", "no route", "10:43:12", "stopped"] {
+        assert!(history.contains(part), "no {part} in:\n{history}");
+    }
+}
+
+/// `init-site` of version 0.4 wrote these keys and blocks, at the start of a key rotation.
+#[test]
+fn site_of_version_0_4_keeps_its_keys() {
+    let machine = Machine::new("machine1");
+    let site = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/site_of_0_4");
+    let script = "cd /run; cp -r \"$1\"/* .; chmod -R go= west
+        \"$0\" init-site west --address 172.29.94.10 west.example.org:31820 west.example.org:31821";
+    let blocks = machine.run("sh", &["-ec", script, HUSHWIRE, site]);
+    assert_eq!(blocks, include_str!("promises/site_of_0_4/west.toml"));
+
+    // The directory is a Secret, in which each pod finds its key by its host name.
+    let script = "hostname alertmanager-main-1
+        CREDENTIALS_DIRECTORY=/run/west \"$0\" alertmanager-flags --config /run/west.toml";
+    let flags = machine.run("unshare", &["--uts", "sh", "-ec", script, HUSHWIRE]);
+    assert_eq!(
+        flags,
+        "--cluster.listen-address=172.29.94.11:9094 --cluster.peer=172.29.94.10:9094\n"
+    );
 }
 
 /// Installs hushwire and the files in a directory where users have them.
