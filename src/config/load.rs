@@ -14,7 +14,7 @@ use super::netns::{DOCKER_SOCKET, Netns};
 use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
-use super::strict::Strict;
+use super::strict::{self, Strict};
 use super::syntax::document;
 use super::{
     Additions, Config, Environment, Interface, Keys, Mtu, Rule, StandbyKeys, text, values,
@@ -43,7 +43,7 @@ pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Er
     parse(&read(path)?, path, environment)
 }
 
-/// Reads the text of a configuration file.
+/// Reads the text of a configuration file. A last good configuration that was copied back reads as its original.
 ///
 /// # Errors
 /// The file cannot be read.
@@ -55,7 +55,7 @@ pub fn read(path: &Path) -> Result<String, Errors> {
         let hint = hint.unwrap_or_else(|| "name the configuration file with --config".to_owned());
         report.add(None, ValueError::new(format!("cannot be read: {error}")).hint(hint));
     });
-    report.result(bytes.ok().map(|bytes| text::decode(&bytes)))
+    report.result(bytes.ok().map(|bytes| strict::reveal(&text::decode(&bytes))))
 }
 
 /// Reads a configuration from its text, as [`load`] does, and its key files.

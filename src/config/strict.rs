@@ -1,7 +1,7 @@
 //! `strict` in `[filter]`: whose sockets may use the gossip port only through the tunnel.
 //!
 //! Version 0.3 rejects this key. So that it can still start after a rollback, the last good configuration is
-//! stored with the key commented out.
+//! stored with the key behind a special comment mark, which later versions remove when they read any file.
 
 use toml::de::{DeTable, DeValue};
 

@@ -41,7 +41,7 @@ pub(super) fn run(
     if loaded.is_err() && last_known_good.read().is_some() {
         remark(format_args!(
             "hushwire: with these errors, a start falls back to the last good configuration, {}",
-            last_known_good.path().display()
+            last_known_good.usable_path().display()
         ));
     }
     let ((config, (keys, _)), (for_all, additions)) = loaded?;

@@ -237,7 +237,7 @@ fn read_or_last_known_good<T>(
     remark(format_args!("{errors}"));
     remark(format_args!(
         "hushwire: falling back to the last good configuration, {}",
-        last_known_good.path().display()
+        last_known_good.usable_path().display()
     ));
     Ok(config)
 }

@@ -55,7 +55,7 @@ impl ConfigSource {
         let mut problem = format!(
             "{} {fault}; hushwire runs with the last good configuration, {}",
             self.path.display(),
-            self.last_known_good.path().display()
+            self.last_known_good.usable_path().display()
         );
         // A machine may have been removed from the file since.
         let current = config::read(&self.path).unwrap_or_default();

@@ -30,6 +30,21 @@ impl LastKnownGood {
         &self.0
     }
 
+    /// Returns the path to show an operator, of a file that every version reads as the original.
+    pub(crate) fn usable_path(&self) -> PathBuf {
+        let verbatim = self.verbatim_path();
+        // Version 0.4 updates only the other copy.
+        let is_current = self.read().is_some_and(|text| has_text(&verbatim, &text));
+        if is_current { verbatim } else { self.0.clone() }
+    }
+
+    /// Returns the path of the second copy, which exists if the first hides a key from version 0.3.
+    fn verbatim_path(&self) -> PathBuf {
+        let mut path = self.0.clone();
+        path.as_mut_os_string().push(".verbatim");
+        path
+    }
+
     /// Returns the last good configuration, if there is one.
     pub fn read(&self) -> Option<String> {
         let text = file::read(&self.0, file::MAX_LEN).ok()?;
@@ -41,10 +56,15 @@ impl LastKnownGood {
     /// # Errors
     /// The configuration was not copied. An older copy is then deleted, unless its directory is not writable.
     pub fn write(&self, text: &str) -> io::Result<()> {
+        let (verbatim, hidden) = (self.verbatim_path(), strict::hide(text));
+        // Without the second copy, operators are pointed to the first, which this version reads in full.
+        if hidden == text || !has_text(&verbatim, text) && replace(&verbatim, text).is_err() {
+            let _ = fs::remove_file(&verbatim);
+        }
         if self.read().as_deref() == Some(text) {
             return Ok(());
         }
-        let text = &strict::hide(text);
+        let text = &hidden;
         replace(&self.0, text).or_else(|error| {
             // On a full disk, reuse the space of the older copy. That copy must not stay: it may contain the key of a
             // removed machine.
@@ -54,6 +74,10 @@ impl LastKnownGood {
             })
         })
     }
+}
+
+fn has_text(path: &Path, text: &str) -> bool {
+    file::read(path, file::MAX_LEN).is_ok_and(|bytes| *bytes == text.as_bytes())
 }
 
 /// Atomically replaces a file in the state directory.
