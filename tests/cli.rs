@@ -140,7 +140,7 @@ fn invalid_interface_name_is_reported_as_an_argument() {
 /// The text that `init` prints above the `[[peer]]` block.
 const FILTER: &str = "\
 # Shared by all machines: the traffic allowed between them, and the overlay
-# subnet. Traffic to this subnet is never sent unencrypted.
+# subnet. The firewall blocks this subnet outside the tunnel.
 [filter]
 allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]
 network = [\"10.99.0.0/24\", \"fd99::/64\"]

@@ -70,13 +70,6 @@ impl Process {
         Some((if groups.contains("libpod") { "podman" } else { "docker" }, id.to_owned()))
     }
 
-    /// Returns its real uid.
-    pub(crate) fn uid(&self) -> Option<u32> {
-        let status = fs::read_to_string(self.path("status")).ok()?;
-        let uids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
-        uids.split_whitespace().next()?.parse().ok()
-    }
-
     /// Returns the time since it started.
     pub(crate) fn age(&self) -> Option<Duration> {
         // Field 22 of proc_pid_stat(5), in hundredths of a second since boot. Field 2 is the name, in parentheses.

@@ -9,11 +9,12 @@
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
-//! - [`strict`]: the users whose gossip must stay in the tunnel
-//! - [`discover`], [`listeners`]: the running Alertmanagers and their sockets
+//! - [`strict`]: the users whose gossip must stay in the tunnel, which [`accounts`] looks up
+//! - [`discover`], [`listeners`]: the running Alertmanagers and their sockets; [`sockets`]: what the daemon sees of them
 //! - [`api`], [`memberlist`]: clients of its HTTP API and its gossip port
 //! - [`convergence`]: whether the next member may restart
 
+pub(crate) mod accounts;
 pub(crate) mod api;
 pub(crate) mod attach;
 pub(crate) mod convergence;
@@ -25,6 +26,7 @@ pub(crate) mod launcher;
 pub(crate) mod listeners;
 pub mod memberlist;
 pub(crate) mod membership;
+pub(crate) mod sockets;
 pub(crate) mod strict;
 pub(crate) mod systemd;
 pub(crate) mod timers;

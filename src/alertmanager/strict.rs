@@ -1,95 +1,192 @@
-//! Applies `strict` to this machine: resolves its users to uids, and warns if the rule matches too much or nothing.
+//! Applies `strict` to a network namespace: finds its users, and tells Alertmanager's sockets from their neighbours.
+//!
+//! Whatever listens while the member is on the overlay cannot be that member. So it is remembered as a neighbour, and
+//! the rules spare it.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::process::{Command, Stdio};
+use std::net::SocketAddr;
 
-use super::discover::{self, Process};
+use super::accounts;
+use super::discover;
+use super::flags::LISTEN;
+use super::sockets::{Socket, Sockets};
 use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::overlay::Confined;
+use crate::health::status::MIGRATION_PAGE;
+use crate::overlay::{self, Confined, Users};
 
-/// Returns the sockets that are confined in hushwire's own network namespace.
-pub(crate) fn confined(strict: &Strict, config: &Config, is_sidecar: bool) -> Confined {
-    match strict {
-        Strict::Off => Confined::default(),
-        Strict::Users(users) if !is_sidecar => Confined { uids: uids(users), everyone: false },
-        _ => Confined { uids: BTreeSet::new(), everyone: !is_elsewhere(config) },
+/// Derives the firewall rules of one network namespace from its sockets.
+#[derive(Debug, Default)]
+pub(crate) struct Confinement {
+    /// The uids of the named users, and whether one of them may get another uid later.
+    named: (BTreeSet<u32>, bool),
+    /// The owners of all listeners, and the listeners on the gossip port, when the names were last looked up.
+    looked_up_for: Option<(BTreeSet<u32>, Vec<Socket>)>,
+    /// The uids in `/etc/passwd` at that time.
+    accounts: BTreeSet<u32>,
+    /// The listeners that were last seen beside the member, and the member's uid.
+    neighbours: Vec<Socket>,
+    member_uid: Option<u32>,
+}
+
+impl Confinement {
+    /// Returns the rules for a namespace that has these sockets now; `None` without `strict`.
+    ///
+    /// `expects_member` is false if the member of this configuration runs in another namespace, or on no machine.
+    pub(crate) fn update(
+        &mut self,
+        strict: &Strict,
+        config: &Config,
+        sockets: &Sockets,
+        expects_member: bool,
+    ) -> Option<Confined> {
+        if *strict == Strict::Off {
+            return None;
+        }
+        let port = config.gossip_port();
+        let is_outside = |socket: &&Socket| !config.is_in_overlay(socket.address.ip());
+        let on_port = || sockets.tcp.iter().filter(move |socket| socket.address.port() == port);
+        let member = on_port().find(|socket| !is_outside(socket));
+        if member.is_some() || !expects_member {
+            let is_gossip = |socket: &Socket| sockets.gossiping().any(|other| other == socket);
+            let all = sockets.tcp.iter().filter(is_outside).copied();
+            self.neighbours = all.filter(|it| !it.address.ip().is_loopback()).collect();
+            self.member_uid = member.map(|member| member.uid);
+            // A second cluster of the same user on the gossip port is what a stray member looks like.
+            self.neighbours.retain(|it| !is_gossip(it) || Some(it.uid) != self.member_uid);
+        }
+        let users = match strict {
+            Strict::Users(names) => {
+                let owners = sockets.tcp.iter().map(|socket| socket.uid).collect();
+                self.look_up(names, (owners, on_port().copied().collect()));
+                self.users()
+            }
+            _ => Users::AllBut(BTreeSet::new()),
+        };
+        let is_confined = |socket: &&Socket| users.contains(socket.uid);
+        let ip = |socket: &Socket| socket.address.ip();
+        let others = on_port().chain(&sockets.udp).filter(|socket| !is_confined(socket));
+        let services = self.neighbours.iter().filter(is_confined);
+        Some(Confined {
+            exposed: sockets.gossiping().filter(is_outside).filter(is_confined).map(ip).collect(),
+            foreign: others.filter(is_outside).map(ip).collect(),
+            other_ports: services.map(|socket| socket.address.port()).collect(),
+            users,
+        })
     }
+
+    /// Makes the next update resolve the names again.
+    pub(crate) fn forget_users(&mut self) {
+        self.looked_up_for = None;
+    }
+
+    /// Resolves the names again if a new listener may belong to one of them.
+    fn look_up(&mut self, names: &[String], listeners: (BTreeSet<u32>, Vec<Socket>)) {
+        if self.looked_up_for.as_ref() == Some(&listeners) {
+            return;
+        }
+        let uids: Vec<_> = names.iter().map(|name| accounts::uid(name)).collect();
+        let may_change = |uid: &Option<u32>| uid.is_none_or(|uid| accounts::DYNAMIC.contains(&uid));
+        self.named = (uids.iter().flatten().copied().collect(), uids.iter().any(may_change));
+        self.accounts = accounts::local_uids();
+        self.looked_up_for = Some(listeners);
+    }
+
+    /// Returns the named users. While one has no fixed uid, every uid that is not known to be another user's counts.
+    fn users(&self) -> Users {
+        let (named, may_change) = &self.named;
+        if !may_change {
+            return Users::Only(named.clone());
+        }
+        let neighbours = self.neighbours.iter().map(|socket| socket.uid);
+        let neighbours = neighbours.filter(|uid| Some(*uid) != self.member_uid);
+        let others = self.accounts.iter().copied().chain(neighbours);
+        Users::AllBut(others.filter(|uid| !named.contains(uid)).collect())
+    }
+}
+
+/// Returns what `strict` means in hushwire's own network namespace.
+pub(crate) fn in_own_namespace(strict: &Strict, config: &Config, is_sidecar: bool) -> Strict {
+    match strict {
+        Strict::Off => Strict::Off,
+        Strict::Users(_) if !is_sidecar => strict.clone(),
+        _ if is_elsewhere(config) => Strict::Off,
+        _ => Strict::Namespace,
+    }
+}
+
+/// Returns the rules for the namespace of this process, by its sockets at this moment.
+pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
+    let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
+    let expects_member = config.interface.has_alertmanager && !is_elsewhere(config);
+    Confinement::default().update(strict, config, &sockets, expects_member)
+}
+
+/// Returns the gossip ports outside every overlay that other machines can reach.
+pub(crate) fn outside_overlays(sockets: &Sockets, config: &Config) -> Vec<Socket> {
+    let mut all: Vec<_> = sockets.gossiping().copied().collect();
+    all.retain(|socket| is_outside_overlays(socket.address, config));
+    all
+}
+
+fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
+    let is_in_another = || {
+        let all = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
+        all.iter().any(|(ip, _)| *ip == address.ip())
+    };
+    !address.ip().is_loopback() && !config.is_in_overlay(address.ip()) && !is_in_another()
 }
 
 /// Returns the warnings of `hushwire check`.
 pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
-    let port = config.gossip_port();
-    let users = match strict {
-        Strict::Namespace if !is_elsewhere(config) && super::systemd::is_booted() => {
-            return vec![format!(
-                "strict = true blocks port {port} outside the tunnel for every process on this machine; name \
-                 Alertmanager's user instead"
-            )];
+    let strict = in_own_namespace(strict, config, discover::is_in_sidecar());
+    let scope = match &strict {
+        Strict::Namespace if super::systemd::is_booted() => Some(
+            "strict = true blocks the gossip of every process on this machine outside the tunnel; name \
+             Alertmanager's user instead"
+                .to_owned(),
+        ),
+        Strict::Users(users)
+            if config.interface.has_alertmanager
+                && !is_elsewhere(config)
+                && users.iter().all(|user| accounts::uid(user).is_none()) =>
+        {
+            Some(format!(
+                "strict has no effect on this machine's users, since none is {}; unless that user is dynamic or \
+                 created later, name the user who runs Alertmanager",
+                users.join(" or ")
+            ))
         }
-        Strict::Users(users) if !is_elsewhere(config) && !discover::is_in_sidecar() => users,
-        _ => return Vec::new(),
+        _ => None,
     };
-    let uids = uids(users);
-    if uids.is_empty() && config.interface.has_alertmanager {
-        let users = users.join(" or ");
-        return vec![format!(
-            "strict has no effect: this machine has no user {users}; name the user who runs Alertmanager"
-        )];
-    }
-    let warning = |uid: u32| {
-        let others = match uid {
-            0 => "all programs of root".to_owned(),
-            _ => format!("{} (shared user {})", other_programs(uid)?, user_name(uid)),
-        };
-        Some(format!(
-            "strict also blocks port {port} outside the tunnel for {others}; if they need that port, run Alertmanager \
-             as a user of its own"
-        ))
-    };
-    uids.into_iter().filter_map(warning).collect()
+    scope.into_iter().chain(live_cluster_warning(&strict, config)).collect()
 }
 
-/// Returns the names of the processes that a user runs besides one Alertmanager, if there are any.
-fn other_programs(uid: u32) -> Option<String> {
-    let all = discover::processes().filter(|it| it.uid() == Some(uid) && it.is_in_this_namespace());
-    let (alertmanagers, others): (Vec<_>, Vec<_>) = all.partition(Process::is_alertmanager);
-    let names = others.iter().map(Process::name).filter(|name| name != "hushwire");
-    let mut names: BTreeSet<_> = names.collect();
-    names.extend((alertmanagers.len() > 1).then(|| "a second Alertmanager".to_owned()));
-    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
+/// Returns a warning if `strict` cuts an Alertmanager that runs here off from its cluster outside the overlay.
+pub(crate) fn live_cluster_warning(strict: &Strict, config: &Config) -> Option<String> {
+    let Confined { users, other_ports, .. } = confined_now(strict, config)?;
+    let sockets = Sockets::list(config.gossip_port()).ok()?;
+    // On another port, or with TLS, only its process tells that a listener is an Alertmanager's.
+    let processes = discover::alertmanagers().filter(discover::Process::is_in_this_namespace);
+    let ports: Vec<u16> = processes
+        .filter_map(|process| {
+            let address = process.flags().value(LISTEN);
+            address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
+        })
+        .filter(|port| !other_ports.contains(port))
+        .collect();
+    let by_process = sockets.tcp.iter().filter(|socket| ports.contains(&socket.address.port()));
+    let Socket { address, .. } = sockets
+        .gossiping()
+        .chain(by_process)
+        .find(|socket| users.contains(socket.uid) && is_outside_overlays(socket.address, config))?;
+    Some(format!(
+        "an Alertmanager gossips on {address}, outside the overlay. If it is in a live cluster, strict cuts it \
+         off, which causes duplicate notifications: omit strict until you have migrated, see {MIGRATION_PAGE}"
+    ))
 }
 
 /// Returns true if the interface is in another network namespace than hushwire.
 fn is_elsewhere(config: &Config) -> bool {
     config.docker_plugin || config.interface.netns.is_some()
-}
-
-/// Returns the uids of those users that exist on this machine.
-pub(crate) fn uids(users: &[String]) -> BTreeSet<u32> {
-    let uid = |user: &String| user.parse().ok().or_else(|| account(user).map(|(_, uid)| uid));
-    users.iter().filter_map(uid).collect()
-}
-
-/// Returns the name of a user, or the uid of one without a name.
-pub(crate) fn user_name(uid: u32) -> String {
-    account(&uid.to_string()).map_or(uid.to_string(), |(name, _)| name)
-}
-
-/// Looks up a user by name or uid. The static binary has no NSS, so `getent` finds dynamic and directory users.
-fn account(user: &str) -> Option<(String, u32)> {
-    let find = |passwd: String| {
-        passwd.lines().find_map(|line| {
-            let mut fields = line.split(':');
-            let (name, uid) = (fields.next()?, fields.nth(1)?);
-            (name == user || uid == user).then_some((name.to_owned(), uid.parse().ok()?))
-        })
-    };
-    fs::read_to_string("/etc/passwd").ok().and_then(find).or_else(|| {
-        // An unreachable directory must not stall the parent.
-        let mut getent = Command::new("timeout");
-        getent.args(["0.5", "getent", "passwd", user]).stdin(Stdio::null());
-        find(String::from_utf8(getent.output().ok()?.stdout).ok()?)
-    })
 }

@@ -116,7 +116,8 @@ impl<'a> LocalAlertmanager<'a> {
         if let Some(own) = self.advertised().filter(|it| strays.contains(it))
             && let Some(failure) = checks.iter_mut().find(|it| it.is_failure())
         {
-            failure.message += &format!(", so {}", stray::failure(facts, status, own).message);
+            failure.message +=
+                &format!(", so {}", stray::failure(facts, status, netns, own).message);
             strays.retain(|address| *address != own);
         }
         checks
@@ -156,7 +157,7 @@ impl<'a> LocalAlertmanager<'a> {
             _ if has_strays => {}
             _ => checks.extend(self.check_members(facts, netns, &api.cluster, healthy)),
         }
-        let strict = stray::check_strict(facts, self.config, netns, self.process());
+        let strict = stray::check_strict(facts, self.config, netns, self.own);
         checks.extend(strict.filter(|it| !has_strays || it.is_failure()));
         // The failure for an open port already names the vulnerability.
         if !is_exposed {

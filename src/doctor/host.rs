@@ -12,7 +12,9 @@ use crate::cause::{Cause, Context};
 use crate::config::{AllKeys, Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::health::fallback::{self, Fallback};
-use crate::health::status::{ConfigurationStatus, InterfaceStatus, STRAY_WARNING, Status};
+use crate::health::status::{
+    CUT_OFF_WARNING, ConfigurationStatus, InterfaceStatus, PLAINTEXT_WARNING, STRAY_WARNING, Status,
+};
 use crate::overlay;
 use crate::sys::platform::Platform;
 use crate::text::wrap::duration;
@@ -69,9 +71,11 @@ pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&AllKey
         let file = check_file(facts, status, running);
         checks.extend((!has_new_key || file.cause != Some(Cause::NotReloaded)).then_some(file));
         let others = fallback::warnings(status).filter(|it| !facts.conflicts.contains(it));
-        // `stray.rs` names the member instead, and `peers.rs` checks the fallback.
+        // `peers.rs` checks the fallback, and the checks of Alertmanager name a member outside the overlay.
         let others = others.filter(|it| !fallback::is_note(status, Fallback::Down, it));
-        let conflicts = facts.conflicts.iter().chain(others).filter(|it| *it != STRAY_WARNING);
+        let of_members = [CUT_OFF_WARNING, PLAINTEXT_WARNING, STRAY_WARNING];
+        let others = others.filter(|warning| !of_members.contains(&warning.as_str()));
+        let conflicts = facts.conflicts.iter().chain(others);
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
         checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));
         checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));

@@ -118,7 +118,7 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
             Some(Err(_)) => vec![Check::skipped("not checked: run this as root")],
             None => Vec::from_iter(alertmanager::check_launch()),
         };
-        of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, status, *it)));
+        of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, status, &netns, *it)));
         checks.extend(of_alertmanager.into_iter().map(|it| it.about(Subject::Alertmanager)));
         checks
     })

@@ -1,20 +1,21 @@
 //! Finds members of the cluster outside the overlay, to which the others send plaintext, and checks `strict`.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
-use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::memberlist::{self, Member};
-use crate::alertmanager::strict;
+use crate::alertmanager::sockets::Sockets;
+use crate::alertmanager::{accounts, discover};
 use crate::cause::{Cause, Context};
-use crate::config::strict::Strict;
-use crate::config::{self, Config};
+use crate::config::{Config, DEFAULT_GOSSIP_PORT};
 use crate::control::uapi::fetch_label;
 use crate::health::status::{PeerStatus, Status};
+use crate::overlay::{self, Users};
 use crate::process::{LastKnownGood, Removed};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,14 +52,21 @@ pub(super) fn find(
 }
 
 /// Returns the failure for a member outside the overlay.
-pub(super) fn failure(facts: &Facts, status: &Status, address: SocketAddr) -> Check {
+pub(super) fn failure(
+    facts: &Facts,
+    status: &Status,
+    netns: &OverlayNetns,
+    address: SocketAddr,
+) -> Check {
     let is_there = |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| it.ip() == address.ip());
     let machine = status.peers.iter().find(is_there).map(|peer| format!(" ({})", peer.label()));
-    let (effect, prevention) = match configured(facts) {
-        Strict::Off => {
-            ("members that list it send it silences in plaintext", ". Then set strict in [filter]")
-        }
-        _ => ("strict blocks gossip with it, which can cause duplicate notifications", ""),
+    let (effect, prevention) = match installed(facts, netns) {
+        Err(_) => ("its gossip is unencrypted unless a firewall blocks it", ""),
+        Ok(None) => (
+            "members that list it send it silences in plaintext",
+            ". Then set strict in [filter], and reload",
+        ),
+        Ok(Some(rules)) => (effect_of_strict(facts, netns, &rules, address), ""),
     };
     let detail =
         format!("member {address}{} is outside the overlay: {effect}", machine.unwrap_or_default());
@@ -66,36 +74,58 @@ pub(super) fn failure(facts: &Facts, status: &Status, address: SocketAddr) -> Ch
     Check::failed_here(Cause::StrayMember, &detail).with_fix(fix)
 }
 
-/// Returns `strict` of the configuration file, or of the last good one.
-fn configured(facts: &Facts) -> Strict {
-    let paths = facts.config.iter().map(|config| &config.path).chain([&facts.kept]);
-    let mut parsed = paths.filter_map(|path| {
-        config::parse_with_additions(&config::strict::reveal(&config::read(path).ok()?), path).ok()
+/// Returns what the installed rules do to the gossip between this machine's Alertmanager and a member outside.
+fn effect_of_strict(
+    facts: &Facts,
+    netns: &OverlayNetns,
+    (users, other_ports): &(Users, BTreeSet<u16>),
+    address: SocketAddr,
+) -> &'static str {
+    let port = facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
+    let sockets = netns.inside(|| Sockets::list(port)).and_then(|it| it).unwrap_or_default();
+    let is_overlay = |ip| facts.config.as_ref().is_some_and(|config| config.is_in_overlay(ip));
+    let mut local = sockets.tcp.iter().filter(|socket| {
+        let bound = socket.address;
+        bound.port() == port && (bound.ip().is_unspecified() || is_overlay(bound.ip()))
     });
-    parsed.next().map(|(_, additions)| additions.strict).unwrap_or_default()
+    let is_spared = address.port() != port && other_ports.contains(&address.port());
+    match local.next() {
+        Some(local) if users.contains(local.uid) && !is_spared => {
+            "strict blocks gossip with it on this machine, which can cause duplicate notifications"
+        }
+        Some(_) => {
+            "strict does not cover its user or port, so this machine sends it silences in plaintext"
+        }
+        None => "its gossip is unencrypted unless strict covers its user and port",
+    }
 }
 
-/// Proposes `strict`, or fails if it misses the user of the Alertmanager that runs here.
+/// Returns the rules of `strict` in the installed table. The file may differ from them.
+fn installed(facts: &Facts, netns: &OverlayNetns) -> io::Result<Option<(Users, BTreeSet<u16>)>> {
+    let interface = &facts.interface;
+    netns.inside(|| overlay::installed_strict(interface))?
+}
+
+/// Proposes `strict`, or fails if it misses the user of the Alertmanager that listens on `own`.
 pub(super) fn check_strict(
     facts: &Facts,
     config: &Config,
     netns: &OverlayNetns,
-    process: Option<Process>,
+    own: SocketAddr,
 ) -> Option<Check> {
-    let uid =
-        process.filter(|_| matches!(netns, OverlayNetns::Own)).and_then(|process| process.uid());
-    let value = match (uid, netns) {
-        (Some(uid), _) => format!("{:?}", strict::user_name(uid)),
-        (None, OverlayNetns::Own) if !discover::is_in_sidecar() => "\"USER\"".to_owned(),
+    let sockets = netns.inside(|| Sockets::list(own.port())).ok()?.ok()?;
+    let uid = sockets.accepting(own).next()?.uid;
+    let value = match netns {
+        OverlayNetns::Own if !discover::is_in_sidecar() => format!("{:?}", accounts::name(uid)),
         _ => "true".to_owned(),
     };
-    match (configured(facts), uid) {
-        (Strict::Off, _) if config.filter.is_some() => {
+    match installed(facts, netns).ok()? {
+        None if config.filter.is_some() => {
             Some(Check::passed("it lists no member outside the overlay").with_fix(format!(
                 "to block plaintext to such a member, add below [filter] once all machines run 0.4 or later:\nstrict = {value}"
             )))
         }
-        (Strict::Users(users), Some(uid)) if !strict::uids(&users).contains(&uid) => {
+        Some((users, _)) if !users.contains(uid) => {
             Some(Check::failed_here(Cause::UnconfinedUser, &value))
         }
         _ => None,

@@ -16,11 +16,17 @@ use crate::sys::sandbox::Rights;
 use crate::text::wrap::duration;
 use crate::tunnel::{Counters, SessionState, Tcp, Trouble};
 
-/// The reason in [`Status::drops`] for datagrams that Alertmanager has addressed to a member outside the overlay.
+/// The reason in [`Status::drops`] for packets that Alertmanager has addressed to a member outside the overlay.
 pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
 /// The warning in [`ConfigurationStatus::conflicts`] while their number rises.
 pub(crate) const STRAY_WARNING: &str = "in the last minute, Alertmanager has gossiped to a member outside the overlay; \
     `hushwire doctor` names it";
+/// The warnings there while the gossip port is open outside the overlay instead of on it, with and without `strict`.
+pub(crate) const CUT_OFF_WARNING: &str = "Alertmanager is outside the overlay, and strict refuses its connections, which \
+    causes duplicate notifications; `hushwire doctor` has the fix. If it is in a live cluster, remove strict, reload, \
+    and follow /usr/share/doc/hushwire/migration/README.md";
+pub(crate) const PLAINTEXT_WARNING: &str = "Alertmanager's gossip port is open outside the overlay, in plaintext; `hushwire doctor` has the fix";
+pub(crate) const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
 /// The state of a running hushwire at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

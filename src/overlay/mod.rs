@@ -27,12 +27,12 @@ use ipnet::IpNet;
 
 pub use device::{InterfaceState, interface_state, make_bare, name_conflict};
 pub use error::Error;
-pub(crate) use firewall::egress::Confined;
-pub(crate) use firewall::tables::install_confining;
+pub(crate) use firewall::strict::{Confined, Users};
 pub use firewall::tables::{
     close_addresses, has_firewall, install_firewall, remove_firewall, remove_firewalls,
     remove_legacy,
 };
+pub(crate) use firewall::tables::{install_confining, installed_strict};
 pub use firewall::{ALL_TABLES, table_name};
 pub(crate) use foreign::addresses_of_others_in;
 pub use foreign::{addresses_of_others, is_hushwires};

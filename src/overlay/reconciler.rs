@@ -75,10 +75,10 @@ impl Reconciler {
         }
     }
 
-    /// Declares the sockets to which `strict` applies in hushwire's own namespace. In another one, it applies to all.
-    pub(crate) fn confine(&mut self, is_strict: bool, here: Confined) {
+    /// Declares the rules of `strict` for hushwire's own namespace, and for the interface's if that is another one.
+    pub(crate) fn confine(&mut self, [here, there]: [Option<Confined>; 2]) {
         self.own_firewall.confine(here);
-        self.firewall.confine(Confined { everyone: is_strict, ..Confined::default() });
+        self.firewall.confine(there);
     }
 
     /// Declares another MTU.

@@ -186,16 +186,19 @@ pub fn attribute(number: u16, value: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the value of the attribute with this number.
-pub fn value(mut attributes: &[u8], number: u16) -> Option<&[u8]> {
-    loop {
-        let length = u16::from_ne_bytes(bytes_at(attributes, 0).ok()?).into();
-        let value = attributes.get(4..length)?;
-        let found = u16::from_ne_bytes(bytes_at(attributes, 2).ok()?);
-        if found & libc::NLA_TYPE_MASK as u16 == number {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
+pub fn value(list: &[u8], number: u16) -> Option<&[u8]> {
+    attributes(list).find(|(other, _)| *other == number).map(|(_, value)| value)
+}
+
+/// Returns the number and the value of each attribute in a list.
+pub(crate) fn attributes(mut list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let length = usize::from(u16::from_ne_bytes(bytes_at(list, 0).ok()?));
+        let number = u16::from_ne_bytes(bytes_at(list, 2).ok()?) & libc::NLA_TYPE_MASK as u16;
+        let value = list.get(4..length)?;
+        list = list.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some((number, value))
+    })
 }
 
 /// Returns the value of an attribute that is a number.

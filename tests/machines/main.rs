@@ -6,7 +6,7 @@
 //!
 //! - [`cluster`]: two and three Alertmanagers gossip, in every mix of address families and in every size
 //! - [`launcher`]: `hushwire exec` always starts Alertmanager; [`join`]: unreachable peers do not delay it
-//! - [`stray`]: a member outside the overlay is detected, and gets no plaintext with `strict`
+//! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
 //! - [`start`]: both ends start and send at the same moment
@@ -91,6 +91,7 @@ mod service;
 mod sidecar;
 mod start;
 mod stray;
+mod strict;
 #[expect(dead_code, reason = "other suites and the bench use the rest")]
 #[path = "../support/mod.rs"]
 mod support;

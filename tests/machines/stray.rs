@@ -1,20 +1,13 @@
 //! An Alertmanager rejoins the cluster with its underlay address: every machine names it, and `strict` stops the leak.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read, Write};
 
+use crate::strict::SIGNATURE;
 use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab};
-use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{http, random_text, seconds, wait_for};
-
-/// Counts gossip on the underlay.
-const COUNTER: &str = "table inet seen { chain in { type filter hook prerouting priority -500; \
-    iifname eth0 meta l4proto { tcp, udp } th dport 9094 counter; }; }";
-
-fn has_received_plaintext(machine: &Machine) -> bool {
-    !machine.run("nft", &["list table inet seen"]).contains("packets 0 ")
-}
 
 /// Restarts the second of two members without its flags. Returns true if it gets plaintext.
 fn leaks(strict: &str) -> bool {
@@ -40,7 +33,7 @@ fn leaks(strict: &str) -> bool {
     let healthy = crate::doctor::diagnosed(&tunnels[0], "healthy", &[]);
     assert_eq!(healthy.contains("strict = \"root\""), strict.is_empty(), "{healthy}");
 
-    lab.machine(2).run("nft", &[COUNTER]);
+    let capture = Capture::start(lab.machine(2), "eth0");
     second.restart(&["--cluster.advertise-address=192.0.2.2:9094".into()]);
     wait_for("the metric to rise", seconds(30), || strays().filter(|count| *count > 0));
     first.silence(&random_text(2000));
@@ -58,7 +51,8 @@ fn leaks(strict: &str) -> bool {
     });
     let waited = tunnels[0].hushwire("wait", &["--cluster", "--timeout", "3"]);
     assert_eq!(waited.status.code(), Some(1));
-    has_received_plaintext(lab.machine(2))
+    let captured = capture.stop();
+    captured.count(SIGNATURE) > 0 || captured.datagrams.iter().any(|it| it.destination_port == 9094)
 }
 
 #[test]
@@ -82,18 +76,29 @@ fn strict_spares_other_users_loopback_and_other_overlays() {
         identity.endpoint = Some(format!("192.0.2.{number}:51821"));
     }
     let _others = Tunnel::start_all_with(&lab, "[interface]\nname = \"hush1\"", &others);
-    let _listeners = [lab.machine(2).listen("[::]:9094"), machine.listen("127.0.0.1:9094")];
+    let listeners = [lab.machine(2).listen("[::]:9094"), machine.listen("127.0.0.1:9094")];
+    let listeners = listeners.map(|listener| listener.expect("a free port"));
+    // Returns the start of a gossip stream as the listener receives it, or the error of the sender.
     let connect = |address: &str| {
+        let listener = &listeners[usize::from(address == "127.0.0.1")];
         let address = format!("{address}:9094").parse().expect("an address");
-        machine.connect(address, seconds(30)).map(drop).map_err(|error| error.kind())
+        let mut client = machine.connect(address, seconds(30)).expect("a SYN is no gossip");
+        client.write_all(b"\x09\x82\xa4Algo").expect("the kernel buffers it");
+        let (mut server, _) = listener.accept().expect("it has connected");
+        server.set_nonblocking(true).expect("an option of sockets");
+        let outcome = || match client.take_error().expect("an option of sockets") {
+            Some(error) => Some(Err(error.kind())),
+            None => server.read(&mut [0]).ok().map(|_| Ok(())),
+        };
+        wait_for("the stream or a reset", seconds(30), outcome).0
     };
-    let refused = Err(ErrorKind::ConnectionRefused);
+    let refused = Err(ErrorKind::ConnectionReset);
     for (value, expected, warning) in [
         ("true", refused, ""),
         ("54321", Ok(()), ""),
         ("\"no-such-user\"", Ok(()), "strict has no effect"),
         ("false", Ok(()), ""),
-        ("[\"no-such-user\", \"root\"]", refused, "all programs of root"),
+        ("[\"no-such-user\", \"root\"]", refused, ""),
     ] {
         tunnels[0]
             .write_config(&shared_file(&format!("{GOSSIP_ONLY}strict = {value}"), &identities));

@@ -9,9 +9,8 @@ use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cli::additions::{Attach, Detach, UnitChoice};
 use crate::config::{self, strict::Strict};
+use crate::health::status::MIGRATION_PAGE;
 use crate::text::wrap;
-
-const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
 pub(super) fn attach(
     arguments: &Attach,

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::getxattr;
 
-use crate::alertmanager::strict;
+use crate::alertmanager::accounts;
 
 // The tags of ACL entries (linux/posix_acl.h).
 const NAMED_USER: u16 = 0x02;
@@ -35,7 +35,7 @@ impl Account {
         group: Option<&'a str>,
         supplementary: impl Iterator<Item = &'a str>,
     ) -> Self {
-        let uid = strict::uids(&[user.to_owned()]).pop_first();
+        let uid = accounts::uid(user);
         let own = match uid {
             Some(_) => output_of(&["id", "-G", user]),
             None => is_dynamic.then(String::new),

@@ -11,10 +11,10 @@ use std::time::Duration;
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::strict;
 use crate::cli;
-use crate::config::{self, values};
+use crate::config::{self, strict::Strict, values};
 use crate::container::engine;
 use crate::control::uapi;
-use crate::overlay::{self, Confined};
+use crate::overlay;
 use crate::process::{LastKnownGood, Removed, blocked_while_stopped, declared_for_all};
 
 /// How often to poll for the table of a running hushwire, which reinstalls it if another process has deleted it.
@@ -27,9 +27,8 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let read = |text: &str| config::parse_with_additions(text, path);
     if arguments.remove {
-        let config = config::read(path).and_then(|text| read(&text));
+        let config = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
         let netns = config.ok().and_then(|(config, _)| config.interface.netns);
         let there = netns.as_ref().and_then(engine::namespace);
         let removed = overlay::remove_firewalls(there, is_running);
@@ -38,6 +37,16 @@ pub(super) fn run(
             if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
         return Ok(writeln!(out, "removed: {what}")?);
     }
+    install(path, environment, out)
+}
+
+/// Installs the table of a configuration, unless a running hushwire manages it.
+pub(super) fn install(
+    path: &Path,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let read = |text: &str| config::parse_with_additions(text, path);
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
     let (config, additions) = read_or_last_known_good(path, environment, read)
         .inspect_err(|_| block_addresses_in_invalid_file(path, &last_known_good))?;
@@ -48,8 +57,8 @@ pub(super) fn run(
         return Ok(writeln!(out, "kept by the running hushwire: table inet {table}")?);
     }
     // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
-    let confined =
-        Confined { everyone: false, ..strict::confined(&additions.strict, &config, false) };
+    let strict = if additions.strict == Strict::Namespace { Strict::Off } else { additions.strict };
+    let confined = strict::confined_now(&strict, &config);
     overlay::install_confining(&overlay, confined).map_err(Failure::failed)?;
     overlay::remove_legacy(&overlay::Place::Own).map_err(Failure::failed)?;
     Ok(writeln!(out, "installed: table inet {table}")?)

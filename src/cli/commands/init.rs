@@ -12,9 +12,12 @@ use ipnet::IpNet;
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
 use super::{Failure, enable_command};
+use crate::alertmanager::strict;
 use crate::cli::additions::InitOptions;
 use crate::cli::{DEFAULT_CONFIG, Init};
+use crate::config::strict::Strict;
 use crate::config::{self, PeerEndpoint, network};
+use crate::health::status::MIGRATION_PAGE;
 use crate::overlay;
 use crate::sys::file::create_readable_directory;
 use crate::text::wrap;
@@ -52,8 +55,22 @@ pub(super) fn run(
     })?;
     // Its commands stay on one line, so that they can be copied. A closed standard error is ignored.
     let _ = write!(io::stderr(), "{}", next_steps(&path, config, &enable_command(config)));
+    if let Some(user) = &options.strict {
+        let warning = wrap::words("warning: ".to_owned(), 2, &strict_warning(user, &text, config));
+        let _ = write!(io::stderr(), "\n{warning}");
+    }
     file.keep();
     Ok(())
+}
+
+/// Returns the warning that `strict` cuts a live cluster. `text` is the configuration that was printed.
+fn strict_warning(user: &str, text: &str, path: &Path) -> String {
+    let seen = config::parse_for_all(text, path).ok().and_then(|config| {
+        strict::live_cluster_warning(&Strict::Users(vec![user.to_owned()]), &config)
+    });
+    seen.unwrap_or_else(|| {
+        format!("strict cuts a live cluster as soon as hushwire starts. If you have one, omit strict until you have migrated, see {MIGRATION_PAGE}")
+    })
 }
 
 /// Returns the next steps for the operator.
@@ -91,7 +108,7 @@ fn filter(arguments: &Init, options: &InitOptions) -> String {
     let strict = strict.unwrap_or_default();
     format!(
         "# Shared by all machines: the traffic allowed between them, and the overlay\n\
-         # subnet. Traffic to this subnet is never sent unencrypted.\n\
+         # subnet. The firewall blocks this subnet outside the tunnel.\n\
          [filter]\n\
          allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]\n\
          {line}{strict}\n"

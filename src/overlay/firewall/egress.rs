@@ -6,10 +6,9 @@
 //! ```text
 //! chain no_tunnel { ip saddr { ours } accept; tcp dport 9094 reject with tcp reset }
 //! chain stray     { udp sport 9094 counter name stray drop }
-//! chain refuse    { tcp dport 9094 reject with tcp reset; drop }
-//! chain outside   { ip daddr { closed } goto no_tunnel; ip saddr { ours } jump stray
-//!                   oifgroup { other overlays } accept; meta skuid { `strict` } goto refuse }
-//! chain send      { hook output; oifgroup 9094 accept; oif "lo" accept; from or to port 9094 goto outside }
+//! chain outside   { ip daddr { closed } goto no_tunnel; ip saddr { ours } jump stray }
+//! chain send      { hook output; oifgroup 9094 accept; oif "lo" accept; from or to port 9094 jump outside
+//!                   goto strict_out }
 //! ```
 
 use std::collections::BTreeSet;
@@ -17,28 +16,19 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
+use super::STRAY;
 use super::nftables::{
-    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, SADDR, SKUID, SPORT, Table, counter,
-    goto, has_any_bit, is, jump,
+    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, SADDR, SPORT, Table, counter, goto, is,
+    jump,
 };
-
-/// The counter of datagrams that Alertmanager addresses to a member outside the overlay.
-pub(crate) const STRAY: &str = "stray";
-
-/// The sockets that may use the gossip port only through an overlay or on loopback.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Confined {
-    pub(crate) uids: BTreeSet<u32>,
-    /// True for all sockets of the network namespace.
-    pub(crate) everyone: bool,
-}
+use super::strict::{self, Confined};
 
 pub(crate) struct Egress<'a> {
     pub(crate) port: u16,
     pub(crate) group: &'a [u8],
     pub(crate) ours: &'a [IpNet],
     pub(crate) closed: &'a BTreeSet<IpNet>,
-    pub(crate) confined: &'a Confined,
+    pub(crate) confined: Option<&'a Confined>,
     /// False if the kernel has no `reject` expression. The packets are then dropped.
     pub(crate) can_reject: bool,
 }
@@ -48,11 +38,6 @@ impl Egress<'_> {
         let port = |protocol, field| {
             [is(L4PROTO, &[protocol as u8]), is(field, &self.port.to_be_bytes())].concat()
         };
-        let reset = |table: &mut Table| {
-            if self.can_reject {
-                table.reset(&port(TCP, DPORT));
-            }
-        };
         let ours = || self.ours.iter().copied();
 
         // A connection opened while the interface existed succeeds by retransmission once it is back. One opened
@@ -60,34 +45,30 @@ impl Egress<'_> {
         // Alertmanager's start.
         table.chain("no_tunnel", None);
         table.rules_for(SADDR, ours(), ACCEPT);
-        reset(table);
+        if self.can_reject {
+            table.reset(&port(TCP, DPORT));
+        }
 
         table.counter(STRAY);
         table.chain("stray", None);
         table.rule(&[port(UDP, SPORT), counter(STRAY)], DROP);
 
-        table.chain("refuse", None);
-        reset(table);
-        table.rule(&[], DROP);
-
         table.chain("outside", None);
         table.rules_to(self.closed.iter().copied(), goto("no_tunnel"));
         table.rules_for(SADDR, ours(), jump("stray"));
-        // The group of an overlay is an odd 24-bit hash. Operators number theirs from 1.
-        let is_overlay = [1, 0xff_ff00_u32].map(|bits| has_any_bit(OIFGROUP, &bits.to_ne_bytes()));
-        table.rule(&is_overlay, ACCEPT);
-        for uid in &self.confined.uids {
-            table.rule(&[is(SKUID, &uid.to_ne_bytes())], goto("refuse"));
-        }
-        if self.confined.everyone {
-            table.rule(&[], goto("refuse"));
+
+        if let Some(confined) = self.confined {
+            confined.add_chains(table, self.port, self.closed, self.can_reject);
         }
 
         table.chain("send", Some(libc::NF_INET_LOCAL_OUT));
         table.rule(&[is(OIFGROUP, self.group)], ACCEPT);
         table.rule(&[is(OIF, LOOPBACK)], ACCEPT);
         for (protocol, field) in [(TCP, DPORT), (TCP, SPORT), (UDP, DPORT), (UDP, SPORT)] {
-            table.rule(&[port(protocol, field)], goto("outside"));
+            table.rule(&[port(protocol, field)], jump("outside"));
+        }
+        if self.confined.is_some() {
+            table.rule(&[], goto(strict::OUTGOING));
         }
     }
 }

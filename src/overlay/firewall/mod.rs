@@ -23,6 +23,7 @@
 //!   chain home    { fib saddr . oif type local accept }
 //!   chain gossip  { see `allowed.rs` }
 //!   chain send    { see `egress.rs` }
+//!   chain receive { see `strict.rs` }
 //!   chain arrive  { hook prerouting;   iifgroup != 9094 iif != "lo" jump enter }
 //!   chain deliver { hook input;        iifgroup != 9094 iif != "lo" jump enter
 //!                                      iifgroup != 9094 accept
@@ -39,9 +40,10 @@
 //! ```
 
 mod allowed;
-pub(super) mod egress;
+mod egress;
 pub(super) mod nftables;
 mod stale;
+pub(super) mod strict;
 pub(super) mod tables;
 
 use std::collections::BTreeSet;
@@ -54,11 +56,12 @@ use super::{Overlay, group};
 use crate::health::status::Refused;
 use crate::sys::netlink::Netlink;
 use allowed::UdpReplies;
-use egress::{Confined, Egress, STRAY};
+use egress::Egress;
 use nftables::{
     ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN,
     SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
+use strict::Confined;
 
 /// The prefix of the table names.
 const PREFIX: &str = "hushwire_";
@@ -76,6 +79,9 @@ const INSTALLATIONS: usize = 3;
 
 /// The two counters of packets through the interface that no rule allows.
 const REFUSED: [&str; 2] = ["refused_in", "refused_out"];
+
+/// The counter of gossip packets that are blocked because a member is outside the overlay.
+const STRAY: &str = "stray";
 
 /// Optional kernel features: `CONFIG_NFT_FIB_INET`, `CONFIG_NFT_REJECT_INET`, and dynamic sets or `CONFIG_NFT_CT`.
 #[derive(Clone, Copy)]
@@ -103,7 +109,7 @@ impl Features {
 #[derive(Clone, Debug)]
 pub struct Firewall {
     table: String,
-    confined: Confined,
+    confined: Option<Confined>,
     /// The kernel's listing of the table after the last installation.
     installed: Option<Vec<Vec<u8>>>,
     /// The last nftables generation in which the table was intact and no stale table existed.
@@ -113,12 +119,7 @@ pub struct Firewall {
 impl Firewall {
     /// Returns a firewall that is not installed, and therefore not intact.
     pub fn new(interface: &str) -> Self {
-        Self {
-            table: table_name(interface),
-            confined: Confined::default(),
-            installed: None,
-            generation: None,
-        }
+        Self { table: table_name(interface), confined: None, installed: None, generation: None }
     }
 
     /// Installs the table unless it is intact, and deletes stale ones. Returns true if another program had changed it.
@@ -151,7 +152,9 @@ impl Firewall {
         if !is_intact {
             let (name, present) = (self.table.clone(), present());
             let confined = self.confined.clone();
-            self.install(kernel, |features| table(&name, overlay, &present, &confined, features))?;
+            self.install(kernel, |features| {
+                table(&name, overlay, &present, confined.as_ref(), features)
+            })?;
         }
         // Delete stale tables last, so that no packet can leave unencrypted in between.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
@@ -185,15 +188,15 @@ impl Firewall {
         Ok(())
     }
 
-    /// Sets the sockets to which `strict` applies.
-    pub(super) fn confine(&mut self, confined: Confined) {
+    /// Sets the rules of `strict`.
+    pub(super) fn confine(&mut self, confined: Option<Confined>) {
         if self.confined != confined {
             self.confined = confined;
             self.renew();
         }
     }
 
-    /// Returns how many datagrams were addressed to members outside the overlay.
+    /// Returns how many packets were addressed to members outside the overlay.
     pub(super) fn strays(&self, kernel: &Netlink) -> io::Result<u64> {
         nftables::packets(kernel, &self.table, STRAY)
     }
@@ -283,7 +286,7 @@ fn table(
     name: &str,
     overlay: &Overlay,
     present: &[IpNet],
-    confined: &Confined,
+    confined: Option<&Confined>,
     features: Features,
 ) -> Table {
     let Features { has_fib, can_reject, udp_replies } = features;

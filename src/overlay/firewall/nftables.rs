@@ -11,7 +11,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use libc::{NFT_PAYLOAD_NETWORK_HEADER as NETWORK, NFT_PAYLOAD_TRANSPORT_HEADER as TRANSPORT};
 
-use crate::sys::netlink::{Netlink, attribute, bytes_at, message, octets, text, value};
+use crate::sys::netlink::{Netlink, attribute, attributes, bytes_at, message, octets, text, value};
 
 /// The priority of the chains: before defragmentation, which reassembles fragments across interfaces.
 const PRIORITY: i32 = -450;
@@ -58,12 +58,15 @@ pub const DADDR_OF_IIF: Field = ("fib", &[3, 0x2 | 0x8]);
 pub const SADDR_OF_OIF: Field = ("fib", &[3, 0x1 | 0x10]);
 /// `ct direction`: 1 for a reply. Using it enables connection tracking in the namespace.
 pub const CT_DIRECTION: Field = ("ct", &[libc::NFT_CT_DIRECTION]);
+const TCP_HEADER_LEN: Field = ("payload", &[TRANSPORT, 12, 1]);
 const TCP_FLAGS: Field = ("payload", &[TRANSPORT, 13, 1]);
 
 /// The verdict of a rule: its code and, for a jump, the target chain.
 pub type Verdict<'a> = (i32, Option<&'a str>);
 pub const ACCEPT: Verdict<'_> = (libc::NF_ACCEPT, None);
 pub const DROP: Verdict<'_> = (libc::NF_DROP, None);
+/// Continues with the next rule.
+pub(super) const CONTINUE: Verdict<'_> = (libc::NFT_CONTINUE, None);
 /// Continues after the jump to this chain.
 pub const RETURN: Verdict<'_> = (libc::NFT_RETURN, None);
 
@@ -148,6 +151,13 @@ impl Table {
             let is_in_set = self.set(kind, width, &networks);
             self.rule(&[is(NFPROTO, &[family]), load(address), mask, is_in_set], verdict);
         }
+    }
+
+    /// Returns the expressions that match a packet with one of these values at an offset from its transport header.
+    pub(super) fn transport_has_any(&mut self, offset: usize, values: &[Vec<u8>]) -> Vec<u8> {
+        let width = values.first().map_or(0, Vec::len);
+        // For `nft list`, 4 is the data type of a plain integer.
+        [load_transport(offset, width), self.set(4, width, values)].concat()
     }
 
     /// Adds a set. Returns the expression that looks up the loaded value in it.
@@ -257,6 +267,23 @@ pub fn has_any_bit(field: Field, mask: &[u8]) -> Vec<u8> {
     [load(field), and(mask), cmp(libc::NFT_CMP_NEQ, &vec![0; mask.len()])].concat()
 }
 
+/// Returns the expressions that match a packet with these bytes at an offset from its transport header.
+pub(super) fn transport_has(offset: usize, bytes: &[u8]) -> Vec<u8> {
+    [load_transport(offset, bytes.len()), cmp(libc::NFT_CMP_EQ, bytes)].concat()
+}
+
+/// Returns the expressions that match a TCP segment with a header of this many words, followed by these bytes.
+pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
+    [
+        is(L4PROTO, &[libc::IPPROTO_TCP as u8]),
+        load(TCP_HEADER_LEN),
+        and(&[0xf0]),
+        cmp(libc::NFT_CMP_EQ, &[header_words << 4]),
+        transport_has(4 * usize::from(header_words), bytes),
+    ]
+    .concat()
+}
+
 /// `tcp flags & (syn | ack) != syn`
 pub fn opens_no_connection() -> Vec<u8> {
     [load(TCP_FLAGS), and(&[0x12]), cmp(libc::NFT_CMP_NEQ, &[0x02])].concat()
@@ -311,7 +338,11 @@ fn load(field: Field) -> Vec<u8> {
     load_into(REGISTER, field)
 }
 
-fn load_into(register: i32, (name, numbers): Field) -> Vec<u8> {
+fn load_transport(offset: usize, length: usize) -> Vec<u8> {
+    load_into(REGISTER, ("payload", &[TRANSPORT, offset as i32, length as i32]))
+}
+
+fn load_into(register: i32, (name, numbers): (&str, &[i32])) -> Vec<u8> {
     let numbers = [&[register][..], numbers].concat();
     let values: Vec<_> = numbers.into_iter().map(number).collect();
     expression(name, &values.iter().map(|value| &value[..]).collect::<Vec<_>>())
@@ -368,6 +399,37 @@ pub fn contents(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
         contents.extend(request(kernel, &elements)?);
     }
     Ok(contents)
+}
+
+/// A comparison with a constant, in an installed rule.
+pub(super) struct Comparison {
+    pub(super) is_equal: bool,
+    constant: Vec<u8>,
+}
+
+impl Comparison {
+    /// Returns the constant if it has this length.
+    pub(super) fn value<const N: usize>(&self) -> Option<[u8; N]> {
+        self.constant.as_slice().try_into().ok()
+    }
+}
+
+/// Returns the comparisons in all rules of a chain. A missing chain has none.
+pub(super) fn comparisons(
+    kernel: &Netlink,
+    table: &str,
+    chain: &str,
+) -> io::Result<Vec<Comparison>> {
+    let dump = nft_message(libc::NFT_MSG_GETRULE, libc::NLM_F_DUMP, &[&text(table), &text(chain)]);
+    let comparison = |(_, expression): (_, &[u8])| {
+        let values = value(expression, 2).filter(|_| value(expression, 1) == Some(b"cmp\0"))?;
+        let is_equal = value(values, 2)? == number(libc::NFT_CMP_EQ);
+        Some(Comparison { is_equal, constant: value(value(values, 3)?, 1)?.to_vec() })
+    };
+    let rules = request(kernel, &dump)?;
+    // `NFTA_RULE_EXPRESSIONS`.
+    let expressions = rules.iter().filter_map(|rule| value(rule, 4)).flat_map(attributes);
+    Ok(expressions.filter_map(comparison).collect())
 }
 
 /// Returns the generation of nftables, which increases with every change to any table.

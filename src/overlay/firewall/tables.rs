@@ -6,6 +6,7 @@ use std::io;
 use ipnet::IpNet;
 
 use super::nftables;
+use super::strict::{self, Users};
 use super::{Firewall, table_name};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::overlay::firewall;
@@ -19,11 +20,14 @@ use crate::sys::netlink::Netlink;
 /// # Errors
 /// The kernel's error.
 pub fn install_firewall(overlay: &Overlay) -> Result<(), Error> {
-    install_confining(overlay, Confined::default())
+    install_confining(overlay, None)
 }
 
 /// Like [`install_firewall`], with the rules for `strict`.
-pub(crate) fn install_confining(overlay: &Overlay, confined: Confined) -> Result<(), Error> {
+pub(crate) fn install_confining(
+    overlay: &Overlay,
+    confined: Option<Confined>,
+) -> Result<(), Error> {
     let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
     let mut firewall = Firewall::new(&overlay.interface);
     firewall.confine(confined);
@@ -38,6 +42,11 @@ pub(crate) fn install_confining(overlay: &Overlay, confined: Confined) -> Result
 pub fn has_firewall(interface: &str) -> Result<bool, Error> {
     let tables = Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel));
     tables.map(|all| all.contains(&table_name(interface))).map_err(Error::Firewall)
+}
+
+/// Returns the users whom the installed table confines, and the ports that it spares; `None` without `strict`.
+pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<(Users, BTreeSet<u16>)>> {
+    strict::read(&Netlink::netfilter()?, &table_name(interface))
 }
 
 /// Protects the addresses of an overlay if its configuration has errors. The first start removes this table.

@@ -45,7 +45,7 @@ fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
     let mut firewall = Firewall::new("hush0");
     let name = firewall.table.clone();
     let build = |features: Features| {
-        let mut table = table(&name, &overlay, &[], &Confined::default(), features);
+        let mut table = table(&name, &overlay, &[], None, features);
         if refused.contains(&features.udp_replies) {
             // No such hook exists, so the kernel returns EOPNOTSUPP, as an old one does for the set.
             table.chain("refused", Some(31));

@@ -12,12 +12,13 @@ use super::child::Child;
 use super::config_source::ConfigSource;
 use super::conflicts::{Conflicts, describe_misrouted};
 use super::declared::{foreign_addresses, usable_routes};
+use super::exposure::{Exposure, Observed};
 use super::loaded_config::LoadedConfig;
 use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
-use super::member::{self, MemberWatch};
+use super::member::MemberWatch;
 use super::service::Service;
 use super::sockets::Sockets;
-use crate::alertmanager::strict;
+use crate::alertmanager::sockets;
 use crate::config::Config;
 use crate::config::strict::Strict;
 use crate::health::status::{ConfigurationStatus, ParentStatus, STRAY_WARNING};
@@ -62,6 +63,7 @@ pub(super) struct Active {
     unsaved: Option<String>,
     conflicts: Conflicts,
     member: MemberWatch,
+    exposure: Exposure,
 }
 
 impl Active {
@@ -78,10 +80,10 @@ impl Active {
             unsaved: None,
             conflicts: Conflicts::default(),
             member: MemberWatch::default(),
+            exposure: Exposure::default(),
         };
         // An Alertmanager that listens before the interface exists has no join to wait for.
         active.poll_alertmanager();
-        active.apply_strict();
         active
     }
 
@@ -142,7 +144,8 @@ impl Active {
         self.summary.clear();
         self.is_proven = false;
         let previous = std::mem::replace(&mut self.current, next);
-        self.apply_strict();
+        self.exposure.invalidate();
+        self.poll_alertmanager();
         let overlay = reconciler.map(|reconciler| (reconciler, previous.sockets));
         Ok(Replaced { worker: self.worker.take(), overlay })
     }
@@ -226,28 +229,26 @@ impl Active {
         self.worker.iter_mut().for_each(Child::reset_silence);
     }
 
-    /// Tells the worker if Alertmanager has started since the last call.
+    /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start.
     pub(super) fn poll_alertmanager(&mut self) {
-        let Some(own) = self.config().own_address() else { return };
-        let (address, reconciler) =
-            ((own, self.config().gossip_port()).into(), self.overlay.reconciler());
-        let list = move || member::listeners(address);
-        let listeners = match reconciler.place() {
-            NetnsTarget::Own => list(),
-            _ => reconciler.in_its_namespace(list).unwrap_or(Ok(Vec::new())),
-        };
-        if listeners.is_ok_and(|listeners| self.member.has_started(listeners)) {
-            self.send(&ToWorker::AlertmanagerStarted);
-            // Its user may be new, or dynamic.
-            self.apply_strict();
-        }
-    }
-
-    /// Declares the rules for `strict`, with the current uids of its users.
-    fn apply_strict(&mut self) {
         let Generation { loaded, config, .. } = &self.current;
-        let confined = strict::confined(loaded.strict(), config, self.is_sidecar);
-        self.overlay.set_strict(*loaded.strict() != Strict::Off, confined);
+        let (port, reconciler) = (config.gossip_port(), self.overlay.reconciler());
+        let list = move || sockets::Sockets::list(port).unwrap_or_default();
+        let is_elsewhere = *reconciler.place() != NetnsTarget::Own;
+        let there = is_elsewhere.then(|| reconciler.in_its_namespace(list).unwrap_or_default());
+        let observed = Observed { here: list(), there };
+
+        let before = self.exposure.warning(false);
+        let rules = self.exposure.update(loaded.strict(), config, self.is_sidecar, &observed);
+        rules.into_iter().for_each(|rules| self.overlay.set_strict(rules));
+        if self.exposure.warning(false) != before {
+            self.conflicts.invalidate();
+        }
+        let Some(own) = config.own_address() else { return };
+        let listeners = observed.of_member().accepting((own, port).into());
+        if self.member.has_started(listeners.map(|socket| socket.cookie).collect()) {
+            self.send(&ToWorker::AlertmanagerStarted);
+        }
     }
 
     pub(super) fn is_conflict_scan_due(&self) -> bool {
@@ -267,7 +268,10 @@ impl Active {
             if self.overlay.status().is_up { reconciler.misrouted() } else { Vec::new() };
         found.extend(describe_misrouted(&misrouted, name));
         found.extend(sockets.problems().cloned());
-        found.extend(self.member.has_strays(reconciler.strays()).then(|| STRAY_WARNING.to_owned()));
+        let has_strays = self.member.has_strays(reconciler.strays());
+        let has_refused = has_strays && *self.current.loaded.strict() != Strict::Off;
+        let outside = self.exposure.warning(has_refused).or(has_strays.then_some(STRAY_WARNING));
+        found.extend(outside.map(str::to_owned));
         self.conflicts.update(found, &misrouted);
     }
 

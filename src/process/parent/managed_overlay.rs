@@ -192,7 +192,7 @@ impl ManagedOverlay {
         self.reconciler.set_mtu(mtu);
     }
 
-    pub(super) fn set_strict(&mut self, is_strict: bool, confined: Confined) {
-        self.reconciler.confine(is_strict, confined);
+    pub(super) fn set_strict(&mut self, rules: [Option<Confined>; 2]) {
+        self.reconciler.confine(rules);
     }
 }

@@ -19,6 +19,7 @@ mod container;
 mod container_watcher;
 mod declared;
 mod dns;
+mod exposure;
 mod loaded_config;
 mod managed_overlay;
 mod member;

@@ -1,0 +1,189 @@
+//! The firewall rules of `strict`, which block gossip outside the tunnel and must never block a notification.
+//!
+//! A receiver can have any TCP port, so a connection is refused only by its first bytes, or if Alertmanager is seen to
+//! hold the port. No receiver uses UDP. A packet without an owner, as from a closed socket, counts as Alertmanager's.
+//!
+//! ```text
+//! chain spared      { meta skuid { other users } accept }
+//! chain refuse      { jump spared; counter name stray; reject with tcp reset; drop }
+//! chain memberlist  { tcp doff 8 @th,256,56 0x0982a4416c676f goto refuse; … }
+//! chain tls         { tcp doff 8 @th,256,24 0x160303 goto refuse; … }
+//! chain other_ports { from or to { ports of other services } accept }
+//! chain strict_out  { oifgroup { overlays } accept; ip daddr { closed } accept; udp from or to 9094 goto refuse
+//!                     tcp sport 9094 jump tls; jump other_ports; goto memberlist }
+//! chain exposed     { udp drop; goto refuse }
+//! chain strict_in   { iifgroup { overlays } accept; ip daddr { Alertmanager's } goto exposed
+//!                     ip daddr { other users' } accept; udp drop; goto memberlist }
+//! chain receive     { hook input; iif != "lo" to port 9094 goto strict_in }
+//! ```
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
+
+use super::STRAY;
+use super::nftables::{
+    self, ACCEPT, CONTINUE, DPORT, DROP, Field, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIFGROUP, SKUID,
+    SPORT, Table, Verdict, counter, goto, has_any_bit, is, is_not, jump, tcp_data_starts_with,
+};
+use crate::sys::netlink::Netlink;
+
+/// The chain for outgoing packets. It has rules only while `strict` is on.
+pub(super) const OUTGOING: &str = "strict_out";
+const SPARED: &str = "spared";
+const OTHER_PORTS: &str = "other_ports";
+
+/// How a memberlist message begins: its type, then a MessagePack map with its first key.
+///
+/// Alertmanager compresses every stream, but also accepts an uncompressed state or update. None of these is valid UTF-8.
+/// A cluster label travels in a segment of its own, before the message.
+const MEMBERLIST: [&[u8]; 3] = [b"\x09\x82\xa4Algo", b"\x06\x83\xa5Node", b"\x08\x81\xaaUser"];
+/// How the handshake of a TLS server begins.
+const TLS_HANDSHAKE: &[u8] = b"\x16\x03\x03";
+
+/// The users to whom `strict` applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Users {
+    Only(BTreeSet<u32>),
+    AllBut(BTreeSet<u32>),
+}
+
+impl Users {
+    pub(crate) fn contains(&self, uid: u32) -> bool {
+        match self {
+            Self::Only(uids) => uids.contains(&uid),
+            Self::AllBut(uids) => !uids.contains(&uid),
+        }
+    }
+}
+
+/// What `strict` means in one network namespace. An unspecified address stands for all addresses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Confined {
+    pub(crate) users: Users,
+    /// The addresses outside the overlay at which an Alertmanager of these users has the gossip port.
+    pub(crate) exposed: BTreeSet<IpAddr>,
+    /// The addresses at which other users have the gossip port.
+    pub(crate) foreign: BTreeSet<IpAddr>,
+    /// The TCP ports of these users' other services, such as a second cluster. On the gossip port, only TLS is spared.
+    pub(crate) other_ports: BTreeSet<u16>,
+}
+
+impl Confined {
+    /// Adds the chains. The caller's `output` chain must jump to [`OUTGOING`].
+    pub(super) fn add_chains(
+        &self,
+        table: &mut Table,
+        port: u16,
+        closed: &BTreeSet<IpNet>,
+        can_reject: bool,
+    ) {
+        let [tcp, udp] = [TCP, UDP].map(|protocol| is(L4PROTO, &[protocol as u8]));
+        let has_port = |field| is(field, &port.to_be_bytes());
+        self.add_refusal(table, can_reject);
+        add_signatures(table, "memberlist", &MEMBERLIST);
+        add_signatures(table, "tls", &[TLS_HANDSHAKE]);
+
+        table.chain(OTHER_PORTS, None);
+        for other in self.other_ports.iter().filter(|other| **other != port) {
+            for field in [DPORT, SPORT] {
+                table.rule(&[tcp.clone(), is(field, &other.to_be_bytes())], ACCEPT);
+            }
+        }
+
+        table.chain(OUTGOING, None);
+        table.rule(&is_overlay(OIFGROUP), ACCEPT);
+        // The rest of the table drops these. Their connections must survive a restart of hushwire.
+        table.rules_to(closed.iter().copied(), ACCEPT);
+        for field in [DPORT, SPORT] {
+            table.rule(&[udp.clone(), has_port(field)], goto("refuse"));
+        }
+        table.rule(&[is_not(L4PROTO, &[TCP as u8])], ACCEPT);
+        if !self.other_ports.contains(&port) {
+            // With --cluster.tls-config, Alertmanager has no UDP socket to give it away, and accepts any client.
+            table.rule(&[tcp.clone(), has_port(SPORT)], jump("tls"));
+        }
+        table.rule(&[], jump(OTHER_PORTS));
+        table.rule(&[], goto("memberlist"));
+
+        table.chain("exposed", None);
+        table.rule(std::slice::from_ref(&udp), DROP);
+        table.rule(&[], goto("refuse"));
+
+        // An incoming datagram has no owner, so the port is closed unless another user is known to have it.
+        table.chain("strict_in", None);
+        table.rule(&is_overlay(IIFGROUP), ACCEPT);
+        add_destinations(table, &self.exposed, goto("exposed"));
+        add_destinations(table, &self.foreign, ACCEPT);
+        table.rule(std::slice::from_ref(&udp), DROP);
+        table.rule(&[], goto("memberlist"));
+
+        table.chain("receive", Some(libc::NF_INET_LOCAL_IN));
+        for protocol in [tcp, udp] {
+            table.rule(&[protocol, has_port(DPORT), is_not(IIF, LOOPBACK)], goto("strict_in"));
+        }
+    }
+
+    fn add_refusal(&self, table: &mut Table, can_reject: bool) {
+        table.chain(SPARED, None);
+        match &self.users {
+            Users::Only(uids) => {
+                let is_other = uids.iter().map(|uid| is_not(SKUID, &uid.to_ne_bytes()));
+                table.rule(&is_other.collect::<Vec<_>>(), ACCEPT);
+            }
+            Users::AllBut(uids) => {
+                uids.iter().for_each(|uid| table.rule(&[is(SKUID, &uid.to_ne_bytes())], ACCEPT));
+            }
+        }
+        table.chain("refuse", None);
+        table.rule(&[], jump(SPARED));
+        table.rule(&[counter(STRAY)], CONTINUE);
+        if can_reject {
+            table.reset(&is(L4PROTO, &[TCP as u8]));
+        }
+        table.rule(&[], DROP);
+    }
+}
+
+/// Adds a chain that refuses TCP segments whose data begin with one of the signatures.
+fn add_signatures(table: &mut Table, chain: &str, signatures: &[&[u8]]) {
+    table.chain(chain, None);
+    // Before Linux 5.16, a rule cannot skip the TCP options, so each header length has its own.
+    for header_words in 5..=15 {
+        for signature in signatures {
+            table.rule(&[tcp_data_starts_with(header_words, signature)], goto("refuse"));
+        }
+    }
+}
+
+fn add_destinations(table: &mut Table, addresses: &BTreeSet<IpAddr>, verdict: Verdict<'_>) {
+    if addresses.iter().any(IpAddr::is_unspecified) {
+        table.rule(&[], verdict);
+    } else {
+        table.rules_to(addresses.iter().copied().map(IpNet::from), verdict);
+    }
+}
+
+/// Matches the interface of any hushwire. Its group is an odd 24-bit hash, and operators number theirs from 1.
+fn is_overlay(group: Field) -> [Vec<u8>; 2] {
+    [1, 0xff_ff00_u32].map(|bits| has_any_bit(group, &bits.to_ne_bytes()))
+}
+
+/// Returns the users and the other ports that an installed table has; `None` if it has no rules for `strict`.
+pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<(Users, BTreeSet<u16>)>> {
+    if nftables::comparisons(kernel, table, OUTGOING)?.is_empty() {
+        return Ok(None);
+    }
+    let spared = nftables::comparisons(kernel, table, SPARED)?;
+    let uids = spared.iter().filter_map(|it| Some(u32::from_ne_bytes(it.value()?))).collect();
+    let users = if spared.iter().all(|comparison| comparison.is_equal) {
+        Users::AllBut(uids)
+    } else {
+        Users::Only(uids)
+    };
+    let ports = nftables::comparisons(kernel, table, OTHER_PORTS)?;
+    Ok(Some((users, ports.iter().filter_map(|it| Some(u16::from_be_bytes(it.value()?))).collect())))
+}

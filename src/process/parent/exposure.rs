@@ -1,0 +1,84 @@
+//! Watches whether the local Alertmanager is outside the overlay, and keeps the rules of `strict` up to date.
+
+use std::net::SocketAddr;
+
+use crate::alertmanager::sockets::Sockets;
+use crate::alertmanager::strict::{self, Confinement};
+use crate::config::Config;
+use crate::config::strict::Strict;
+use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING};
+use crate::overlay::Confined;
+
+/// The sockets of hushwire's own network namespace, and of the interface's if that is another one.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Observed {
+    pub(super) here: Sockets,
+    pub(super) there: Option<Sockets>,
+}
+
+impl Observed {
+    /// Returns the sockets in the namespace of the interface.
+    pub(super) fn of_member(&self) -> &Sockets {
+        self.there.as_ref().unwrap_or(&self.here)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Exposure {
+    /// The sockets for which the rules were last derived.
+    observed: Option<Observed>,
+    here: Confinement,
+    there: Confinement,
+    /// True if a member is expected, and nothing listens on its overlay address alone.
+    is_member_missing: bool,
+    /// What it means that a gossip port is open outside the overlay instead, if one is.
+    warning: Option<&'static str>,
+}
+
+impl Exposure {
+    /// Returns the rules for hushwire's own namespace and for the interface's; `None` if no socket has changed.
+    pub(super) fn update(
+        &mut self,
+        strict: &Strict,
+        config: &Config,
+        is_sidecar: bool,
+        observed: &Observed,
+    ) -> Option<[Option<Confined>; 2]> {
+        if self.observed.as_ref() == Some(observed) {
+            return None;
+        }
+        self.observed = Some(observed.clone());
+        let expects_member = config.interface.has_alertmanager;
+        let own = strict::in_own_namespace(strict, config, is_sidecar);
+        let is_here = expects_member && observed.there.is_none();
+        let here = self.here.update(&own, config, &observed.here, is_here);
+        let all = if *strict == Strict::Off { Strict::Off } else { Strict::Namespace };
+        let there = self.there.update(&all, config, observed.of_member(), expects_member);
+
+        let sockets = observed.of_member();
+        let own = config.own_address().map(|ip| SocketAddr::new(ip, config.gossip_port()));
+        self.is_member_missing =
+            expects_member && !sockets.tcp.iter().any(|socket| Some(socket.address) == own);
+        self.warning = None;
+        if self.is_member_missing {
+            let confined = if observed.there.is_some() { &there } else { &here };
+            self.warning = strict::outside_overlays(sockets, config).first().map(|socket| {
+                let is_confined = confined.iter().any(|rules| rules.users.contains(socket.uid));
+                if is_confined { CUT_OFF_WARNING } else { PLAINTEXT_WARNING }
+            });
+        }
+        Some([here, there])
+    }
+
+    /// Makes the next update derive the rules again, because a reload has changed the configuration.
+    pub(super) fn invalidate(&mut self) {
+        self.observed = None;
+        self.here.forget_users();
+    }
+
+    /// Returns the warning for the log and the status. `has_refused` is true if `strict` has lately refused gossip.
+    pub(super) fn warning(&self, has_refused: bool) -> Option<&'static str> {
+        // Alertmanager may have another port, or use TLS.
+        self.warning.or((has_refused && self.is_member_missing).then_some(CUT_OFF_WARNING))
+    }
+}
