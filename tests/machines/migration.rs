@@ -14,12 +14,16 @@ use std::process::Command;
 use crate::alerts::{Alerts, CONFIGURATION};
 use crate::doctor::failures;
 use crate::rolling::wait_for_cluster;
+use crate::strict::SIGNATURE;
 use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::{Process, need, succeed};
 use crate::support::tunnel::{Identity, Tunnel};
-use crate::support::{Scratch, seconds, wait_for};
+use crate::support::{Scratch, random_text, seconds, wait_for};
+
+const PAGE: &str = include_str!("../../config/migration/README.md");
 
 /// HAProxy on one machine. It takes datagrams from socat by a UNIX socket, as a stream.
 const HAPROXY: &str = "\
@@ -84,6 +88,27 @@ fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
     ];
     let flags = flags.map(|flag| format!("--cluster.{flag}"));
     move_cluster(&lab, &[flags.to_vec(), flags.to_vec()], &STEPS, forwarders);
+}
+
+/// Members redial the old addresses of the others for hours, and send their whole state to whoever accepts.
+#[test]
+fn gossip_is_encrypted_from_the_step_that_the_page_names() {
+    let (_, claim) = PAGE.split_once("Gossip is encrypted once step ").expect("the page says when");
+    let last: usize = claim[..1].parse().expect("a number");
+    let (lab, old) = (Lab::new(2), plaintext("advertise"));
+    let mut alertmanagers = [0, 1].map(|it| Alertmanager::start(lab.machine(it + 1), &old[it]));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    for (step, index) in STEPS[1..last].iter().flat_map(|step| [(step, 0), (step, 1)]) {
+        alertmanagers[index].restart_through(&tunnels[index].launcher(step), &old[index]);
+        alertmanagers[1 - index].wait_for_silence(&alertmanagers[index].silence("a"), seconds(60));
+    }
+    let capture = Capture::start(lab.machine(1), "eth0");
+    alertmanagers[1].wait_for_silence(&alertmanagers[0].silence(&random_text(2000)), seconds(60));
+    std::thread::sleep(seconds(6));
+    let captured = capture.stop();
+    assert_eq!(captured.count(SIGNATURE), 0);
+    assert!(captured.datagrams.iter().all(|datagram| datagram.destination_port != 9094));
+    assert!(!captured.datagrams.is_empty(), "the capture sees nothing");
 }
 
 /// Creates a certificate for the gossip of two machines, and returns the flag that uses it.
