@@ -14,11 +14,13 @@ short_steps() {
   step 'systemd without LoadCredential=' old_systemd
   step "Debian's unit, with flags of the operator" debian_unit
   step 'the binary is missing' missing_binary
+  step 'a boot without the configuration' missing_configuration
   step 'roll back to version 0.3, and upgrade again' rollback
   step "Debian's unit: faults and removal" faults systemctl restart "$DEBIAN"
   step "removal with Debian's automatic drop-in" automatic_drop_in
   step 'other shapes of units' unit_shapes
   step 'a wrapper script' wrapper
+  step 'strict for a dynamic user' dynamic_user
   step 'removal with overlay addresses in files' hard_coded_addresses
   step 'a hand-written unit' own_unit
   step 'a hand-written unit: faults and removal' faults systemctl restart own
@@ -90,10 +92,8 @@ upgrade_from_0_3() {
   is_member
   sed -i '/^allow = /a strict = ["prometheus", "nobody"]' "$tree/etc/hushwire/hushwire.toml"
   succeeds systemctl reload hushwire
-  succeeds systemd-run --unit neighbour --uid prometheus --service-type exec sleep 600
   succeeds hushwire check
-  said 'for sleep (shared user prometheus)'
-  succeeds systemctl stop neighbour
+  said 'strict for user prometheus, nobody'
 }
 
 debian_unit() {
@@ -125,6 +125,16 @@ missing_binary() {
   restart "$DEBIAN"
   listens ''
   on mv /root/hushwire /usr/bin/
+}
+
+missing_configuration() {
+  on mv /etc/hushwire/hushwire.toml /root/
+  power_off
+  boot
+  notifies 10.99.0.2:9094
+  is_member
+  on mv /root/hushwire.toml /etc/hushwire/
+  restart hushwire
 }
 
 # The file has `strict`, which version 0.3 refuses.
@@ -289,6 +299,26 @@ wrapper() {
   round_trip wrapped "${BASICS% *}"
 }
 
+# Its old peer is a listener on this host, which must get no byte.
+dynamic_user() {
+  local file=$tree/etc/hushwire/hushwire.toml
+  cp "$file" "$BOOT/hushwire.toml"
+  sed -i 's/^strict = .*/strict = "dynamic"/' "$file"
+  succeeds systemctl reload hushwire
+  perl -MIO::Socket::INET -e '$| = 1; my $server = IO::Socket::INET->new(LocalPort => 9096, Listen => 9) or die "$!\n";
+    my $client = $server->accept; print STDERR "connected\n"; $client->recv(my $data, 99); print $data' \
+    >"$BOOT/received" 2>"$BOOT/connected" &
+  started+=("$!")
+  succeeds systemd-run --unit dynamic --property DynamicUser=yes /usr/local/bin/alertmanager "${BASICS% *}" \
+    --storage.path=/tmp --cluster.listen-address=192.0.2.2:9096 --cluster.peer=192.0.2.1:9096
+  until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not start'
+  until_true 30 test -s "$BOOT/connected" || fail 'it does not try to join'
+  [[ ! -s $BOOT/received ]] || fail 'its first join is not blocked'
+  succeeds systemctl stop dynamic
+  cp "$BOOT/hushwire.toml" "$file"
+  succeeds systemctl reload hushwire
+}
+
 hard_coded_addresses() {
   local flags
   flags=$(on hushwire alertmanager-flags)
@@ -340,6 +370,28 @@ own_unit() {
   restart own
   is_member
   has_argument own --cluster.peer-timeout=1s
+  # So does a prefix, in a drop-in that sorts after ours.
+  local late=$tree$UNITS/own.service.d/zzzz.conf
+  printf '[Service]\nExecStart=\nExecStart=env GOGC=50 setpriv --no-new-privs -- alertmanager %s\n' "$flags" >"$late"
+  succeeds systemctl daemon-reload
+  restart own
+  is_member
+  succeeds hushwire attach own
+  said already
+  # Inside a shell line, Alertmanager keeps its own flags, and everything names that line.
+  printf "[Service]\nExecStart=\nExecStart=sh -c 'exec alertmanager %s --cluster.listen-address=:9094'\n" "$flags" >"$late"
+  succeeds systemctl daemon-reload
+  restart own
+  listens '*:9094'
+  refuses "zzzz.conf, line 3, replace" hushwire doctor
+  until_true 20 on sh -c 'hushwire status | grep -F zzzz.conf' || fail "status names no line: $(on hushwire status)"
+  succeeds journalctl --unit own
+  said 'the cluster flags are unchanged'
+  no_plaintext
+  rm "$late"
+  succeeds systemctl daemon-reload
+  restart own
+  is_member
 }
 
 compose() {

@@ -36,7 +36,7 @@ readonly FILES='
 readonly TOPICS=(ansible docker kubernetes migration operations pod prometheus protocol security troubleshooting)
 
 # sed commands that turn a unit into its template.
-readonly INSTANCE='s#/hushwire\.toml#/%i.toml#g; s/private\.key/%i.key/g; s/hushwire-firewall\.service/hushwire-firewall@%i.service/g
+readonly INSTANCE='s#\([/-]\)hushwire\.toml#\1%i.toml#g; s/private\.key/%i.key/g; s/hushwire-firewall\.service/hushwire-firewall@%i.service/g
   s/^Description=.*/&: %i/'
 
 main() {

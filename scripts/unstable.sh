@@ -2,7 +2,7 @@
 # Tests hushwire with Alertmanager and Docker of Debian's unstable release. Their programs run on Debian 12 too: this
 # unpacks them to target/unstable, and puts them first in PATH. Docker uses the runc of this host. Needs root.
 #
-# With --launcher, it tests only `hushwire exec` and the diagnoses that need this Alertmanager.
+# With --launcher, it tests only `hushwire exec`, `strict` and the diagnoses that need this Alertmanager.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -18,7 +18,7 @@ prometheus-alertmanager --version | sed -n 1p
 
 cargo test --locked --no-run --quiet --test machines --test containers
 test=(in_namespaces cargo test --locked --offline --quiet)
-"${test[@]}" --test machines launcher:: -- --test-threads=2
+"${test[@]}" --test machines -- --test-threads=4 launcher:: strict:: wrappers::
 "${test[@]}" --test machines evidence:: -- --ignored
 [[ ${1-} != --launcher ]] || exit 0
 dockerd --version

@@ -30,7 +30,8 @@
 //! - [`net`]: packet formats and offloads
 //! - [`text`]: line wrapping and timestamps
 //!
-//! The library exists for the binary and its tests. Only the paths of version 0.3 are stable; `compat/` keeps them.
+//! The library exists for the binary and its tests. The public items of versions 0.3 and 0.4 keep compiling, though the
+//! enums that 0.4 added may gain variants; `compat/` keeps the old paths. Everything new is `pub(crate)`.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::discover::Process;
+use super::discover::{self, Process};
 use super::flags::{self, LISTEN};
 use super::launcher::shell_line;
 use super::systemd::record::{self, LAUNCH, Mode};
@@ -138,10 +138,11 @@ fn wrapper_advice(service: &Service) -> String {
                 head.trim_end_matches(|c: char| !c.is_whitespace() && !"'\"=".contains(c))
             });
             format!(
-                "In {}, line {}, replace\n    {}\nwith\n    {before}{prefix} {command}\nThen repeat this command.",
+                "In {}, line {}, replace\n    {}\nwith\n    {before}{prefix} {command}\nThen run `hushwire attach {}`.",
                 line.file.display(),
                 line.number,
-                line.text
+                line.text,
+                shell_line(&[service.name()]),
             )
         }
         None => {
@@ -188,8 +189,12 @@ pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
     address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
 }
 
-/// Explains why no service has its Alertmanager on the overlay, with the command that fixes it.
+/// Explains why no Alertmanager of this machine is on the overlay, with the command or the line that fixes it.
 pub(crate) fn explain() -> Option<String> {
+    let mut here = discover::alertmanagers().filter(Process::is_in_this_namespace);
+    if let Some(advice) = here.find_map(|process| process.wrapper_advice()) {
+        return Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"));
+    }
     let explain = |service: &Service| {
         let name = service.name();
         let command = format!("run `hushwire attach {}`", shell_line(&[name]));
@@ -198,6 +203,7 @@ pub(crate) fn explain() -> Option<String> {
             _ if record::is_attached(name) && service.obeys_record() => {
                 format!("{name} is attached: run `systemctl restart {name}`, and read its log")
             }
+            _ if record::is_attached(name) => wrapper_advice(service),
             Some((flag, line)) => format!(
                 "{}, line {}, sets {flag}, and Alertmanager refuses a repeated flag: {command}, which replaces it{start}",
                 line.file.display(),

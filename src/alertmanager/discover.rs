@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::flags::{Flags, LISTEN};
-use super::launcher::MODE_VARIABLE;
+use super::launcher::{ADVICE_VARIABLE, MODE_VARIABLE};
 
 /// A running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,15 +86,24 @@ impl Process {
 
     /// Returns how the launcher has started it: `overlay`, `alone`, or the step of a migration.
     pub(crate) fn launch_mode(&self) -> Option<String> {
-        self.words("environ").iter().find_map(|variable| {
-            Some(variable.to_str()?.strip_prefix(MODE_VARIABLE)?.strip_prefix('=')?.to_owned())
-        })
+        self.variable(MODE_VARIABLE)
+    }
+
+    /// Returns the line to change if the launcher has started it through a wrapper.
+    pub(crate) fn wrapper_advice(&self) -> Option<String> {
+        self.variable(ADVICE_VARIABLE).map(|advice| advice.replace(char::is_control, " "))
     }
 
     /// Returns true if it is in the network namespace of the calling thread.
     pub(crate) fn is_in_this_namespace(&self) -> bool {
         let own = fs::read_link("/proc/thread-self/ns/net").ok();
         own.is_some() && own == fs::read_link(self.path("ns/net")).ok()
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        self.words("environ").iter().find_map(|variable| {
+            Some(variable.to_str()?.strip_prefix(name)?.strip_prefix('=')?.to_owned())
+        })
     }
 
     fn path(&self, file: &str) -> PathBuf {

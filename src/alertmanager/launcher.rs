@@ -5,24 +5,26 @@
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::flags::{self, Flags, Migration};
+use super::command::{Invocation, Wrapper};
+use super::flags::{self, Migration};
 use super::membership::{Membership, Sources};
 use super::timers;
+use crate::overlay;
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
 pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
+/// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
+pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
 
 /// How often to check the overlay before the start, and while Alertmanager runs alone.
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
@@ -36,8 +38,9 @@ const OTHERS: [Signal; 4] = [Signal::HUP, Signal::USR1, Signal::USR2, Signal::CH
 
 /// One start of an Alertmanager.
 pub(crate) struct Launcher {
-    pub(crate) program: OsString,
-    pub(crate) flags: Flags,
+    pub(crate) invocation: Invocation,
+    /// The words that run this launcher, up to the command, as a shell line.
+    pub(crate) own_line: String,
     pub(crate) sources: Sources,
     pub(crate) migration: Option<Migration>,
     /// True if a given `--cluster.peer-name` gets the name of the `[[peer]]` block.
@@ -65,8 +68,9 @@ impl Launcher {
             // The cluster is still in plaintext. Leaving it would lose the silences of a pod without a volume.
             Err(reason) if self.migration == Some(Migration::Listen) => {
                 log(&format!("migration step 1 without the overlay: flags unchanged ({reason})"));
-                let mut command = Command::new(&self.program);
-                command.args(self.flags.with_addresses(&self.flags.addresses()));
+                let Invocation { prefix, flags, .. } = &self.invocation;
+                let mut command = Command::new(&prefix[0]);
+                command.args(&prefix[1..]).args(flags.with_addresses(&flags.addresses()));
                 return Err(signals.unblock_in(command.env(MODE_VARIABLE, "listen")).exec());
             }
             Err(reason) => self.run_alone(&reason, &signals)?,
@@ -76,44 +80,63 @@ impl Launcher {
             Some(Migration::Listen) => ("listen", "migration step 1, gossip is in plaintext"),
             Some(Migration::Advertise) => ("advertise", "migration step 2, gossip port still open"),
         };
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(self.program());
         self.prepare(&mut command, mode, Some(&membership), news);
         Err(signals.unblock_in(&mut command).exec())
     }
 
-    /// Returns the command as a shell line, and the reason if Alertmanager would have to start alone.
-    pub(crate) fn dry_run(&self) -> (String, Option<String>) {
+    /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the overlay now.
+    pub(crate) fn dry_run(&self) -> (String, Vec<String>) {
         let membership = self.sources.find();
-        let words = [vec![self.program.clone()], self.arguments(membership.as_ref().ok())].concat();
+        let words = [vec![self.program().to_owned()], self.arguments(membership.as_ref().ok())];
         // No bind here: the running Alertmanager has the port.
         let problem = match membership {
             Ok(membership) => (!membership.is_assigned()).then(|| unassigned(&membership)),
             Err(reason) => Some(reason),
         };
-        (shell_line(&words), problem)
+        let alone =
+            problem.map(|problem| format!("for now, Alertmanager would run alone: {problem}"));
+        let wrapper = self.invocation.wrapper.iter().map(|wrapper| {
+            format!(
+                "the flags may not reach Alertmanager. To be safe, {}",
+                wrapper.advice(&self.own_line)
+            )
+        });
+        (shell_line(&words.concat()), alone.into_iter().chain(wrapper).collect())
     }
 
-    /// Returns Alertmanager's arguments. Without a membership, it runs alone.
+    pub(crate) fn program(&self) -> &OsStr {
+        &self.invocation.prefix[0]
+    }
+
+    /// Returns the arguments of the program. Without a membership, Alertmanager runs alone.
     fn arguments(&self, membership: Option<&Membership>) -> Vec<OsString> {
+        let Invocation { prefix, flags, .. } = &self.invocation;
         let name = membership.and_then(|it| it.name.as_ref()).filter(|_| self.replaces_peer_name);
-        let renamed = name.map(|name| self.flags.renamed(name));
-        renamed.as_ref().unwrap_or(&self.flags).with_addresses(&self.cluster_flags(membership))
+        let renamed = name.map(|name| flags.renamed(name));
+        let flags = renamed.as_ref().unwrap_or(flags);
+        [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership))].concat()
     }
 
     /// Returns the flags that the launcher sets: timers, then addresses.
     fn cluster_flags(&self, membership: Option<&Membership>) -> Vec<String> {
+        let Invocation { flags, wrapper, .. } = &self.invocation;
+        if wrapper.as_ref().is_some_and(Wrapper::sets_listen_address) {
+            return flags.addresses();
+        }
         let Some(membership) = membership else { return flags::alone() };
-        let timers = if self.adds_timers { timers::missing(&self.flags) } else { Vec::new() };
-        let migrating = self.migration.map(|step| self.flags.migrating(step, membership));
+        let adds_timers = self.adds_timers && !wrapper.as_ref().is_some_and(|it| it.may_set_timers);
+        let timers = if adds_timers { timers::missing(flags) } else { Vec::new() };
+        let migrating = self.migration.map(|step| flags.migrating(step, membership));
         [timers, migrating.unwrap_or_else(|| membership.flags())].concat()
     }
 
     /// Returns the membership if Alertmanager can safely start with it, else the reason.
     fn check(&self) -> Result<Membership, String> {
         let membership = self.sources.find()?;
-        // Where hushwire has never run, no firewall keeps gossip off the default route.
-        if !membership.is_assigned() && self.sources.read_published().is_err() {
-            return Err(unassigned(&membership));
+        // Without the interface, only the firewall keeps gossip off the default route.
+        if !membership.is_assigned() && !overlay::protects(membership.addresses()) {
+            return Err(format!("{}, and no firewall table protects it", unassigned(&membership)));
         }
         membership
             .try_bind()
@@ -141,15 +164,18 @@ impl Launcher {
     }
 
     fn spawn_alone(&self, reason: &str, signals: &Blocked) -> io::Result<Child> {
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(self.program());
         if self.is_socket_activated {
             // Only the process that this variable names accepts the sockets.
             command = Command::new("/bin/sh");
-            command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(&self.program);
+            command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(self.program());
         }
         let news = format!(
             "Alertmanager runs alone, with its gossip port closed, until the overlay is up ({reason})"
         );
+        if self.invocation.wrapper.is_some() {
+            log(&format!("waiting for the overlay, to restart Alertmanager ({reason})"));
+        }
         self.prepare(&mut command, "alone", None, &news);
         end_with_starter(signals.unblock_in(&mut command)).spawn()
     }
@@ -187,24 +213,27 @@ impl Launcher {
     ) {
         command.args(self.arguments(membership)).env(MODE_VARIABLE, mode);
         let set = self.cluster_flags(membership);
-        let mut removed = self.flags.addresses();
+        let mut removed = self.invocation.flags.addresses();
         removed.retain(|flag| !set.contains(flag));
         let mut line = format!("{news}: set {}", shell_line(&set));
+        if let Some(wrapper) = &self.invocation.wrapper {
+            let advice = wrapper.advice(&self.own_line);
+            let outcome = match wrapper.sets_listen_address() {
+                true => "it sets the listen address itself, so no flag was added".to_owned(),
+                false => format!("it may not pass on {}", shell_line(&set)),
+            };
+            line = format!(
+                "gossip may be in plaintext, because a wrapper starts Alertmanager: {outcome}. To be safe, {advice}"
+            );
+            command.env(ADVICE_VARIABLE, advice);
+        } else {
+            command.env_remove(ADVICE_VARIABLE);
+        }
         if !removed.is_empty() {
             line += &format!("; removed {}", shell_line(&removed));
         }
         log(&line);
     }
-}
-
-/// Returns true for a shell or a script. It may set a timer itself, and Alertmanager refuses a repeated flag.
-pub(crate) fn is_wrapper(program: &OsStr) -> bool {
-    let name = Path::new(program).file_name().unwrap_or_default().to_string_lossy();
-    let mut start = [0; 2];
-    let read = File::open(program).and_then(|mut file| file.read_exact(&mut start));
-    ["sh", "ash", "bash", "dash"].contains(&&*name)
-        || name.ends_with(".sh")
-        || read.is_ok() && start == *b"#!"
 }
 
 fn unassigned(membership: &Membership) -> String {

@@ -4,7 +4,7 @@
 //! and survives a reboot. Launchers of other versions read it, so fields may be added and never changed.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -60,6 +60,11 @@ impl Membership {
     /// Returns the flags that put Alertmanager on the overlay.
     pub(crate) fn flags(&self) -> Vec<String> {
         [format!("{LISTEN}={}", self.own)].into_iter().chain(self.peer_flags()).collect()
+    }
+
+    /// Returns the overlay addresses of all members.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.peers.iter().chain([&self.own]).map(SocketAddr::ip)
     }
 
     pub(super) fn peer_flags(&self) -> impl Iterator<Item = String> {

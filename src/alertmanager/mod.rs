@@ -4,6 +4,7 @@
 //! end in one argument list, which the launcher rewrites. Nothing here may keep an Alertmanager from starting.
 //!
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
+//! - [`command`]: finds Alertmanager among the words of a command
 //! - [`flags`]: parses and rewrites an argument list; [`timers`]: the cluster timers added to it
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
@@ -17,6 +18,7 @@
 pub(crate) mod accounts;
 pub(crate) mod api;
 pub(crate) mod attach;
+pub(crate) mod command;
 pub(crate) mod convergence;
 pub(crate) mod debian;
 pub(crate) mod discover;

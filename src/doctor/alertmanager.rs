@@ -280,6 +280,8 @@ impl<'a> LocalAlertmanager<'a> {
 /// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
 pub(super) fn check_launch() -> Option<Check> {
     let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
+    // Behind a wrapper, only the sockets tell what has become of the flags.
+    let here = here.filter(|process| process.wrapper_advice().is_none());
     here.filter_map(|process| process.launch_mode()).find_map(|mode| match mode.as_str() {
         "alone" => Some(Check::failed_here(Cause::RunningAlone, "")),
         "listen" | "advertise" => Some(Check::failed_here(Cause::Migration, &mode)),

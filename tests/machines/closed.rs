@@ -12,7 +12,7 @@
 use std::net::{IpAddr, TcpListener};
 use std::thread::sleep;
 
-use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab, overlay, with_port};
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel};
@@ -26,6 +26,31 @@ fn no_plaintext_gossip_leaves_while_hushwire_is_down_in_ipv4() {
 #[test]
 fn no_plaintext_gossip_leaves_while_hushwire_is_down_in_ipv6() {
     nothing_leaves(Family::V6);
+}
+
+/// A boot keeps the published addresses, and loses the table.
+#[test]
+fn launcher_binds_an_unassigned_address_only_behind_the_table() {
+    for family in [Family::V4, Family::V6] {
+        let lab = Lab::new(2);
+        let machine = lab.machine(1);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[family]));
+        let gateway = play_the_gateway(&lab, family);
+        for version in ["ipv4", "ipv6"] {
+            machine.sysctl(&format!("net/{version}/ip_nonlocal_bind"), "1");
+        }
+        tunnels[0].terminate();
+        std::fs::remove_file(tunnels[0].config_path()).expect("it exists");
+        let launcher = tunnels[0].launcher(&["--wait=0"]);
+        let start =
+            || Alertmanager::start_through(machine, &launcher, CONFIGURATION, &[]).cluster();
+
+        machine.run("nft", &["flush ruleset"]);
+        assert_eq!(start().0, "disabled");
+        assert!(tunnels[0].hushwire("firewall", &[]).status.success());
+        assert_eq!(start().1, members(1, family));
+        assert!(gateway.accept().is_err(), "{family:?}: gossip reached the gateway");
+    }
 }
 
 fn nothing_leaves(family: Family) {

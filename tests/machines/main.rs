@@ -6,6 +6,7 @@
 //!
 //! - [`cluster`]: two and three Alertmanagers gossip, in every mix of address families and in every size
 //! - [`launcher`]: `hushwire exec` always starts Alertmanager; [`join`]: unreachable peers do not delay it
+//! - [`wrappers`]: other programs in front of Alertmanager
 //! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
@@ -101,3 +102,4 @@ mod unlisted;
 mod uplinks;
 mod vpn;
 mod wg_set;
+mod wrappers;

@@ -61,8 +61,12 @@ for record in /etc/systemd/hushwire/*.service; do
   . "$record"
   mkdir -p "$1/$unit.d"
   # shellcheck disable=SC2086 # a list of words
-  files "$unit" $names | while read -r file; do cat "$file" && printf '\n\n'; done |
-    drop_in >"$1/$unit.d/zzz-hushwire-launch.conf"
+  all=$(files "$unit" $names)
+  # The drop-in that sorts last decides the command.
+  ours=zzz-hushwire-launch.conf
+  last=$(printf '%s\n' "$all" "/$ours" | sed -n '/\.conf$/s,.*/,,p' | LC_ALL=C sort | tail -n 1)
+  [ "$last" = "$ours" ] || ours=$last-hushwire-launch.conf
+  printf '%s\n' "$all" | while read -r file; do cat "$file" && printf '\n\n'; done | drop_in >"$1/$unit.d/$ours"
   case $mode in
     overlay | alone) echo '# Supersedes the automatic drop-in for Debian.' >"$1/$unit.d/zz-hushwire.conf" ;;
   esac

@@ -16,10 +16,62 @@ has_exec() {
   "$hushwire" exec --dry-run --config /dev/null -- true >/dev/null 2>&1
 }
 
-# A binary with another name is known by a metric. The brackets keep hushwire, which embeds this file, from matching.
-is_alertmanager() {
-  binary=$(command -v "$1") && ! head -c 2 "$binary" 2>/dev/null | grep -q '#!' || return 1
-  case $binary in *alertmanager) ;; *) grep -qs 'alertmanager_cluster_member[s]' "$binary" ;; esac
+# is_binary NAME|CONTENT WORD: succeeds if the word executes an Alertmanager. One with another name is known by its help.
+# The brackets keep hushwire, which embeds this file, from matching.
+is_binary() {
+  binary=$(command -v -- "$2") && [ -f "$binary" ] && [ -x "$binary" ] || return 1
+  [ ! -r "$binary" ] || head -c 4 "$binary" | grep -q ELF || return 1
+  case $1:$binary in
+    NAME:*alertmanager) ;;
+    NAME:*) return 1 ;;
+    *) grep -qs 'Alertmanager configuration file nam[e]' "$binary" ;;
+  esac
+}
+
+# takes_value WORD: succeeds for an option that may be followed by its value.
+takes_value() {
+  case $1 in -- | *=*) return 1 ;; -*) ;; *) return 1 ;; esac
+}
+
+# are_flags WORD...: succeeds if Alertmanager could take these arguments. systemd's variables may still be among them.
+are_flags() {
+  flag=''
+  while [ $# -gt 0 ]; do
+    case $1 in
+      --) [ $# = 1 ] || return 1 ;;
+      --* | @* | '$'*) ;;
+      *) takes_value "$flag" || return 1 ;;
+    esac
+    flag=$1
+    shift
+  done
+}
+
+# search NAME|CONTENT COMMAND...: sets $binary, and $position to its place among the words, from 1.
+search() {
+  test=$1 position=1
+  shift
+  until is_binary "$test" "$1" && { [ "$position" = 1 ] || is_invocation "$@"; }; do
+    # A script with a listen address of its own would get a second one.
+    ! grep -qsIF -e --cluster.listen-address -- "$(command -v -- "$1")" || return 1
+    previous=$1 position=$((position + 1))
+    shift
+    [ $# -gt 0 ] || return 1
+  done
+}
+
+is_invocation() {
+  # A bare name may also be a user or a container, as in `docker start -a alertmanager`.
+  case $#:$1 in
+    1:*/*) ;;
+    1:*) case $previous in *' '*) return 1 ;; esac && ! takes_value "$previous" ;;
+    *) shift && are_flags "$@" ;;
+  esac
+}
+
+# find_alertmanager COMMAND...: finds the binary behind any prefix, as command.rs does.
+find_alertmanager() {
+  search NAME "$@" || search CONTENT "$@"
 }
 
 # start FLAGS COMMAND...: execs the command with these address flags in place of its own.
@@ -28,9 +80,10 @@ start() {
   shift
   # Each pass expands one level of @file.
   for _ in 1 2 3 4; do
+    count=0
     for word; do
       shift
-      if [ "${word#@}" != "$word" ] && [ -r "${word#@}" ]; then
+      if [ $((count += 1)) -gt "$position" ] && [ "${word#@}" != "$word" ] && [ -r "${word#@}" ]; then
         while IFS= read -r line || [ -n "$line" ]; do
           line=${line%"$(printf '\r')"}
           case $line in '#'*) ;; *[![:space:]]*) set -- "$@" "$line" ;; esac
@@ -40,9 +93,13 @@ start() {
       fi
     done
   done
-  is_value=''
+  is_value='' count=0
   for word; do
     shift
+    if [ $((count += 1)) -le "$position" ]; then
+      set -- "$@" "$word"
+      continue
+    fi
     case $is_value${word%%=*} in
       --cluster.listen-address | --cluster.advertise-address | --cluster.peer)
         [ "$mode" != closed-by-default ] || return 0
@@ -59,7 +116,7 @@ start() {
 }
 
 case $1 in
-  --is-alertmanager) is_alertmanager "$2"; exit ;;
+  --find) shift && find_alertmanager "$@" && printf %s "$binary"; exit ;;
   # Runs as root before each start. Versions without `exec` need the private key to print the flags.
   --prepare)
     load "$2"
@@ -67,6 +124,8 @@ case $1 in
     [ "$mode" = overlay ] && [ -x "$hushwire" ] && ! has_exec || exit 0
     unset CREDENTIALS_DIRECTORY STATE_DIRECTORY
     flags=$(timeout 10 "$hushwire" alertmanager-flags --config "$config") || exit 0
+    # Alertmanager may bind its address before the interface exists, but only behind the firewall.
+    timeout 10 "$hushwire" firewall --config "$config" >/dev/null || exit 0
     case $flags in *'=['*) family=ipv6 ;; *) family=ipv4 ;; esac
     umask 022
     ! grep -qs 1 "/proc/sys/net/$family/ip_nonlocal_bind" || echo "$flags" >"$saved"
@@ -74,7 +133,8 @@ case $1 in
     ;;
 esac
 
-load "$1"
+unit=$1
+load "$unit"
 shift
 [ "$mode" != unchanged ] || exec "$@"
 # A unit that calls `hushwire exec` itself must not depend on the binary either.
@@ -87,8 +147,16 @@ case "${1##*/} $2 $*" in
     shift
     ;;
 esac
-# A wrapper calls this script again for Alertmanager itself. Flags added here could end up repeated.
-is_alertmanager "$1" || exec "$@"
+# A wrapper must call this script again for Alertmanager itself. Flags added here could end up repeated.
+if ! find_alertmanager "$@"; then
+  for word; do
+    case $word in *"$0"*) exec "$@" ;; esac
+    [ ! -f "$word" ] || ! grep -qsIF -e "$0" -- "$word" || exec "$@"
+  done
+  printf 'hushwire: %s\n' "the cluster flags are unchanged, so gossip may be in plaintext: no word of the command is \
+Alertmanager's binary. Put \`$0 $unit\` in front of that binary, in: $*" >&2
+  exec "$@"
+fi
 
 if [ "$mode" = overlay ] && has_exec; then
   exec "$hushwire" exec --config "$config" ${migrate:+--migrate "$migrate"} ${no_timers:+--no-timers} -- "$@"

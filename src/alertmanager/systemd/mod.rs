@@ -9,8 +9,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::command::binary_in_line;
 use super::discover::{self, Process};
 use super::flags::ADDRESS_FLAGS;
+use super::words;
 use crate::sys::command::run;
 use crate::sys::file;
 use record::{LAUNCH, Mode};
@@ -114,9 +116,25 @@ impl Service {
             || ["RootDirectory", "RootImage"].iter().any(|root| !self.get(root).is_empty())
     }
 
-    /// Returns true if `ExecStart` is Alertmanager itself.
+    /// Returns true if Alertmanager's binary is a word of `ExecStart`, perhaps behind a prefix such as `nice`.
     pub(crate) fn is_direct(&self) -> bool {
-        self.command().first().is_some_and(|program| record::is_alertmanager(program))
+        self.binary().is_some()
+    }
+
+    fn binary(&self) -> Option<String> {
+        // systemd shows no quotes, and so makes the inside of `sh -c '…'` look like words. The unit has them.
+        let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();
+        let text = text.join("\n").replace("\\\n", " ");
+        let is_command = |line: &&str| line.split('=').next().map(str::trim) == Some("ExecStart");
+        let written = words::split(text.lines().rfind(is_command).unwrap_or_default());
+        let phrases: Vec<_> = written.iter().flatten().map(words::Word::text).collect();
+        let mut command = self.command().join("\0");
+        for phrase in phrases.iter().filter(|word| word.contains(' ')) {
+            // What follows a specifier may have been replaced.
+            let start = phrase.split('%').next().unwrap_or_default();
+            command = command.replace(&start.replace(' ', "\0"), start);
+        }
+        record::find_alertmanager(command.split('\0'))
     }
 
     /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that are not scanned.
@@ -220,7 +238,10 @@ impl Service {
 
     /// Returns the line in which a wrapper seems to start Alertmanager, and the position of its binary there.
     pub(crate) fn wrapper_line(&self) -> Option<(Line, usize)> {
-        self.lines().into_iter().rev().find_map(|line| invocation(&line.text).map(|at| (line, at)))
+        self.lines()
+            .into_iter()
+            .rev()
+            .find_map(|line| binary_in_line(&line.text).map(|at| (line, at)))
     }
 
     /// Returns its running Alertmanager.
@@ -230,11 +251,10 @@ impl Service {
         let mut all =
             discover::processes().filter(|process| process.unit().as_deref() == Some(self.name()));
         // Its binary may have any name.
-        let program = self.command().first().and_then(|path| path.rsplit('/').next());
-        all.find(|it| {
-            it.is_alertmanager()
-                || Some(*it) == main && Some(it.name().as_str()) == program && self.is_direct()
-        })
+        let is_binary = |process: &Process| {
+            self.binary().is_some_and(|path| path.rsplit('/').next() == Some(&process.name()))
+        };
+        all.find(|it| it.is_alertmanager() || Some(*it) == main && is_binary(it))
     }
 
     /// Writes its record, or deletes it. This takes effect with a `daemon-reload`.
@@ -267,52 +287,4 @@ impl Service {
 fn read_text(path: &Path) -> Option<String> {
     let bytes = file::read(Some(path).filter(|path| path.is_file())?, file::MAX_LEN).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// Returns the position of a word that looks like Alertmanager's binary with its arguments.
-fn invocation(line: &str) -> Option<usize> {
-    let words: Vec<_> = line.split(' ').collect();
-    let mut at = 0;
-    for (index, word) in words.iter().enumerate() {
-        let is_named = word.trim_matches(['"', '\'', '}']).to_lowercase().ends_with("alertmanager")
-            && !word.contains('=');
-        let previous = index.checked_sub(1).map_or("", |index| words[index]);
-        let next = words[index + 1..].iter().find(|word| !word.is_empty());
-        let has_arguments = next.is_some_and(|next| {
-            ["--", "$", "@", "\\"]
-                .iter()
-                .any(|it| next.trim_start_matches(['"', '\'']).starts_with(it))
-        });
-        let is_value = previous.starts_with("--") && previous != "--" && !previous.contains('=');
-        if is_named && !is_value && (has_arguments || previous.ends_with("exec")) {
-            // A quote that the word does not close belongs to `sh -c`.
-            return Some(
-                at + usize::from(
-                    word.starts_with(['"', '\'']) && word.matches(['"', '\'']).count() == 1,
-                ),
-            );
-        }
-        at += word.len() + 1;
-    }
-    None
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn binary_is_found_in_the_lines_of_wrappers() {
-        for marked in [
-            "exec ^bin/alertmanager/alertmanager \\",
-            "^\"$DIR/alertmanager\" \"$@\"",
-            "exec nice ^${ALERTMANAGER}  --config.file=a.yml",
-            "ExecStart=/bin/sh -c '^/usr/bin/prometheus-alertmanager $ARGS'",
-            "cd /opt/alertmanager",
-            "--storage.path /var/lib/alertmanager \\",
-            "--storage.path=/var/lib/alertmanager \\",
-        ] {
-            assert_eq!(invocation(&marked.replace('^', "")), marked.find('^'), "{marked}");
-        }
-    }
 }

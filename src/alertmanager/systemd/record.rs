@@ -93,8 +93,10 @@ pub(super) fn units() -> Vec<String> {
     names.filter(|name| name.ends_with(".service")).collect()
 }
 
-/// Returns true if the launch script identifies this executable as Alertmanager itself, not a wrapper.
-pub(super) fn is_alertmanager(program: &str) -> bool {
-    let arguments = ["-c", LAUNCH_SCRIPT, "launch", "--is-alertmanager", program];
-    Command::new("/bin/sh").args(arguments).output().is_ok_and(|output| output.status.success())
+/// Returns the word of a command that the launch script identifies as Alertmanager's binary.
+pub(super) fn find_alertmanager<'a>(command: impl Iterator<Item = &'a str>) -> Option<String> {
+    let mut shell = Command::new("/bin/sh");
+    let output =
+        shell.args(["-c", LAUNCH_SCRIPT, "launch", "--find"]).args(command).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }

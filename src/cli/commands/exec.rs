@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::Path;
 
 use super::{Environment, Failure, remark};
-use crate::alertmanager::flags::Flags;
-use crate::alertmanager::launcher::{Launcher, is_wrapper, shell_line};
+use crate::alertmanager::command::Invocation;
+use crate::alertmanager::launcher::{Launcher, shell_line};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::additions::Exec;
 use crate::process::LastKnownGood;
@@ -16,7 +16,11 @@ pub(super) fn run(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let Some((program, flags)) = arguments.command.split_first() else { return Ok(()) };
+    #[expect(clippy::disallowed_methods, reason = "the command is found as `execvp` finds it")]
+    let search_path =
+        std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
+    let own_words: Vec<_> = std::env::args_os().filter(|word| word != "--dry-run").collect();
+    let own_words = &own_words[..own_words.len().saturating_sub(arguments.command.len())];
     let config = arguments.file.path();
     let directories = match arguments.state_directory.as_deref() {
         // Under systemd, $STATE_DIRECTORY is Alertmanager's own.
@@ -26,8 +30,8 @@ pub(super) fn run(
     let published =
         |directory| Membership::path_beside(LastKnownGood::of(config, directory).path());
     let launcher = Launcher {
-        program: program.clone(),
-        flags: Flags::parse(flags),
+        invocation: Invocation::parse(&arguments.command, &search_path),
+        own_line: shell_line(own_words),
         sources: Sources {
             name: arguments.name.clone(),
             published: directories.into_iter().map(published).collect(),
@@ -35,18 +39,16 @@ pub(super) fn run(
         },
         migration: arguments.migrate,
         replaces_peer_name: arguments.replace_peer_name,
-        adds_timers: !arguments.no_timers && !is_wrapper(program),
+        adds_timers: !arguments.no_timers,
         is_socket_activated: environment.service.listen_pid == Some(std::process::id().to_string()),
     };
     if arguments.dry_run {
-        let (command, problem) = launcher.dry_run();
-        if let Some(problem) = problem {
-            remark(format_args!("hushwire: for now, Alertmanager would run alone: {problem}"));
-        }
+        let (command, warnings) = launcher.dry_run();
+        warnings.iter().for_each(|warning| remark(format_args!("hushwire: {warning}")));
         return Ok(writeln!(out, "{command}")?);
     }
     let Err(error) = launcher.run(arguments.wait);
-    Err(Failure::failed(format_args!("cannot run {}: {error}", shell_line(&[program]))))
+    Err(Failure::failed(format_args!("cannot run {}: {error}", shell_line(&[launcher.program()]))))
 }
 
 pub(super) fn install_launcher(directory: &Path, out: &mut dyn Write) -> Result<(), Failure> {

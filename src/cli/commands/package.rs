@@ -4,8 +4,10 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::{
-    Environment, Failure, alertmanager_flags, read_or_last_known_good, remark, service_hooks,
+    Environment, Failure, alertmanager_flags, firewall, read_or_last_known_good, remark,
+    service_hooks,
 };
+use crate::alertmanager::membership::Membership;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, systemctl};
 use crate::alertmanager::uninstall::{self, Plan};
@@ -14,6 +16,7 @@ use crate::cli::DEFAULT_CONFIG;
 use crate::cli::additions::Script;
 use crate::config;
 use crate::container::driver::client as docker;
+use crate::overlay;
 use crate::sys::command;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
@@ -134,15 +137,24 @@ fn start_containers() -> io::Result<()> {
 /// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
-    match read_or_last_known_good(path, environment, |text| {
-        config::parse(text, path, &environment.config)
-    }) {
-        Ok((config, _)) => alertmanager_flags::cluster_flags(&config).0,
+    let parse = |text: &str| config::parse(text, path, &environment.config);
+    let config = match read_or_last_known_good(path, environment, parse) {
+        Ok((config, _)) => config,
         Err(errors) => {
             remark(errors);
-            flags::alone()
+            return flags::alone();
         }
+    };
+    // Alertmanager can bind its address before the interface exists, and would gossip through the default route.
+    let is_protected = Membership::of(&config).is_some_and(|it| overlay::protects(it.addresses()));
+    if !is_protected
+        && let Err(Failure::Failed(error) | Failure::Configuration(error)) =
+            firewall::install(path, environment, &mut io::sink())
+    {
+        remark(error);
+        return flags::alone();
     }
+    alertmanager_flags::cluster_flags(&config).0
 }
 
 fn warn(problem: impl std::fmt::Display) {

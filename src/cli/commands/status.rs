@@ -10,13 +10,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
+use crate::alertmanager::attach;
 use crate::cli;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::control::uapi::{fetch_cluster, fetch_status};
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
 use crate::health::fallback::{self, Fallback};
-use crate::health::status::{PeerStatus, Refused, Status};
+use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING, PeerStatus, Refused, Status};
 use crate::text::wrap::{duration, flow};
 use crate::tunnel::{Counters, DropReason};
 
@@ -109,9 +110,13 @@ fn format_status(
     json.map(|text| text + "\n").map_err(Failure::failed)
 }
 
-/// Returns the warnings that the running hushwire cannot give: it watches neither its file nor the kernel's counters.
+/// Returns the warnings that the running hushwire cannot give: it watches no file, process or kernel counter.
 fn local_warnings(status: &Status, environment: &Environment) -> Vec<String> {
-    drift_warning(status, environment).into_iter().chain(socket_drops_note(status)).collect()
+    let is_outside =
+        |warning: &String| [CUT_OFF_WARNING, PLAINTEXT_WARNING].contains(&warning.as_str());
+    let fix = fallback::warnings(status).any(is_outside).then(attach::explain).flatten();
+    let drift = drift_warning(status, environment);
+    fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }
 
 /// Returns a warning if the file has changed since it was loaded.

@@ -24,6 +24,7 @@
 //!   chain gossip  { see `allowed.rs` }
 //!   chain send    { see `egress.rs` }
 //!   chain receive { see `strict.rs` }
+//!   chain probe   { see `probe.rs` }
 //!   chain arrive  { hook prerouting;   iifgroup != 9094 iif != "lo" jump enter }
 //!   chain deliver { hook input;        iifgroup != 9094 iif != "lo" jump enter
 //!                                      iifgroup != 9094 accept
@@ -42,6 +43,7 @@
 mod allowed;
 mod egress;
 pub(super) mod nftables;
+pub(super) mod probe;
 mod stale;
 pub(super) mod strict;
 pub(super) mod tables;
@@ -308,6 +310,7 @@ fn table(
         let (group, ours, closed) = (&group, &ours, &closed);
         Egress { port, group, ours, closed, confined, can_reject }.add_chains(&mut table);
     }
+    probe::add_chain(&mut table, closed.iter().filter(|it| is_single(it)).map(IpNet::addr));
     table.chain("beside", None);
     table.rules_to(closed, RETURN);
     table.rule(&[], ACCEPT);

@@ -1,0 +1,52 @@
+//! Lets a process without privileges see whether a firewall table protects an address, in its network namespace and now.
+//!
+//! The process sends itself a datagram that names the address. The table drops it, and the kernel reports that to the
+//! sender. Nothing leaves the machine. Launchers and tables of different versions meet, so the datagram never changes.
+//!
+//! ```text
+//! chain probe { hook output; oif "lo" udp @th,64,64 "hushwire" @th,128,128 { every overlay address } drop }
+//! ```
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+
+use super::nftables::{DROP, L4PROTO, LOOPBACK, OIF, Table, is, transport_has};
+
+const MARK: &[u8] = b"hushwire";
+const UDP_HEADER_LEN: usize = 8;
+
+pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
+    let addresses: Vec<_> = addresses.map(encode).collect();
+    table.chain("probe", Some(libc::NF_INET_LOCAL_OUT));
+    if !addresses.is_empty() {
+        let is_probe = [
+            is(OIF, LOOPBACK),
+            is(L4PROTO, &[libc::IPPROTO_UDP as u8]),
+            transport_has(UDP_HEADER_LEN, MARK),
+            table.transport_has_any(UDP_HEADER_LEN + MARK.len(), &addresses),
+        ];
+        table.rule(&is_probe, DROP);
+    }
+}
+
+/// Returns true if an installed table keeps packets to all of these addresses from leaving outside the tunnel.
+pub(crate) fn protects(addresses: impl IntoIterator<Item = IpAddr>) -> bool {
+    let probe = || -> io::Result<bool> {
+        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+        socket.connect(socket.local_addr()?)?;
+        // This one must pass, or another firewall causes the errors.
+        socket.send(MARK)?;
+        Ok(addresses.into_iter().all(|address| {
+            let sent = socket.send(&[MARK, &encode(address)].concat());
+            sent.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+        }))
+    };
+    probe().unwrap_or(false)
+}
+
+fn encode(address: IpAddr) -> Vec<u8> {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    }
+}
