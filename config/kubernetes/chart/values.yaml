@@ -7,7 +7,7 @@ peers: {}
 
 # The next three values go into hushwire.toml, which should be the same at all sites.
 
-# The overlay's networks, whose traffic never leaves unencrypted. Default: the /24 or /64 around each peer.
+# The overlay's networks, which the firewall blocks outside the tunnel. Default: the /24 or /64 around each peer.
 network: []
 # Blocks gossip outside the tunnel. If a VM shares the file, name its Alertmanager's user; pods need no user.
 strict: true
