@@ -2,6 +2,7 @@
 
 pub mod datagram;
 pub mod ip;
+pub(crate) mod memberlist;
 pub mod offload;
 pub mod tcp;
 pub mod vnet;

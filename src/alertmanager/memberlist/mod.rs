@@ -8,7 +8,6 @@
 )]
 
 mod state;
-mod wire;
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::SocketAddr;

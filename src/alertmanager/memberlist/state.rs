@@ -4,16 +4,11 @@
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
-use std::io::{self, BufRead, BufReader};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::io::{self, BufRead};
+use std::net::SocketAddr;
 
-use super::wire::{Lzw, Reader, Value, malformed};
-
-/// Message types and the node state "alive", from memberlist's net.go and state.go.
-const PUSH_PULL: u8 = 6;
-const COMPRESSED: u8 = 9;
-const LABEL: u8 = 244;
-const ALIVE: u64 = 0;
+use crate::net::memberlist::wire::{Reader, Value, malformed};
+use crate::net::memberlist::{self, Node, PUSH_PULL, StateHeader};
 
 /// Bounds the memory for a member list.
 const MAX_MEMBERS: usize = 4096;
@@ -43,11 +38,7 @@ pub struct Entry {
 
 /// Returns a push/pull request that pushes nothing. `label` is the cluster label, and may be empty.
 pub(super) fn request(label: &str) -> Vec<u8> {
-    let mut request = Vec::new();
-    if let Ok(length @ 1..) = u8::try_from(label.len()) {
-        request.extend([LABEL, length]);
-        request.extend(label.as_bytes());
-    }
+    let mut request = memberlist::label_header(label.as_bytes());
     request.push(PUSH_PULL);
     request.extend(b"\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2");
     request
@@ -58,85 +49,26 @@ pub(super) fn request(label: &str) -> Vec<u8> {
 /// # Errors
 /// `UnexpectedEof` if the response is truncated, `InvalidData` if it is malformed, or the error of the stream.
 pub fn read_state(response: impl BufRead, visit: &mut dyn FnMut(Entry)) -> io::Result<Alive> {
-    let mut reader = Reader::new(response);
-    let mut message_type = reader.byte()?;
-    let (mut plain, mut decompressed);
-    let stream: &mut dyn BufRead = if message_type == COMPRESSED {
-        let end = compressed_payload(&mut reader)?;
-        decompressed = BufReader::new(Lzw::new(reader.into_stream(end)));
-        message_type = Reader::new(&mut decompressed).byte()?;
-        &mut decompressed
-    } else {
-        plain = reader.into_stream(u64::MAX);
-        &mut plain
-    };
+    let (message_type, mut reader) = memberlist::open(response)?;
     if message_type != PUSH_PULL {
         return Err(malformed());
     }
-    push_pull(&mut Reader::new(stream), visit)
-}
-
-/// Advances to the payload of a compressed message, and returns its end.
-fn compressed_payload(reader: &mut Reader<impl BufRead>) -> io::Result<u64> {
-    for _ in 0..reader.map_len()? {
-        match reader.map_field()? {
-            (name, Value::Bytes { end }) if name == b"Buf" => return Ok(end),
-            (_, value) => reader.skip(value)?,
-        }
-    }
-    Err(malformed())
-}
-
-fn push_pull(reader: &mut Reader<impl BufRead>, visit: &mut dyn FnMut(Entry)) -> io::Result<Alive> {
-    let (mut nodes, mut state_len) = (None, None);
-    reader.map(|_, name, value| {
-        match (name, value) {
-            (b"Nodes", Value::Number(number)) => nodes = Some(number),
-            (b"UserStateLen", Value::Number(number)) => state_len = Some(number),
-            _ => {}
-        }
-        Ok(())
-    })?;
+    let StateHeader { nodes, state_len } = StateHeader::read(&mut reader)?;
     let mut alive = Alive::new();
-    for _ in 0..nodes.ok_or_else(malformed)? {
-        alive.extend(alive_node(reader)?);
+    for _ in 0..nodes {
+        let node = Node::read(&mut reader)?;
+        alive.extend(node.is_alive().then_some((node.address, node.name)));
         if alive.len() > MAX_MEMBERS {
             return Err(malformed());
         }
     }
     // `FullState` of Alertmanager's cluster.proto.
-    let end = reader.end_of(state_len.ok_or_else(malformed)?)?;
+    let end = reader.end_of(state_len)?;
     reader.message(end, |reader, field, value| match (field, value) {
         (1, Value::Bytes { end }) => part(reader, end, visit),
         _ => Ok(()),
     })?;
     Ok(alive)
-}
-
-/// Reads one node, and returns its address and name if it is alive.
-fn alive_node(reader: &mut Reader<impl BufRead>) -> io::Result<Option<(SocketAddr, Vec<u8>)>> {
-    let (mut ip, mut port, mut state, mut member_name) = (None, None, None, Vec::new());
-    reader.map(|reader, name, value| {
-        match (name, value) {
-            (b"Addr", Value::Bytes { end }) => ip = ip_address(&reader.string(end)?),
-            (b"Name", Value::Bytes { end }) => member_name = reader.string(end)?,
-            (b"Port", Value::Number(number)) => port = u16::try_from(number).ok(),
-            (b"State", Value::Number(number)) => state = Some(number),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    if state.ok_or_else(malformed)? != ALIVE {
-        return Ok(None);
-    }
-    Ok(Some((ip.zip(port).ok_or_else(malformed)?.into(), member_name)))
-}
-
-fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
-    match <[u8; 4]>::try_from(bytes) {
-        Ok(ipv4) => Some(ipv4.into()),
-        Err(_) => Some(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical()),
-    }
 }
 
 /// Reads a `Part` of cluster.proto: its name, then length-prefixed entries. Skips unknown parts.
@@ -206,7 +138,7 @@ fn timestamp(reader: &mut Reader<impl BufRead>, end: u64) -> io::Result<(i64, i6
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::io::ErrorKind;
+    use std::io::{BufReader, ErrorKind};
 
     use base64ct::{Base64, Encoding};
 
@@ -298,9 +230,9 @@ pub(crate) mod tests {
     #[test]
     fn corrupt_response_does_not_panic() {
         let compressed = recorded_response();
-        let mut reader = Reader::new(&compressed[1..]);
-        let (end, mut plain) = (compressed_payload(&mut reader).unwrap(), Vec::new());
-        io::copy(&mut Lzw::new(reader.into_stream(end)), &mut plain).unwrap();
+        let (message_type, reader) = memberlist::open(&compressed[..]).unwrap();
+        let mut plain = vec![message_type];
+        io::copy(&mut reader.into_stream(u64::MAX), &mut plain).unwrap();
         let mut random = fastrand::Rng::with_seed(1);
         for valid in [compressed, plain] {
             for _ in 0..20_000 {

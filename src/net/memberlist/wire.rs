@@ -1,4 +1,4 @@
-//! Streaming decoders for the encodings in a push/pull response: LZW, MessagePack and Protocol Buffers.
+//! Streaming decoders for the encodings of memberlist and Alertmanager: LZW, MessagePack and Protocol Buffers.
 //!
 //! The bytes come from a peer. Nothing here may panic, or allocate by a length that the peer chooses.
 
@@ -10,18 +10,18 @@ use weezl::{BitOrder, LzwStatus};
 /// MessagePack strings are truncated to this length. They hold field names, member names and addresses.
 const MAX_STRING_LEN: u64 = 255;
 
-pub(super) fn malformed() -> io::Error {
+pub(crate) fn malformed() -> io::Error {
     ErrorKind::InvalidData.into()
 }
 
 /// Decompresses the LZW variant of Go's `compress/lzw`.
-pub(super) struct Lzw<R> {
+pub(crate) struct Lzw<R> {
     compressed: R,
     decoder: Decoder,
 }
 
 impl<R> Lzw<R> {
-    pub(super) fn new(compressed: R) -> Self {
+    pub(crate) fn new(compressed: R) -> Self {
         Self { compressed, decoder: Decoder::new(BitOrder::Lsb, 8) }
     }
 }
@@ -46,7 +46,7 @@ impl<R: BufRead> Read for Lzw<R> {
 
 /// The head of a value in either encoding. False and nil count as 0, strings and nested messages as bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Number(u64),
     /// Bytes follow, up to this position of the stream.
     Bytes {
@@ -55,31 +55,31 @@ pub(super) enum Value {
 }
 
 /// Reads values from a stream. Fails with `UnexpectedEof` if it ends early, and with `InvalidData` on bad syntax.
-pub(super) struct Reader<R> {
+pub(crate) struct Reader<R> {
     stream: R,
     position: u64,
 }
 
 impl<R: BufRead> Reader<R> {
-    pub(super) fn new(stream: R) -> Self {
+    pub(crate) fn new(stream: R) -> Self {
         Self { stream, position: 0 }
     }
 
     /// Returns the rest of the stream up to `end`.
-    pub(super) fn into_stream(self, end: u64) -> impl BufRead {
+    pub(crate) fn into_stream(self, end: u64) -> impl BufRead {
         self.stream.take(end.saturating_sub(self.position))
     }
 
     /// Returns the position after `length` more bytes.
-    pub(super) fn end_of(&self, length: u64) -> io::Result<u64> {
+    pub(crate) fn end_of(&self, length: u64) -> io::Result<u64> {
         self.position.checked_add(length).ok_or_else(malformed)
     }
 
-    pub(super) fn is_before(&self, end: u64) -> bool {
+    pub(crate) fn is_before(&self, end: u64) -> bool {
         self.position < end
     }
 
-    pub(super) fn byte(&mut self) -> io::Result<u8> {
+    pub(crate) fn byte(&mut self) -> io::Result<u8> {
         let byte = *self.stream.fill_buf()?.first().ok_or(ErrorKind::UnexpectedEof)?;
         self.stream.consume(1);
         self.position += 1;
@@ -87,7 +87,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Passes the bytes up to `end` to `visit`, in pieces of any size.
-    pub(super) fn chunks(&mut self, end: u64, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+    pub(crate) fn chunks(&mut self, end: u64, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
         while let left @ 1.. = end.checked_sub(self.position).ok_or_else(malformed)? {
             let buffered = self.stream.fill_buf()?;
             let chunk = usize::try_from(left).ok().and_then(|left| buffered.get(..left));
@@ -100,12 +100,12 @@ impl<R: BufRead> Reader<R> {
         Ok(())
     }
 
-    pub(super) fn skip_to(&mut self, end: u64) -> io::Result<()> {
+    pub(crate) fn skip_to(&mut self, end: u64) -> io::Result<()> {
         self.chunks(end, |_| {})
     }
 
     /// Returns the first [`MAX_STRING_LEN`] of the bytes up to `end`, and skips the rest.
-    pub(super) fn string(&mut self, end: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn string(&mut self, end: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let prefix_end = end.min(self.position.saturating_add(MAX_STRING_LEN));
         self.chunks(prefix_end, |chunk| bytes.extend(chunk))?;
@@ -113,19 +113,19 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Reads the head of a MessagePack map, and returns its number of fields.
-    pub(super) fn map_len(&mut self) -> io::Result<u8> {
+    pub(crate) fn map_len(&mut self) -> io::Result<u8> {
         let head = self.byte()?;
         if head & 0xf0 == 0x80 { Ok(head & 0x0f) } else { Err(malformed()) }
     }
 
     /// Reads the name of a field in a MessagePack map, and the head of its value.
-    pub(super) fn map_field(&mut self) -> io::Result<(Vec<u8>, Value)> {
+    pub(crate) fn map_field(&mut self) -> io::Result<(Vec<u8>, Value)> {
         let Value::Bytes { end } = self.msgpack_value()? else { return Err(malformed()) };
         Ok((self.string(end)?, self.msgpack_value()?))
     }
 
     /// Calls `visit` for each field of a MessagePack map, and skips what it leaves unread.
-    pub(super) fn map(
+    pub(crate) fn map(
         &mut self,
         mut visit: impl FnMut(&mut Self, &[u8], Value) -> io::Result<()>,
     ) -> io::Result<()> {
@@ -138,7 +138,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Calls `visit` for each field of the protobuf message that ends at `end`, and skips what it leaves unread.
-    pub(super) fn message(
+    pub(crate) fn message(
         &mut self,
         end: u64,
         mut visit: impl FnMut(&mut Self, u64, Value) -> io::Result<()>,
@@ -160,13 +160,13 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Reads a protobuf length prefix, and returns where its bytes end. They must fit before `limit`.
-    pub(super) fn delimited(&mut self, limit: u64) -> io::Result<u64> {
+    pub(crate) fn delimited(&mut self, limit: u64) -> io::Result<u64> {
         let length = self.varint()?;
         Some(self.end_of(length)?).filter(|end| *end <= limit).ok_or_else(malformed)
     }
 
     /// Skips the unread bytes of a value.
-    pub(super) fn skip(&mut self, value: Value) -> io::Result<()> {
+    pub(crate) fn skip(&mut self, value: Value) -> io::Result<()> {
         match value {
             Value::Number(_) => Ok(()),
             Value::Bytes { end } => self.skip_to(end),

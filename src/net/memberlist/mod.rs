@@ -1,0 +1,112 @@
+//! The messages of Alertmanager's gossip protocol, hashicorp/memberlist.
+//!
+//! Their content comes from peers. Nothing here may panic, or allocate by a length that a peer chooses.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+pub(crate) mod wire;
+
+use std::io::{self, BufRead, BufReader};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+use wire::{Lzw, Reader, Value, malformed};
+
+/// Message types, from memberlist's net.go.
+pub(crate) const PUSH_PULL: u8 = 6;
+const COMPRESSED: u8 = 9;
+const LABEL: u8 = 244;
+
+/// Node states, from memberlist's state.go.
+const STATE_ALIVE: u64 = 0;
+
+/// Returns what precedes each datagram and request in a cluster with this label, which may be empty.
+pub(crate) fn label_header(label: &[u8]) -> Vec<u8> {
+    match u8::try_from(label.len()) {
+        Ok(length @ 1..) => [&[LABEL, length], label].concat(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the type of a message and a reader of its body, which it decompresses if necessary.
+pub(crate) fn open<'a>(
+    mut message: impl BufRead + 'a,
+) -> io::Result<(u8, Reader<Box<dyn BufRead + 'a>>)> {
+    let is_compressed = message.fill_buf()?.first() == Some(&COMPRESSED);
+    let mut reader: Reader<Box<dyn BufRead>> = Reader::new(match is_compressed {
+        true => Box::new(BufReader::new(Lzw::new(compressed_payload(message)?))),
+        false => Box::new(message),
+    });
+    Ok((reader.byte()?, reader))
+}
+
+fn compressed_payload(message: impl BufRead) -> io::Result<impl BufRead> {
+    let mut reader = Reader::new(message);
+    reader.byte()?;
+    for _ in 0..reader.map_len()? {
+        match reader.map_field()? {
+            (name, Value::Bytes { end }) if name == b"Buf" => return Ok(reader.into_stream(end)),
+            (_, value) => reader.skip(value)?,
+        }
+    }
+    Err(malformed())
+}
+
+/// The beginning of a push/pull message. The nodes follow it, and then Alertmanager's own state.
+pub(crate) struct StateHeader {
+    pub(crate) nodes: u64,
+    pub(crate) state_len: u64,
+}
+
+impl StateHeader {
+    pub(crate) fn read(reader: &mut Reader<impl BufRead>) -> io::Result<Self> {
+        let (mut nodes, mut state_len) = (None, None);
+        reader.map(|_, name, value| {
+            match (name, value) {
+                (b"Nodes", Value::Number(number)) => nodes = Some(number),
+                (b"UserStateLen", Value::Number(number)) => state_len = Some(number),
+                _ => {}
+            }
+            Ok(())
+        })?;
+        let (nodes, state_len) = nodes.zip(state_len).ok_or_else(malformed)?;
+        Ok(Self { nodes, state_len })
+    }
+}
+
+/// A member, as a push/pull message lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub(crate) name: Vec<u8>,
+    pub(crate) address: SocketAddr,
+    state: u64,
+}
+
+impl Node {
+    pub(crate) fn read(reader: &mut Reader<impl BufRead>) -> io::Result<Self> {
+        let (mut name, mut ip, mut port, mut state) = (Vec::new(), None, None, STATE_ALIVE);
+        reader.map(|reader, field, value| {
+            match (field, value) {
+                (b"Name", Value::Bytes { end }) => name = reader.string(end)?,
+                (b"Addr", Value::Bytes { end }) => ip = ip_address(&reader.string(end)?),
+                (b"Port", Value::Number(number)) => port = u16::try_from(number).ok(),
+                (b"State", Value::Number(number)) => state = number,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(Self { name, address: ip.zip(port).ok_or_else(malformed)?.into(), state })
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        self.state == STATE_ALIVE
+    }
+}
+
+fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    match <[u8; 4]>::try_from(bytes) {
+        Ok(ipv4) => Some(ipv4.into()),
+        Err(_) => Some(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical()),
+    }
+}
