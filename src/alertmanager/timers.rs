@@ -13,6 +13,9 @@ pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A full exchange must repair lost gossip within the peer timeout of 15 s.
 const PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// Without a leave message, a restarted member's address counts as failed, and gets the full state at each reconnect.
+/// Afterwards, Alertmanager still tries each `--cluster.peer` every 15 s.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the timer flags that the given ones lack.
 pub(super) fn missing(given: &Flags) -> Vec<String> {
@@ -26,6 +29,7 @@ pub(super) fn missing(given: &Flags) -> Vec<String> {
         ("--cluster.probe-timeout", timeout_within),
         ("--cluster.pushpull-interval", PUSH_PULL_INTERVAL),
         ("--cluster.reconnect-interval", RECONNECT_INTERVAL),
+        ("--cluster.reconnect-timeout", RECONNECT_TIMEOUT),
     ]
     .into_iter()
     .filter(|(name, _)| given.value(name).is_none())

@@ -17,11 +17,12 @@ use crate::support::{Scratch, seconds, wait_for};
 
 const OVERLAY: [&str; 2] =
     ["--cluster.listen-address=10.99.0.1:9094", "--cluster.peer=10.99.0.2:9094"];
-const TIMERS: [&str; 4] = [
+const TIMERS: [&str; 5] = [
     "--cluster.probe-interval=6s",
     "--cluster.probe-timeout=2s",
     "--cluster.pushpull-interval=5s",
     "--cluster.reconnect-interval=1s",
+    "--cluster.reconnect-timeout=300s",
 ];
 const ALONE: &str = "--cluster.listen-address=";
 
