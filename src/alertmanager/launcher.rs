@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::command::{Invocation, Wrapper};
 use super::flags::{self, Migration};
 use super::membership::{Membership, Sources};
-use super::timers;
+use super::{leave, timers};
 use crate::overlay;
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
@@ -82,6 +83,7 @@ impl Launcher {
         };
         let mut command = Command::new(self.program());
         self.prepare(&mut command, mode, Some(&membership), news);
+        let _no_leave = self.turn_leave_off(&membership);
         Err(signals.unblock_in(&mut command).exec())
     }
 
@@ -116,6 +118,12 @@ impl Launcher {
         let renamed = name.map(|name| flags.renamed(name));
         let flags = renamed.as_ref().unwrap_or(flags);
         [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership))].concat()
+    }
+
+    /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager inherits it.
+    fn turn_leave_off(&self, membership: &Membership) -> Option<UnixDatagram> {
+        let socket = (!self.adds_timers).then(|| leave::turn_off(membership.own))?;
+        socket.inspect_err(|error| log(&format!("cannot turn the leave message off: {error}"))).ok()
     }
 
     /// Returns the flags that the launcher sets: timers, then addresses.

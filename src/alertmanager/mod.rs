@@ -6,7 +6,7 @@
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
 //! - [`command`]: finds Alertmanager among the words of a command
 //! - [`flags`]: parses and rewrites an argument list; [`timers`]: the cluster timers added to it
-//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
+//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up; [`leave`]: its opt-out of leave messages
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
@@ -25,6 +25,7 @@ pub(crate) mod discover;
 pub(crate) mod edit;
 pub(crate) mod flags;
 pub(crate) mod launcher;
+pub(crate) mod leave;
 pub(crate) mod listeners;
 pub mod memberlist;
 pub(crate) mod membership;

@@ -107,6 +107,15 @@ impl Headers {
         (headers.length <= packet.len()).then_some((headers, is_first))
     }
 
+    /// Returns the data of a TCP segment or UDP datagram. It is empty for a malformed one.
+    pub(crate) fn payload<'a>(&self, packet: &'a [u8]) -> &'a [u8] {
+        let header = match (self.protocol, packet.get(self.transport + 12)) {
+            (TCP, Some(offset)) => usize::from(offset >> 4) * 4,
+            _ => 8,
+        };
+        packet.get(self.transport + header..self.length).unwrap_or_default()
+    }
+
     /// Returns true if this is, or may be, a UDP datagram to this port.
     pub fn may_be_udp_to(&self, port: u16) -> bool {
         self.protocol == UDP && self.ports.is_none_or(|(_, destination)| destination == port)
@@ -194,6 +203,41 @@ impl Ecn {
             _ => {}
         }
     }
+}
+
+/// Returns the IP packet with a TCP segment or UDP datagram, and fills in its checksum.
+///
+/// Returns `None` if the addresses are of different families.
+pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {
+    let length = u16::try_from(body.len()).ok()?;
+    let [high, low] = length.to_be_bytes();
+    // Without fragments, 64 hops.
+    let (mut header, addresses) = match (from, to) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => {
+            let [high, low] = length.checked_add(20)?.to_be_bytes();
+            let header = vec![0x45, 0, high, low, 0, 0, 0x40, 0, 64, protocol, 0, 0];
+            (header, [from.octets(), to.octets()].concat())
+        }
+        (IpAddr::V6(from), IpAddr::V6(to)) => {
+            (vec![0x60, 0, 0, 0, high, low, protocol, 64], [from.octets(), to.octets()].concat())
+        }
+        _ => return None,
+    };
+    // The zero completes an odd length, and is ignored otherwise.
+    let sum = checksum(&[&addresses[..], &[0, protocol, high, low], &body, &[0]].concat());
+    let (at, sum) = match (protocol, sum) {
+        // In UDP, 0 means that there is no checksum.
+        (UDP, 0) => (6, u16::MAX),
+        (UDP, _) => (6, sum),
+        _ => (16, sum),
+    };
+    body.get_mut(at..at + 2)?.copy_from_slice(&sum.to_be_bytes());
+    header.extend(addresses);
+    if from.is_ipv4() {
+        let sum = checksum(&header);
+        header.get_mut(10..12)?.copy_from_slice(&sum.to_be_bytes());
+    }
+    Some([header, body].concat())
 }
 
 /// Returns the Internet checksum (RFC 1071) of an even number of bytes.

@@ -5,4 +5,5 @@ pub mod ip;
 pub(crate) mod memberlist;
 pub mod offload;
 pub mod tcp;
+pub(crate) mod udp;
 pub mod vnet;

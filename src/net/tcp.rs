@@ -1,8 +1,8 @@
 //! TCP segments without data, with which hushwire opens or resets connections on behalf of a host.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
-use super::ip::{Headers, TCP, checksum};
+use super::ip::{self, Headers, TCP};
 
 /// TCP flags.
 pub const SYN: u8 = 0x02;
@@ -48,11 +48,6 @@ impl Segment {
 
     /// Returns the IP packet with this segment. Both addresses must be of one family, or there is none.
     pub fn to_packet(&self) -> Option<Vec<u8>> {
-        let addresses = match (self.from.ip(), self.to.ip()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => [from.octets(), to.octets()].concat(),
-            (IpAddr::V6(from), IpAddr::V6(to)) => [from.octets(), to.octets()].concat(),
-            _ => return None,
-        };
         let (window, options) = match self.flags {
             SYN => (WINDOW, &MSS_OPTION[..]),
             _ => (0, &[][..]),
@@ -65,21 +60,6 @@ impl Segment {
         segment.extend(window.to_be_bytes());
         segment.extend([0; 4]);
         segment.extend(options);
-        let pseudo = [&addresses[..], &[0, TCP, 0, length]].concat();
-        let sum = checksum(&[&pseudo[..], &segment].concat());
-        segment.get_mut(16..18)?.copy_from_slice(&sum.to_be_bytes());
-        let mut packet = match self.from {
-            // Without fragments, 64 hops.
-            SocketAddr::V4(_) => {
-                vec![0x45, 0, 0, HEADER as u8 + length, 0, 0, 0x40, 0, 64, TCP, 0, 0]
-            }
-            SocketAddr::V6(_) => vec![0x60, 0, 0, 0, 0, length, TCP, 64],
-        };
-        packet.extend(addresses);
-        if self.from.is_ipv4() {
-            let sum = checksum(&packet);
-            packet.get_mut(10..12)?.copy_from_slice(&sum.to_be_bytes());
-        }
-        Some([packet, segment].concat())
+        ip::packet(self.from.ip(), self.to.ip(), TCP, segment)
     }
 }

@@ -7,6 +7,7 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use ipnet::IpNet;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
@@ -86,6 +87,10 @@ pub enum ToWorker {
     Counted(Refused, u64),
     /// The gossip port has a new listener, which now joins its peers.
     AlertmanagerStarted,
+    /// Whether the peers are told when this Alertmanager has gone. `hushwire exec --no-timers` turns that off.
+    SendsLeave(bool),
+    /// The gossip port had no listener at this time of the monotonic clock. It is repeated after each poll.
+    GossipPortClosed(Duration),
     /// The response to [`FromWorker::Docker`]; an error says why the container cannot have the interface.
     Docker(Result<(), String>),
     /// The response to [`FromWorker::Reload`] if the reload was refused.

@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant, SystemTime};
 
+use rustix::time::{ClockId, clock_gettime};
+
 /// The smallest difference that counts as a step of the system clock. The two clocks drift apart by a few milliseconds
 /// an hour, and correcting that would keep changing the displayed time of a handshake.
 const CLOCK_CHANGE: Duration = Duration::from_millis(500);
@@ -17,6 +19,11 @@ pub(super) struct Clock {
 #[expect(clippy::disallowed_methods, reason = "other files get the time here")]
 pub(super) fn unix_time() -> f64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+}
+
+/// Returns the time of the clock that all processes share. An `Instant` cannot be stored or sent.
+pub(super) fn monotonic() -> Duration {
+    clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }
 
 impl Clock {

@@ -19,6 +19,7 @@ use super::drops::{DropReason, Drops};
 use super::handshake_limiter::{HandshakeLimiter, Verdict};
 use super::health::{Health, Trouble};
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
+use super::leave::{LocalMember, Observed};
 use super::message::{self, COOKIE_REPLY_LEN, Message, PADDING};
 use super::outbox::{Envelope, Outbox};
 use super::path::{Candidate, Origin};
@@ -53,8 +54,7 @@ pub struct Device {
     /// The overlay addresses of this host, if they are known.
     own_addresses: Vec<IpAddr>,
     gossip: Option<Gossip>,
-    /// The cluster label in the last datagram of the local Alertmanager.
-    label: Vec<u8>,
+    member: LocalMember,
 
     peers: PeerTable,
     allowed_ips: AllowedIps,
@@ -86,7 +86,7 @@ impl Device {
             is_online: true,
             own_addresses: Vec::new(),
             gossip,
-            label: Vec::new(),
+            member: LocalMember::default(),
             peers: PeerTable::default(),
             allowed_ips: AllowedIps::default(),
             limiter: HandshakeLimiter::new(),
@@ -146,9 +146,17 @@ impl Device {
         }
         let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
         if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
-            self.label.clear();
-            self.label.extend(cluster_label(headers, packet).unwrap_or_default());
+            self.member.datagram_sent(now, headers.payload(packet));
             self.probes.gossip_sent(id);
+        }
+        if let Some(port) = self.gossip_port()
+            && headers.protocol == ip::TCP
+        {
+            match self.member.segment_sent(now, port, offload, headers, packet) {
+                Observed::Pass => {}
+                Observed::Held => return,
+                Observed::Replaced => return self.send_leaves(now),
+            }
         }
         let Ok(mut segments) = Segments::new(offload, headers, packet) else {
             return self.drops.count(DropReason::MalformedPacket);
@@ -459,11 +467,18 @@ impl Device {
         if self.due.take_if(|due| *due <= now).is_some() {
             self.with_each_peer(now, Peer::handle_timeout);
         }
+        if self.member.deadline().is_some_and(|deadline| deadline <= now) {
+            // The first copy may have been lost.
+            self.send_leaves(now);
+            for (offload, headers, packet) in self.member.release() {
+                self.handle_tun(now, &offload, &headers, &packet);
+            }
+        }
     }
 
     /// Returns the time of the next [`Device::handle_timeout`].
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.due
+        self.due.into_iter().chain(self.member.deadline()).min()
     }
 
     // Output, and failures to send it.
@@ -817,6 +832,30 @@ impl Device {
         self.with_each_peer(now, |peer, _| peer.join_mut().begin(now));
     }
 
+    /// Sets whether the peers are told when the local Alertmanager has gone.
+    pub(crate) fn set_sends_leave(&mut self, sends_leave: bool) {
+        self.member.set_enabled(sends_leave);
+    }
+
+    /// Handles the observation that no process had the gossip port at an earlier time. Call this after each poll.
+    pub(crate) fn gossip_port_closed(&mut self, now: Instant, observed: Instant) {
+        if self.member.port_closed(observed) {
+            self.send_leaves(now);
+        }
+    }
+
+    /// Sends each member the leave messages for the local Alertmanager.
+    ///
+    /// They bypass the resend buffer: by the time of a resend, a new process may have the same name.
+    #[cold]
+    fn send_leaves(&mut self, now: Instant) {
+        let Some(port) = self.gossip_port() else { return };
+        for (id, mut packet) in self.member.leaves(port) {
+            packet.resize(message::padded_len(packet.len(), self.mtu), 0);
+            self.with_peer(now, id, |peer, cx| _ = peer.send_data(cx, &packet));
+        }
+    }
+
     /// Returns the gossip that peers have not acknowledged, for [`Device::restore_gossip`] of a successor.
     pub fn pending_gossip(&self, now: Instant) -> Vec<PendingGossip> {
         let pending = self.peers.iter().flat_map(|(_, peer)| {
@@ -845,6 +884,7 @@ impl Device {
     pub fn set_members(&mut self, key: &PublicKey, peer: IpAddr, own: IpAddr) {
         if let Some(id) = self.peers.id_of(key) {
             self.probes.set_members(id, peer, own);
+            self.member.set_members(id, peer, own);
         }
     }
 
@@ -934,7 +974,7 @@ impl Device {
 
     /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no gossip yet.
     pub(crate) fn label(&self) -> Vec<u8> {
-        self.label.clone()
+        self.member.label().to_vec()
     }
 
     // Helpers.
@@ -990,12 +1030,4 @@ impl Device {
 fn count_drop(peer: &mut Peer, reason: DropReason) {
     debug!(peer = %peer.public_key(), reason = reason.label(), "datagram dropped");
     peer.dropped(reason);
-}
-
-/// Returns the label at the beginning of a gossip datagram: type 244, a length, and the text (memberlist, label.go).
-fn cluster_label<'a>(headers: &Headers, packet: &'a [u8]) -> Option<&'a [u8]> {
-    match packet.get(headers.transport + 8..)? {
-        [244, length, rest @ ..] => rest.get(..usize::from(*length)),
-        _ => None,
-    }
 }

@@ -15,6 +15,7 @@
 //! - `path`: failover between endpoints, and the TCP fallback
 //! - `resend`: gossip that a peer has missed
 //! - `join`: keeps an unreachable peer from delaying the start of Alertmanager
+//! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
 //! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
 #![cfg_attr(
@@ -33,6 +34,7 @@ mod health;
 mod join;
 mod keyring;
 mod keys;
+mod leave;
 mod message;
 mod outbox;
 mod path;

@@ -17,11 +17,11 @@ use crate::support::process::Process;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
-const HEAD: &str = "[interface]\nnetns = \"docker:am\"";
+pub(crate) const HEAD: &str = "[interface]\nnetns = \"docker:am\"";
 
 /// The answer of Docker about the container `am`.
 #[derive(Clone, Copy)]
-enum Answer {
+pub(crate) enum Answer {
     Missing,
     /// It runs, with this first process.
     Runs(u32),
@@ -31,7 +31,7 @@ enum Answer {
     End,
 }
 
-struct Docker {
+pub(crate) struct Docker {
     socket: PathBuf,
     answer: Arc<Mutex<Answer>>,
     /// The clients that have subscribed to events.
@@ -41,7 +41,7 @@ struct Docker {
 }
 
 impl Docker {
-    fn start(machine: &Machine) -> Self {
+    pub(crate) fn start(machine: &Machine) -> Self {
         let socket = PathBuf::from(format!("/proc/{}/root/run/docker.sock", machine.pid()));
         let listener = UnixListener::bind(&socket).expect("/run of a machine is empty");
         let answer = Arc::new(Mutex::new(Answer::Missing));
@@ -80,7 +80,7 @@ impl Docker {
         Self { socket, answer, subscribers, connections, thread: Some(thread) }
     }
 
-    fn says(&self, answer: Answer) {
+    pub(crate) fn says(&self, answer: Answer) {
         *self.answer.lock().expect("no panic") = answer;
         for subscriber in self.subscribers.lock().expect("no panic").iter_mut() {
             let _ = subscriber.write_all(b"{\"Type\":\"container\"}\n");
@@ -95,7 +95,7 @@ impl Docker {
     }
 
     /// Starts a container: a process in a network namespace of its own.
-    fn run(&self, machine: &Machine) -> Process {
+    pub(crate) fn run(&self, machine: &Machine) -> Process {
         let container = machine.start("unshare", &["--net", "--", "sleep", "1000"]);
         let namespace = |pid| std::fs::read_link(format!("/proc/{pid}/ns/net")).ok();
         wait_for("the namespace of the container", seconds(10), || {

@@ -7,6 +7,7 @@
 //! - [`cluster`]: two and three Alertmanagers gossip, in every mix of address families and in every size
 //! - [`launcher`]: `hushwire exec` always starts Alertmanager; [`join`]: unreachable peers do not delay it
 //! - [`wrappers`]: other programs in front of Alertmanager
+//! - [`leave`]: the peers learn at once that an Alertmanager has died
 //! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
@@ -69,6 +70,7 @@ mod interop;
 mod join;
 mod keys;
 mod launcher;
+mod leave;
 mod lifecycle;
 mod load;
 mod metrics;

@@ -14,8 +14,12 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use wire::{Lzw, Reader, Value, malformed};
 
 /// Message types, from memberlist's net.go.
+const ALIVE: u8 = 4;
+const DEAD: u8 = 5;
 pub(crate) const PUSH_PULL: u8 = 6;
+const COMPOUND: u8 = 7;
 const COMPRESSED: u8 = 9;
+const CHECKSUM: u8 = 12;
 const LABEL: u8 = 244;
 
 /// Node states, from memberlist's state.go.
@@ -27,6 +31,47 @@ pub(crate) fn label_header(label: &[u8]) -> Vec<u8> {
         Ok(length @ 1..) => [&[LABEL, length], label].concat(),
         _ => Vec::new(),
     }
+}
+
+/// Splits a datagram or a request into its label, which may be empty, and the rest.
+pub(crate) fn split_label(bytes: &[u8]) -> (&[u8], &[u8]) {
+    match bytes {
+        [LABEL, length, rest @ ..] => rest.split_at_checked((*length).into()).unwrap_or_default(),
+        _ => (&[], bytes),
+    }
+}
+
+/// Returns the datagram by which a member leaves the cluster: it declares itself dead.
+pub(crate) fn leave(label: &[u8], name: &[u8], incarnation: u32) -> Vec<u8> {
+    // The 16-bit form of a string, which every version of MessagePack has.
+    let name = [&[0xda][..], &(name.len() as u16).to_be_bytes(), name].concat();
+    let incarnation = [&b"\xabIncarnation\xce"[..], &incarnation.to_be_bytes()].concat();
+    [&label_header(label), &[DEAD, 0x83][..], &incarnation, b"\xa4Node", &name, b"\xa4From", &name]
+        .concat()
+}
+
+/// Passes each member that a datagram declares alive to `visit`. The label must have been removed.
+pub(crate) fn read_alive(datagram: &[u8], mut visit: impl FnMut(Node)) -> io::Result<()> {
+    let message = match datagram {
+        [CHECKSUM, _, _, _, _, rest @ ..] => rest,
+        _ => datagram,
+    };
+    match open(message)? {
+        (ALIVE, mut reader) => visit(Node::read(&mut reader)?),
+        (COMPOUND, mut reader) => {
+            let lengths: io::Result<Vec<_>> =
+                (0..reader.byte()?).map(|_| reader.big_endian(2)).collect();
+            for length in lengths? {
+                let end = reader.end_of(length)?;
+                if reader.byte()? == ALIVE {
+                    visit(Node::read(&mut reader)?);
+                }
+                reader.skip_to(end)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Returns the type of a message and a reader of its body, which it decompresses if necessary.
@@ -75,28 +120,32 @@ impl StateHeader {
     }
 }
 
-/// A member, as a push/pull message lists it.
+/// A member, as a push/pull or an alive message describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) name: Vec<u8>,
     pub(crate) address: SocketAddr,
+    /// Increases whenever the member refutes its death. A message with a lower number is ignored.
+    pub(crate) incarnation: u32,
     state: u64,
 }
 
 impl Node {
     pub(crate) fn read(reader: &mut Reader<impl BufRead>) -> io::Result<Self> {
         let (mut name, mut ip, mut port, mut state) = (Vec::new(), None, None, STATE_ALIVE);
+        let mut incarnation = 0;
         reader.map(|reader, field, value| {
             match (field, value) {
-                (b"Name", Value::Bytes { end }) => name = reader.string(end)?,
+                (b"Name" | b"Node", Value::Bytes { end }) => name = reader.string(end)?,
                 (b"Addr", Value::Bytes { end }) => ip = ip_address(&reader.string(end)?),
                 (b"Port", Value::Number(number)) => port = u16::try_from(number).ok(),
+                (b"Incarnation", Value::Number(number)) => incarnation = number as u32,
                 (b"State", Value::Number(number)) => state = number,
                 _ => {}
             }
             Ok(())
         })?;
-        Ok(Self { name, address: ip.zip(port).ok_or_else(malformed)?.into(), state })
+        Ok(Self { name, address: ip.zip(port).ok_or_else(malformed)?.into(), incarnation, state })
     }
 
     pub(crate) fn is_alive(&self) -> bool {

@@ -189,7 +189,7 @@ impl<R: BufRead> Reader<R> {
         Ok(Value::Bytes { end: self.end_of(length)? })
     }
 
-    fn big_endian(&mut self, length: u8) -> io::Result<u64> {
+    pub(crate) fn big_endian(&mut self, length: u8) -> io::Result<u64> {
         (0..length).try_fold(0, |number, _| Ok(number << 8 | u64::from(self.byte()?)))
     }
 

@@ -16,6 +16,7 @@ use super::exposure::{Exposure, Observed};
 use super::loaded_config::LoadedConfig;
 use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
 use super::member::MemberWatch;
+use super::member_exit::ExitWatch;
 use super::service::Service;
 use super::sockets::Sockets;
 use crate::alertmanager::sockets;
@@ -24,6 +25,7 @@ use crate::config::strict::Strict;
 use crate::health::status::{ConfigurationStatus, ParentStatus, STRAY_WARNING};
 use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::channel::{self, Socket, State, ToWorker};
+use crate::process::clock::monotonic;
 use crate::process::error::Error;
 use crate::sys::sandbox;
 use crate::sys::udp::Paths;
@@ -63,6 +65,7 @@ pub(super) struct Active {
     unsaved: Option<String>,
     conflicts: Conflicts,
     member: MemberWatch,
+    exit: ExitWatch,
     exposure: Exposure,
 }
 
@@ -80,6 +83,7 @@ impl Active {
             unsaved: None,
             conflicts: Conflicts::default(),
             member: MemberWatch::default(),
+            exit: ExitWatch::default(),
             exposure: Exposure::default(),
         };
         // An Alertmanager that listens before the interface exists has no join to wait for.
@@ -167,6 +171,7 @@ impl Active {
         let (sockets, fds): (Vec<_>, Vec<_>) = all.unzip();
         worker.send(&ToWorker::Serve { sockets }, &fds);
         self.worker = Some(worker);
+        self.exit.worker_replaced();
         self.publish(parent);
         self.worker.iter().for_each(|worker| self.sockets().report_port(worker));
         service.reloaded(self.status_line());
@@ -229,14 +234,22 @@ impl Active {
         self.worker.iter_mut().for_each(Child::reset_silence);
     }
 
-    /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start.
+    /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start or an exit.
     pub(super) fn poll_alertmanager(&mut self) {
         let Generation { loaded, config, .. } = &self.current;
         let (port, reconciler) = (config.gossip_port(), self.overlay.reconciler());
-        let list = move || sockets::Sockets::list(port).unwrap_or_default();
+        let (list, polled) = (move || sockets::Sockets::list(port).ok(), monotonic());
         let is_elsewhere = *reconciler.place() != NetnsTarget::Own;
-        let there = is_elsewhere.then(|| reconciler.in_its_namespace(list).unwrap_or_default());
-        let observed = Observed { here: list(), there };
+        let there = is_elsewhere.then(|| reconciler.in_its_namespace(list).flatten());
+        let here = list();
+        let of_member = there.as_ref().unwrap_or(&here).as_ref();
+        if let Some(own) = config.own_address()
+            && let Some(news) = self.exit.update(reconciler, (own, port).into(), of_member, polled)
+        {
+            self.send(&news);
+        }
+        let there = there.map(Option::unwrap_or_default);
+        let observed = Observed { here: here.unwrap_or_default(), there };
 
         let before = self.exposure.warning(false);
         let rules = self.exposure.update(loaded.strict(), config, self.is_sidecar, &observed);

@@ -23,6 +23,7 @@ mod exposure;
 mod loaded_config;
 mod managed_overlay;
 mod member;
+mod member_exit;
 mod overlay_status;
 mod service;
 mod sockets;

@@ -9,9 +9,9 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
-use rustix::time::{ClockId, clock_gettime};
 
 use super::underlay::read_memfd;
+use crate::process::clock::monotonic;
 use crate::tunnel::PendingGossip;
 
 /// The prefix of a packet's line, which has the peer's key, the monotonic time in milliseconds, and the packet.
@@ -52,11 +52,6 @@ impl Handover {
         };
         Ok(lines.split(PREFIX).filter_map(parse).collect())
     }
-}
-
-/// Returns the time of the clock that all processes share. An `Instant` cannot be stored.
-fn monotonic() -> Duration {
-    clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ use crate::health::history::outage_log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::packets::{self, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
-use crate::process::clock::{Clock, unix_time};
+use crate::process::clock::{Clock, monotonic, unix_time};
 use crate::process::error::Error;
 use crate::process::orphaned_netns::NetnsWatcher;
 use crate::process::{Signals, block_on, new_device};
@@ -255,6 +255,15 @@ impl Worker {
             ToWorker::State(state) => self.state = *state,
             ToWorker::Docker(result) => self.servers.finish_docker(result),
             ToWorker::AlertmanagerStarted => drop(self.packets.with(Device::begin_join).await),
+            ToWorker::SendsLeave(is_on) => {
+                let _ = self.packets.with(move |device, _| device.set_sends_leave(is_on)).await;
+            }
+            ToWorker::GossipPortClosed(at) => {
+                let Some(at) = Clock::now().checked_sub(monotonic().saturating_sub(at)) else {
+                    return;
+                };
+                let _ = self.packets.with(move |it, now| it.gossip_port_closed(now, at)).await;
+            }
             ToWorker::Counted(refused, strays) => {
                 if let Some(client) = self.servers.take_status_client() {
                     let _ = client.send(self.status(refused, strays).await);

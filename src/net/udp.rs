@@ -1,0 +1,14 @@
+//! UDP datagrams that hushwire sends on behalf of a host.
+
+use std::net::SocketAddr;
+
+use super::ip::{self, UDP};
+
+const HEADER: usize = 8;
+
+/// Returns the IP packet with a datagram. Both addresses must be of one family, or there is none.
+pub(crate) fn packet(from: SocketAddr, to: SocketAddr, payload: &[u8]) -> Option<Vec<u8>> {
+    let length = u16::try_from(HEADER + payload.len()).ok()?;
+    let header = [from.port(), to.port(), length, 0].map(u16::to_be_bytes);
+    ip::packet(from.ip(), to.ip(), UDP, [header.as_flattened(), payload].concat())
+}

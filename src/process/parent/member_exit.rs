@@ -1,0 +1,62 @@
+//! Tells the worker when the local Alertmanager has gone, so that it sends the peers a leave message.
+//!
+//! Only a closed gossip port or a stopped container counts. What the parent cannot see is never taken for an exit.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::alertmanager::leave;
+use crate::alertmanager::sockets::Sockets;
+use crate::overlay::{NetnsTarget, Reconciler};
+use crate::process::channel::ToWorker;
+
+#[derive(Debug, Default)]
+pub(super) struct ExitWatch {
+    /// The last listeners that the gossip port had. Empty if it never had one: Alertmanager may be behind a NAT.
+    listeners: Vec<u64>,
+    /// True if their launcher has turned the leave off.
+    is_turned_off: bool,
+    /// What the present worker knows of that.
+    has_told: bool,
+}
+
+impl ExitWatch {
+    /// Returns the message for the worker after a poll of the gossip port, which began at `polled`.
+    ///
+    /// `sockets` are those in the interface's namespace; `None` if they could not be listed.
+    pub(super) fn update(
+        &mut self,
+        reconciler: &Reconciler,
+        address: SocketAddr,
+        sockets: Option<&Sockets>,
+        polled: Duration,
+    ) -> Option<ToWorker> {
+        let has_stopped =
+            matches!(reconciler.place(), NetnsTarget::Nowhere | NetnsTarget::Absent(_));
+        let none = Sockets::default();
+        let sockets = if has_stopped { &none } else { sockets? };
+        let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
+        if listeners.is_empty() {
+            // The kernel's list of all listeners can skip one while others change, so the UDP socket must be gone too.
+            let mut bound = sockets.udp.iter().map(|socket| socket.address.ip());
+            let is_closed = !bound.any(|ip| ip == address.ip() || ip.is_unspecified());
+            let is_wanted = is_closed && !self.listeners.is_empty() && !self.is_turned_off;
+            return is_wanted.then_some(ToWorker::GossipPortClosed(polled));
+        }
+        if listeners != self.listeners {
+            let check = move || leave::is_turned_off(address);
+            self.is_turned_off = match reconciler.place() {
+                NetnsTarget::Own => check(),
+                _ => reconciler.in_its_namespace(check)?,
+            };
+            (self.listeners, self.has_told) = (listeners, false);
+        }
+        let is_news = !std::mem::replace(&mut self.has_told, true);
+        is_news.then_some(ToWorker::SendsLeave(!self.is_turned_off))
+    }
+
+    /// Handles a new worker, which knows nothing.
+    pub(super) fn worker_replaced(&mut self) {
+        self.has_told = false;
+    }
+}

@@ -1,0 +1,367 @@
+//! Tells the peers that the local Alertmanager has gone, with the message that it sends itself when it stops.
+//!
+//! Its name and incarnation are read from the gossip that it sends. Only one process can have the gossip port, so a name
+//! at this machine's address is dead if the port is closed, or if a process with another name has it. No other name is
+//! ever used, and no gossip is changed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use tracing::info;
+
+use super::PeerId;
+use crate::net::ip::Headers;
+use crate::net::memberlist::{self, Node, PUSH_PULL, StateHeader};
+use crate::net::offload::VnetHeader;
+use crate::net::tcp::{SYN, Segment};
+use crate::net::udp;
+
+/// How long the leave is repeated while the port stays closed. Peers ignore the copies.
+const REPEAT_PERIOD: Duration = Duration::from_secs(10);
+/// The lead of the leave over the join of a successor. In the other order, peers count the address as failed.
+const HOLD_TIME: Duration = Duration::from_millis(100);
+/// More than TCP sends before an acknowledgement. Further packets pass.
+const MAX_HELD: usize = 64;
+/// Connections that have not sent data yet. The oldest is forgotten, because it has probably failed.
+const MAX_CONNECTIONS: usize = 32;
+/// Names at this machine's address: the present one, and stale ones that the member still lists.
+const MAX_NAMES: usize = 8;
+/// Nodes that are read of one state, which bounds the time in the packet loop.
+const MAX_NODES: u64 = 256;
+
+/// Member names, each with its incarnation.
+type Names = BTreeMap<Vec<u8>, u32>;
+/// A packet from the TUN.
+type Packet = (VnetHeader, Headers, Vec<u8>);
+
+/// What to do with a TCP segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Observed {
+    Pass,
+    /// [`LocalMember::release`] will return it.
+    Held,
+    /// It is held, and comes from a successor: send the leave for the previous process.
+    Replaced,
+}
+
+/// What is known about the local Alertmanager.
+#[derive(Debug, Default)]
+pub(super) struct LocalMember {
+    is_disabled: bool,
+    own: Option<IpAddr>,
+    peers: BTreeMap<PeerId, IpAddr>,
+    label: Vec<u8>,
+    /// The names that its gossip has shown alive at this machine's address.
+    names: Names,
+    /// The local port and remote address of each new connection.
+    connections: VecDeque<(u16, SocketAddr)>,
+    /// The last time at which a process may have used the gossip port.
+    last_active: Option<Instant>,
+    /// When the port was first seen closed.
+    closed_since: Option<Instant>,
+    hold: Option<Hold>,
+}
+
+/// The first packets of a successor, which wait until the peers have processed the leave.
+#[derive(Debug)]
+struct Hold {
+    until: Instant,
+    dead: Names,
+    packets: Vec<Packet>,
+}
+
+impl LocalMember {
+    /// Sets the overlay addresses at which the Alertmanagers of a peer and of this host listen.
+    pub(super) fn set_members(&mut self, id: PeerId, peer: IpAddr, own: IpAddr) {
+        self.own = Some(own);
+        self.peers.insert(id, peer);
+    }
+
+    pub(super) fn set_enabled(&mut self, is_enabled: bool) {
+        self.is_disabled = !is_enabled;
+    }
+
+    /// Returns the cluster label, which is empty if there is none or no gossip yet.
+    pub(super) fn label(&self) -> &[u8] {
+        &self.label
+    }
+
+    /// Handles the payload of a datagram from the gossip port. A member announces each new incarnation in one.
+    pub(super) fn datagram_sent(&mut self, now: Instant, payload: &[u8]) {
+        let (label, message) = memberlist::split_label(payload);
+        label.clone_into(&mut self.label);
+        self.last_active = Some(now);
+        if !self.names.is_empty() {
+            // What cannot be parsed is not memberlist's, or is a fragment.
+            let _ = memberlist::read_alive(message, |node| {
+                if let Some(known) = self.names.get_mut(&node.name) {
+                    *known = node.incarnation.max(*known);
+                }
+            });
+        }
+    }
+
+    /// Handles a TCP segment for a peer. A state exchange begins with the list of members.
+    pub(super) fn segment_sent(
+        &mut self,
+        now: Instant,
+        port: u16,
+        offload: &VnetHeader,
+        headers: &Headers,
+        packet: &[u8],
+    ) -> Observed {
+        let is_gossip = headers.ports.is_some_and(|(from, to)| from == port || to == port);
+        if !is_gossip || self.own != Some(headers.source) {
+            return Observed::Pass;
+        }
+        let was_holding = self.hold.is_some();
+        if let Some(data) = self.first_data(now, headers, packet) {
+            // A truncated list has still shown its first nodes.
+            let _ = self.read_state(now, SocketAddr::new(headers.source, port), data);
+        }
+        match &mut self.hold {
+            Some(hold) if hold.packets.len() < MAX_HELD => {
+                hold.packets.push((*offload, *headers, packet.to_vec()));
+                if was_holding { Observed::Held } else { Observed::Replaced }
+            }
+            _ => Observed::Pass,
+        }
+    }
+
+    /// Returns the data of a segment, without a label, if it is the first of its connection.
+    ///
+    /// A retransmission does not count: the kernel sends it even after the process has died.
+    fn first_data<'a>(
+        &mut self,
+        now: Instant,
+        headers: &Headers,
+        packet: &'a [u8],
+    ) -> Option<&'a [u8]> {
+        let segment = Segment::of(headers, packet)?;
+        let connection = (segment.from.port(), segment.to);
+        let index = self.connections.iter().position(|it| *it == connection);
+        if segment.flags & SYN != 0 {
+            self.last_active = Some(now);
+            if index.is_none() {
+                self.connections.truncate(MAX_CONNECTIONS - 1);
+                self.connections.push_front(connection);
+            }
+            return None;
+        }
+        let index = index?;
+        let (label, data) = memberlist::split_label(headers.payload(packet));
+        if !label.is_empty() {
+            label.clone_into(&mut self.label);
+        }
+        (!data.is_empty()).then(|| self.connections.remove(index)).map(|_| data)
+    }
+
+    fn read_state(&mut self, now: Instant, own: SocketAddr, data: &[u8]) -> io::Result<()> {
+        let (PUSH_PULL, mut reader) = memberlist::open(data)? else { return Ok(()) };
+        let StateHeader { nodes, .. } = StateHeader::read(&mut reader)?;
+        for _ in 0..nodes.min(MAX_NODES) {
+            let node = Node::read(&mut reader)?;
+            if node.address != own {
+                continue;
+            }
+            self.closed_since = None;
+            if nodes == 1 {
+                // A member always lists itself, so this is its name. A new process knows no other member yet.
+                self.replace(now, &node.name);
+            }
+            if !node.is_alive() {
+                self.names.remove(&node.name);
+            } else if self.names.len() < MAX_NAMES || self.names.contains_key(&node.name) {
+                let known = self.names.entry(node.name).or_default();
+                *known = node.incarnation.max(*known);
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles the name of the process that has the port. All others are dead.
+    fn replace(&mut self, now: Instant, name: &[u8]) {
+        let mut dead = std::mem::take(&mut self.names);
+        dead.remove(name);
+        if let Some(hold) = &mut self.hold {
+            hold.dead.append(&mut dead);
+            hold.dead.remove(name);
+        } else if !dead.is_empty() && !self.is_disabled {
+            info!(member = %list(&dead), "Alertmanager has restarted: telling the peers that its old name has left");
+            self.hold = Some(Hold { until: now + HOLD_TIME, dead, packets: Vec::new() });
+        }
+    }
+
+    /// Handles the observation that the gossip port was closed. Returns true if the leave is to be sent.
+    pub(super) fn port_closed(&mut self, observed: Instant) -> bool {
+        // A successor with the same name may have started since.
+        if self.names.is_empty() || self.last_active > Some(observed) || self.hold.is_some() {
+            return false;
+        }
+        let is_first = self.closed_since.is_none();
+        if self.is_disabled || observed > *self.closed_since.get_or_insert(observed) + REPEAT_PERIOD
+        {
+            self.names.clear();
+            return false;
+        }
+        if is_first {
+            info!(member = %list(&self.names), "Alertmanager has exited: telling the peers that it has left");
+        }
+        true
+    }
+
+    /// Returns the packets with the leave messages, each with its peer.
+    pub(super) fn leaves(&self, port: u16) -> Vec<(PeerId, Vec<u8>)> {
+        let dead = self.hold.as_ref().map_or(&self.names, |hold| &hold.dead);
+        let mut packets = Vec::new();
+        for (name, incarnation) in dead {
+            let message = memberlist::leave(&self.label, name, *incarnation);
+            packets.extend(self.peers.iter().filter_map(|(id, peer)| {
+                Some((*id, udp::packet((self.own?, port).into(), (*peer, port).into(), &message)?))
+            }));
+        }
+        packets
+    }
+
+    /// Returns when to call [`Self::release`].
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.hold.as_ref().map(|hold| hold.until)
+    }
+
+    /// Returns the packets that were held.
+    pub(super) fn release(&mut self) -> Vec<Packet> {
+        self.hold.take().map_or(Vec::new(), |hold| hold.packets)
+    }
+}
+
+fn list(names: &Names) -> String {
+    names.keys().map(|name| name.escape_ascii().to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "any instant will do")]
+mod tests {
+    use super::*;
+    use crate::net::tcp::ACK;
+
+    const PORT: u16 = 9094;
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// A member at 10.99.0.1, and the time.
+    struct Local(LocalMember, Instant);
+
+    impl Local {
+        fn new() -> Self {
+            let mut member = LocalMember::default();
+            member.set_members(PeerId(0), [10, 99, 0, 2].into(), [10, 99, 0, 1].into());
+            Self(member, Instant::now())
+        }
+
+        fn segment(&mut self, port: u16, flags: u8, data: &[u8]) -> Observed {
+            let (from, to) = (([10, 99, 0, 1], port).into(), ([10, 99, 0, 2], PORT).into());
+            let segment = Segment { from, to, sequence: 0, acknowledged: 0, flags };
+            let packet = [&segment.to_packet().unwrap(), data].concat();
+            let headers = Headers { length: packet.len(), ..Headers::of(&packet).unwrap() };
+            self.0.segment_sent(self.1, PORT, &VnetHeader::default(), &headers, &packet)
+        }
+
+        /// Opens a connection from a port, and sends data on it.
+        fn send(&mut self, port: u16, data: &[u8]) -> Observed {
+            self.segment(port, SYN, b"");
+            self.segment(port, ACK, data)
+        }
+
+        /// Returns the leave messages after the port was seen closed, some time later.
+        fn close(&mut self, later: Duration) -> Vec<Vec<u8>> {
+            self.1 += later;
+            if self.0.port_closed(self.1) { self.leaves() } else { Vec::new() }
+        }
+
+        fn leaves(&self) -> Vec<Vec<u8>> {
+            self.0.leaves(PORT).into_iter().map(|(_, packet)| packet[28..].to_vec()).collect()
+        }
+    }
+
+    /// Encodes a name, the last byte of an address, and an incarnation.
+    fn node((name, host, incarnation): (u8, u8, u8)) -> Vec<u8> {
+        let address = [&b"\xa4Addr\xa4\x0a\x63\x00"[..], &[host], b"\xa4Port\xcd\x23\x86"].concat();
+        [&b"\x84\xa4Name\xa1"[..], &[name], &address, b"\xabIncarnation", &[incarnation]].concat()
+    }
+
+    fn state(nodes: &[(u8, u8, u8)]) -> Vec<u8> {
+        let header = [&b"\x06\x82\xa5Nodes"[..], &[nodes.len() as u8], b"\xacUserStateLen\x00"];
+        header.concat().into_iter().chain(nodes.iter().copied().flat_map(node)).collect()
+    }
+
+    /// Returns a datagram with a checksum, a ping and an alive message.
+    fn alive(member: (u8, u8, u8)) -> Vec<u8> {
+        let node = node(member);
+        [&[12, 0, 0, 0, 0, 7, 2, 0, 2, 0, node.len() as u8 + 1, 0, 0x80, 4][..], &node].concat()
+    }
+
+    #[test]
+    fn leave_has_the_label_and_last_incarnation_of_the_own_member_and_is_repeated() {
+        let mut local = Local::new();
+        local.send(1, b"\xf4\x03lab");
+        local.segment(1, ACK, &state(&[(b'b', 2, 9), (b'a', 1, 1)]));
+        assert_eq!(local.close(SECOND), [memberlist::leave(b"lab", b"a", 1)]);
+        for member in [(b'a', 1, 4), (b'a', 1, 3), (b'b', 2, 10)] {
+            local.0.datagram_sent(local.1, &[b"\xf4\x03lab", &alive(member)[..]].concat());
+        }
+        assert_eq!(local.close(SECOND), [memberlist::leave(b"lab", b"a", 4)]);
+        assert!(local.close(REPEAT_PERIOD).is_empty());
+    }
+
+    #[test]
+    fn successor_with_another_name_waits_for_the_leave() {
+        let mut local = Local::new();
+        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), Observed::Pass);
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), Observed::Replaced);
+        assert_eq!(local.segment(2, ACK, b"rest"), Observed::Held);
+        assert_eq!(local.leaves(), [memberlist::leave(b"", b"a", 1)]);
+        assert_eq!((local.0.deadline(), local.0.release().len()), (Some(local.1 + HOLD_TIME), 2));
+        assert_eq!(local.close(SECOND), [memberlist::leave(b"", b"c", 1)]);
+    }
+
+    #[test]
+    fn live_process_is_never_named() {
+        let mut local = Local::new();
+        local.send(1, &state(&[(b'a', 1, 1)]));
+        let observed = local.1 + SECOND;
+        local.1 += 2 * SECOND;
+        assert_eq!(local.send(2, &state(&[(b'a', 1, 1)])), Observed::Pass, "a fixed name");
+        assert!(!local.0.port_closed(observed), "the observation is outdated");
+
+        local.send(3, &state(&[(b'c', 1, 1)]));
+        local.0.release();
+        let retransmitted = local.segment(2, ACK, &state(&[(b'a', 1, 1)]));
+        assert_eq!(retransmitted, Observed::Pass);
+        let truncated = state(&[(b'a', 1, 1), (b'c', 1, 1)]);
+        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), Observed::Pass);
+    }
+
+    #[test]
+    fn nothing_is_sent_or_held_when_disabled() {
+        let mut local = Local::new();
+        local.0.set_enabled(false);
+        local.send(1, &state(&[(b'a', 1, 1)]));
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), Observed::Pass);
+        assert!(local.close(SECOND).is_empty());
+    }
+
+    #[test]
+    fn corrupt_gossip_does_not_panic_or_fill_the_memory() {
+        let (mut local, mut random) = (Local::new(), fastrand::Rng::with_seed(1));
+        for valid in [state(&[(b'a', 1, 1), (b'b', 1, 1)]), alive((b'a', 1, 2))] {
+            for _ in 0..10_000 {
+                let mut corrupt = valid.clone();
+                corrupt[random.usize(..valid.len())] = random.u8(..);
+                local.send(random.u16(..), &corrupt[..random.usize(..=valid.len())]);
+                local.0.datagram_sent(local.1, &corrupt);
+            }
+        }
+        assert!(local.0.names.len() <= MAX_NAMES && local.0.connections.len() <= MAX_CONNECTIONS);
+    }
+}
