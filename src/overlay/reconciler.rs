@@ -26,6 +26,8 @@ const MAX_PASSES: usize = 4;
 #[derive(Debug)]
 pub struct Reconciler {
     overlay: Overlay,
+    /// Addresses of no peer that are routed into the interface as well. The firewall does not know of that.
+    extra_routes: BTreeSet<IpNet>,
     place: NetnsTarget,
     tun: Option<Tun>,
     corrected: Vec<&'static str>,
@@ -45,6 +47,7 @@ impl Reconciler {
         let own_firewall = firewall.clone();
         Self {
             overlay,
+            extra_routes: BTreeSet::new(),
             place,
             tun,
             corrected: Vec::new(),
@@ -79,6 +82,12 @@ impl Reconciler {
     pub(crate) fn confine(&mut self, [here, there]: [Option<Confined>; 2]) {
         self.own_firewall.confine(here);
         self.firewall.confine(there);
+    }
+
+    /// Declares the addresses of no peer that are routed into the interface.
+    pub(crate) fn set_extra_routes(&mut self, routes: BTreeSet<IpNet>) {
+        self.is_settled &= routes == self.extra_routes;
+        self.extra_routes = routes;
     }
 
     /// Declares another MTU.
@@ -223,7 +232,9 @@ impl Reconciler {
     /// Corrects the interface and the firewall in the interface's namespace. Returns true if this deleted an
     /// address.
     fn correct_in(&mut self, target: &Namespace) -> Result<bool, Error> {
-        let Self { overlay, tun, firewall, corrected, .. } = self;
+        let Self { overlay, extra_routes, tun, firewall, corrected, .. } = self;
+        let extended = (!extra_routes.is_empty())
+            .then(|| Overlay { routes: &overlay.routes | extra_routes, ..overlay.clone() });
         // A container can use the host network.
         let is_own = target.is(&open_namespace(Path::new(namespace::OWN))?);
         let mut correct = || {
@@ -236,7 +247,7 @@ impl Reconciler {
                     let part = "the firewall table in the interface's namespace";
                     corrected.extend(is_changed.then_some(part));
                 }
-                let has_deleted = interface.correct(overlay)?;
+                let has_deleted = interface.correct(extended.as_ref().unwrap_or(overlay))?;
                 if interface.has_changed() && corrected.is_empty() {
                     corrected.push("settings, addresses, routes or routing rules of the interface");
                 }

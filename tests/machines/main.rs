@@ -7,7 +7,7 @@
 //! - [`cluster`]: two and three Alertmanagers gossip, in every mix of address families and in every size
 //! - [`launcher`]: `hushwire exec` always starts Alertmanager; [`join`]: unreachable peers do not delay it
 //! - [`wrappers`]: other programs in front of Alertmanager
-//! - [`leave`]: the peers learn at once that an Alertmanager has died
+//! - [`leave`]: the peers learn at once that an Alertmanager has died; [`removal`]: or soon, that its machine was removed
 //! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
@@ -88,6 +88,7 @@ mod proxy;
 mod queries;
 mod recovery;
 mod reload;
+mod removal;
 mod rolling;
 mod rulesets;
 mod service;

@@ -184,6 +184,12 @@ impl Active {
         service.reloaded(self.status_line());
     }
 
+    /// Routes addresses of removed machines into the interface, while an Alertmanager runs that may remember them.
+    pub(super) fn route_removed(&mut self, addresses: BTreeSet<IpNet>) {
+        let is_needed = self.member.is_running();
+        self.overlay.set_extra_routes(if is_needed { addresses } else { BTreeSet::new() });
+    }
+
     /// Reconciles the overlay. `blocked` are the new blocked prefixes, if another interface or route has changed.
     pub(super) fn reconcile(
         &mut self,

@@ -4,8 +4,10 @@
 //! file, or are not in it yet.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ipnet::IpNet;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::state_dir::last_known_good::LastKnownGood;
@@ -15,9 +17,16 @@ use crate::overlay::foreign;
 use crate::process::join;
 use crate::sys::netlink::ChangeMonitor;
 
+/// How long the address of a removed machine stays routed into the interface. One failed probe is enough.
+///
+/// The route cannot stay for good: it hides those of other interfaces, for which the address is unblocked.
+const ROUTE_TTL: Duration = Duration::from_secs(120);
+
 /// Keeps track of these prefixes while other interfaces come and go.
 pub(super) struct BlockedPrefixes {
     removed: Removed,
+    /// When the last machine was removed, or hushwire started.
+    last_removal: Instant,
     /// The names that the overlay interface has had. A reload to another name keeps the old interface for a moment.
     interfaces: Vec<String>,
     /// The subnets of the overlay.
@@ -34,6 +43,7 @@ impl BlockedPrefixes {
         let changes = changes.inspect_err(|error| warn!(%error, "no notifications about routes"));
         Self {
             removed: Removed::read(last_known_good),
+            last_removal: Instant::now(),
             interfaces: Vec::new(),
             networks: Vec::new(),
             open: Vec::new(),
@@ -46,8 +56,20 @@ impl BlockedPrefixes {
         if !self.interfaces.contains(&config.interface.name) {
             self.interfaces.push(config.interface.name.clone());
         }
+        let before = self.removed.addresses().to_vec();
         self.removed.update(config);
+        if self.removed.addresses().iter().any(|address| !before.contains(address)) {
+            self.last_removal = Instant::now();
+        }
         self.close(config)
+    }
+
+    /// Returns the addresses of removed machines that are routed into the interface, where the worker drops packets.
+    ///
+    /// If the firewall drops a probe, sending it fails, and Alertmanager 0.25 keeps the member alive for good.
+    pub(super) fn routed(&self) -> BTreeSet<IpNet> {
+        let addresses = self.removed.addresses().iter().map(|address| IpNet::from(*address));
+        if self.last_removal.elapsed() < ROUTE_TTL { addresses.collect() } else { BTreeSet::new() }
     }
 
     /// Returns the addresses of removed machines.

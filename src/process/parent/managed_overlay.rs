@@ -184,6 +184,10 @@ impl ManagedOverlay {
         }
     }
 
+    pub(super) fn set_extra_routes(&mut self, routes: BTreeSet<IpNet>) {
+        self.reconciler.set_extra_routes(routes);
+    }
+
     pub(super) fn set_blocked(&mut self, prefixes: BTreeSet<IpNet>) {
         self.reconciler.close(prefixes);
     }

@@ -23,6 +23,11 @@ impl MemberWatch {
         before.is_some_and(|before| listeners.iter().any(|socket| !before.contains(socket)))
     }
 
+    /// Returns true if the gossip port had a listener at the last poll.
+    pub(super) fn is_running(&self) -> bool {
+        self.listeners.as_ref().is_some_and(|listeners| !listeners.is_empty())
+    }
+
     /// Returns true if the count of stray datagrams has increased recently.
     pub(super) fn has_strays(&mut self, count: u64) -> bool {
         if self.strays.replace(count).is_some_and(|before| count > before) {

@@ -490,6 +490,7 @@ impl Parent {
     fn reconcile(&mut self) -> Option<overlay::Error> {
         let blocked = self.blocked.poll();
         let active = self.active.as_mut()?;
+        active.route_removed(self.blocked.routed());
         let pass = active.reconcile(blocked, &self.service);
         self.status.corrections += pass.corrections;
         self.next_check = Instant::now() + active.overlay().status().poll_interval;
