@@ -42,6 +42,8 @@ drop_in() {
       command = substr(command, RLENGTH + 1)
       # With @, the second word is only the name of the process.
       if (sub(/@/, "", prefix)) sub(/[ \t]+[^ \t]+/, "", command)
+      # At a shutdown, Alertmanager needs the network to tell its peers that it leaves.
+      print "[Unit]\nAfter=network.target"
       print "[Service]"
       print "ExecStartPre=+-/bin/sh " launch " --prepare %n"
       print "ExecStart="
