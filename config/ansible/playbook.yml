@@ -18,26 +18,30 @@
       ansible.builtin.apt:
         name: prometheus-alertmanager
 
-    # hushwire's package gives Alertmanager the flags of the overlay at each start. Your own stay in this file.
-    - name: Remove the flags that earlier versions needed
-      ansible.builtin.command: hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager
-      register: former_flags
-      changed_when: former_flags.stdout is match('removed')
-
-    - name: Check whether Alertmanager runs with the current flags
-      ansible.builtin.command:
-        argv: [grep, --quiet, --fixed-strings, --regexp, "{{ hushwire_alertmanager_flags }}", /run/hushwire-alertmanager]
-      register: started
-      changed_when: started.rc != 0
-      failed_when: false
-      check_mode: false
-      notify: [Restart Alertmanager, Wait for the cluster]
-
     - name: Check whether the cluster has all members
       ansible.builtin.command: hushwire wait --cluster --timeout 2
       register: cluster
       changed_when: false
       failed_when: false
+
+    # This restarts it once. Your own flags stay in /etc/default/prometheus-alertmanager.
+    - name: Start Alertmanager through hushwire's launcher
+      ansible.builtin.command: hushwire attach prometheus-alertmanager
+      register: attach
+      changed_when: "'is already' not in attach.stdout"
+      notify: Wait for the cluster
+
+    # The launcher sets the addresses only at a start, and the inventory may have changed since.
+    - name: Check whether Alertmanager runs with the current addresses
+      ansible.builtin.shell: >-
+        process=/proc/$(systemctl show --value --property MainPID prometheus-alertmanager) &&
+        grep --quiet HUSHWIRE_EXEC=overlay "$process/environ" &&
+        case "$(xargs --null <"$process/cmdline")" in *'{{ hushwire_alertmanager_flags }}'*) ;; *) false ;; esac
+      register: started
+      changed_when: started.rc != 0
+      failed_when: false
+      check_mode: false
+      notify: [Restart Alertmanager, Wait for the cluster]
 
   handlers:
     - name: Restart Alertmanager

@@ -23,5 +23,6 @@ scenario:
     - idempotence
     - verify
     - verify interrupted_run.yml
+    - verify unattached_cluster.yml
     - verify refused_file.yml
     - verify new_machine_and_key.yml

@@ -21,6 +21,12 @@
       delay: 1
       changed_when: false
 
+    - name: Alertmanager has the launcher's timers
+      ansible.builtin.shell: >-
+        grep --quiet --regexp --cluster.probe-interval=
+        "/proc/$(systemctl show --value --property MainPID prometheus-alertmanager)/cmdline"
+      changed_when: false
+
     - name: Wait for the connection of the TCP fallback
       ansible.builtin.command: ss -Htn state established 'sport = 51820 or dport = 51820'
       register: connections
