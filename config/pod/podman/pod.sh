@@ -2,13 +2,15 @@
 # The same pod without Quadlet, for podman 4.3 and later: run once as root.
 # To start the pod at each boot, run `systemctl enable podman-restart`.
 set -eu
+# Not a volume: podman would give it to Alertmanager's user, and hushwire could not write there.
+mkdir -p /var/lib/hushwire
 podman run --rm --network none --volume hushwire-launcher:/opt/hushwire localhost/hushwire install-launcher /opt/hushwire
 podman pod create --name alertmanager --publish 51820:51820/udp --publish 51820:51820/tcp --publish 9093:9093
 podman run --detach --pod alertmanager --name alertmanager-app --restart always \
-  --volume hushwire-launcher:/opt/hushwire:ro --volume hushwire:/var/lib/hushwire:ro \
+  --volume hushwire-launcher:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro,z \
   --entrypoint /opt/hushwire/hushwire docker.io/prom/alertmanager exec --wait=5 -- /bin/alertmanager \
   --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager
 podman run --detach --pod alertmanager --name hushwire --restart always \
   --cap-drop ALL --cap-add NET_ADMIN --device /dev/net/tun \
   --security-opt no-new-privileges --read-only --tmpfs /var/run \
-  --volume /etc/hushwire:/etc/hushwire:ro --volume hushwire:/var/lib/hushwire localhost/hushwire up --sidecar
+  --volume /etc/hushwire:/etc/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:z localhost/hushwire up --sidecar
