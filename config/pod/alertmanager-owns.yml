@@ -1,9 +1,8 @@
-# Alertmanager with a hushwire sidecar. Alertmanager owns the network namespace, so no failure of the sidecar can stop it or
-# cut it off. After Alertmanager's container restarts, the sidecar exits, and its restart policy moves it to the new namespace.
+# Alertmanager in an isolated network namespace, with a hushwire sidecar. Alertmanager owns the namespace, so no failure of
+# the sidecar can stop it or cut it off. After Alertmanager's container restarts, the sidecar exits, and its restart policy
+# moves it to the new namespace.
 #
-#   docker load --input hushwire-*-image.*.tar            # the image, once
-#   hushwire init ...                                     # key and file in /etc/hushwire, see README.md
-#   docker compose -f alertmanager-owns.yml up --detach
+# A reboot or a new container of Alertmanager can leave the sidecar stopped: README.md has the commands for both.
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:
@@ -25,7 +24,7 @@ services:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
     ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
-    volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro"]
+    volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
 
   hushwire:
     image: hushwire
@@ -45,3 +44,5 @@ volumes:
   launcher: {}
   # The last good configuration, and the gossip addresses for the launcher. No key.
   hushwire: {}
+  # Silences and sent notifications.
+  data: {}

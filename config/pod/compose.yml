@@ -1,0 +1,45 @@
+# Alertmanager and hushwire on the host network, see README.md. They share only hushwire's state directory, so they can
+# start, restart and be upgraded in any order.
+services:
+  # Copies the binary for Alertmanager's entrypoint, and exits.
+  launcher:
+    image: hushwire
+    command: [install-launcher, /opt/hushwire]
+    network_mode: none
+    cap_drop: [ALL]
+    volumes: ["launcher:/opt/hushwire"]
+
+  alertmanager:
+    image: prom/alertmanager
+    restart: unless-stopped
+    network_mode: host
+    depends_on:
+      launcher:
+        condition: service_completed_successfully
+    entrypoint: [/opt/hushwire/hushwire, exec, --wait=5, --, /bin/alertmanager]
+    # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.
+    command:
+      - --config.file=/etc/alertmanager/alertmanager.yml
+      - --storage.path=/alertmanager
+    volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
+
+  hushwire:
+    image: hushwire
+    # Not --sidecar, with which `strict` would apply to every process on the host.
+    command: [up, --watch]
+    restart: unless-stopped
+    network_mode: host
+    cap_drop: [ALL]
+    cap_add: [NET_ADMIN]
+    devices: [/dev/net/tun]
+    security_opt: ["no-new-privileges:true"]
+    read_only: true
+    tmpfs: [/var/run]
+    volumes: ["/etc/hushwire:/etc/hushwire:ro", "hushwire:/var/lib/hushwire"]
+
+volumes:
+  launcher: {}
+  # The last good configuration, and the gossip addresses for the launcher. No key.
+  hushwire: {}
+  # Silences and sent notifications.
+  data: {}
