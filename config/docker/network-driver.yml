@@ -1,20 +1,25 @@
 # Alertmanager in its own network namespace, connected to the overlay by hushwire's Docker network driver.
 #
 # hushwire runs on the host as the network driver, see README.md. On every start, the container has its overlay
-# address before its first process runs, without a sysctl and with stock flags.
+# address before its first process runs.
 #
+#   hushwire install-launcher /opt/hushwire                           # once
 #   docker network create -d hushwire --ipam-driver hushwire gossip   # once
-#   docker compose -f network-driver.yml up --detach   # set OVERLAY and PEER in the environment or .env
+#   docker compose -f network-driver.yml up --detach
 services:
   alertmanager:
     image: prom/alertmanager
     restart: unless-stopped
     networks: [default, gossip]
     ports: ["9093:9093"]
+    entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]
+    # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
-      - --cluster.listen-address=${OVERLAY:-10.99.0.1}:9094
-      - --cluster.peer=${PEER:-10.99.0.2}:9094
+      - --storage.path=/alertmanager
+    volumes:
+      - /opt/hushwire:/opt/hushwire:ro
+      - /var/lib/hushwire:/var/lib/hushwire:ro
 
 networks:
   default: {}

@@ -1,113 +1,198 @@
-//! The Compose files in `config/`: containers join the cluster, and stay in it over restarts.
+//! The commands and Compose files of config/pod/README.md, as printed, on a machine without the hushwire binary.
 
-use std::fs;
-use std::net::SocketAddr;
-use std::path::Path;
-
-use crate::driver::driver;
+use crate::operator::{Operator, block_after};
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::lab::{Family, Lab};
-use crate::support::machine::Machine;
+use crate::support::seconds;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
-use crate::support::{Scratch, http, seconds, wait_for};
-use crate::{Member, MissingKey, wait_until_alone};
+use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
-/// A Compose file of `config/`, with another directory for hushwire's key and configuration.
-struct Project<'lab> {
-    machine: &'lab Machine,
-    files: Scratch,
+const PAGE: &str = include_str!("../../config/pod/README.md");
+const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
+const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
+
+/// The texts before the page's commands that start or upgrade the containers.
+const UP: &str = "5. Start both containers";
+const RECREATE: &str = "for each upgrade or change, and at boot";
+
+/// machine1 after the page's steps 1 to 4, with a Compose file.
+struct Host<'lab> {
+    docker: Docker<'lab>,
+    operator: Operator<'lab>,
 }
 
-impl<'lab> Project<'lab> {
-    fn new(docker: &Docker<'lab>, name: &str, identities: &[Identity]) -> Self {
+impl<'lab> Host<'lab> {
+    /// Returns the host, and the member on machine2 that has the same configuration.
+    fn prepare(lab: &'lab Lab, compose_file: &str) -> (Self, Member<'lab>) {
+        let mut operator = Operator::new(lab.machine(1));
+        let docker = Docker::start(lab.machine(1), &[]);
+        docker.alertmanager_image();
         docker.cli(&["tag", ALERTMANAGER, "prom/alertmanager"]);
-        let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("config").join(name);
-        let shipped = fs::read_to_string(shipped).expect("it is shipped");
-        let files = Tunnel::write_files(&identities[0], &shared_file("", identities));
-        let volume = format!("{}:/etc/hushwire:", files.path().display());
-        let text = shipped.replace("/etc/hushwire:/etc/hushwire:", &volume);
-        fs::write(files.path().join("compose.yml"), text).expect("cannot write a file");
-        Self { machine: docker.machine(), files }
+        let context = concat!(env!("CARGO_MANIFEST_DIR"), "/target/image");
+        docker.cli(&["build", "--tag", "hushwire", context]);
+
+        let printed = operator.type_in(block_after(PAGE, "2. Create the key"));
+        let other = [Identity::new(2, Family::V4, &[Family::V4])];
+        let file = shared_file(&printed, &other);
+        operator.write("/etc/hushwire/hushwire.toml", &file);
+        operator.write("compose.yml", compose_file);
+        (Self { docker, operator }, Member::start_with(lab, &other[0], &file))
+    }
+
+    /// Types the block after this text of the page.
+    #[track_caller]
+    fn follow(&mut self, text: &str) {
+        self.operator.type_in(block_after(PAGE, text));
+    }
+
+    /// Runs a command of Docker, such as `restart`, for the container of one service.
+    #[track_caller]
+    fn run(&self, command: &str, service: &str) {
+        self.docker.cli(&[command, &self.container(service)]);
     }
 
     #[track_caller]
-    fn compose(&self, arguments: &[&str]) -> String {
-        let file = self.files.path().join("compose.yml").display().to_string();
-        let fixed = ["--host", "unix:///run/docker.sock", "--project-name", "t", "--file", &file];
-        self.machine.run("docker-compose", &[&fixed[..], arguments].concat())
+    fn pid(&self, service: &str) -> Option<u32> {
+        self.docker.pid(&self.container(service))
     }
 
     #[track_caller]
-    fn up(&self) {
-        self.compose(&["up", "--detach"]);
+    fn container(&self, service: &str) -> String {
+        let label = format!("label=com.docker.compose.service={service}");
+        self.docker.cli(&["ps", "--all", "--quiet", "--filter", &label])
     }
 
-    /// Restarts only the container of this service.
-    #[track_caller]
-    fn restart(&self, docker: &Docker<'_>, service: &str) {
-        docker.cli(&["restart", self.compose(&["ps", "--quiet", service]).trim()]);
+    /// Gives Alertmanager's image another id, as a pull does.
+    fn pull_alertmanager(&self) {
+        self.docker.alertmanager_image();
+        self.docker.cli(&["tag", ALERTMANAGER, "prom/alertmanager"]);
     }
-}
 
-/// Starts Docker on machine1, with both images.
-fn docker(lab: &Lab) -> Docker<'_> {
-    let docker = Docker::start(lab.machine(1), &[]);
-    docker.alertmanager_image();
-    docker.hushwire_image("hushwire");
-    docker
+    fn tables(&self) -> String {
+        self.docker.machine().run("nft", &["list", "tables"])
+    }
+
+    /// Deletes hushwire's firewall table, as a reboot does.
+    fn lose_table(&self) {
+        self.docker.machine().run("nft", &["delete", "table", "inet", "hushwire_hush0"]);
+    }
 }
 
 #[test]
-fn network_driver_serves_a_service_beside_a_bridge() {
+fn host_network_survives_any_order_of_starts() {
     let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let member = Member::start(&lab, &identities);
-    let (_tunnel, docker) = driver(lab.machine(1), &identities, &[]);
-    let project = Project::new(&docker, "docker/network-driver.yml", &identities);
-    member.sees_joining("docker-compose up", || project.up());
-    let web = SocketAddr::from(([127, 0, 0, 1], 9093));
-    wait_for("the published port to answer", seconds(10), || {
-        let answer = http::request(lab.machine(1), web, "GET", "/-/ready", "").ok();
-        answer.filter(|(code, _)| *code == 200)
+    let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
+    member.sees_joining("docker compose up", || host.follow(UP));
+    assert_has_timers(host.pid("alertmanager"));
+    host.operator.retry(block_after(PAGE, "To check the tunnels"));
+
+    member.sees_staying(&lab, "a restart of hushwire", || host.run("restart", "hushwire"));
+    member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
+    member.sees_joining("a crash of Alertmanager", || {
+        let pid = host.pid("alertmanager").expect("it runs").to_string();
+        lab.machine(1).run("kill", &["-KILL", &pid])
     });
-    member.sees_joining("docker-compose restart", || drop(project.compose(&["restart"])));
+
+    host.operator.type_in("docker compose stop");
+    host.lose_table();
+    host.run("start", "alertmanager");
+    wait_until_alone(lab.machine(1));
+    member.sees_joining("a late start of hushwire", || host.run("start", "hushwire"));
+    assert_has_timers(host.pid("alertmanager"));
+
+    host.docker.stop();
+    host.lose_table();
+    member.sees_joining("a reboot", || host.docker.start_again());
+    assert_has_timers(host.pid("alertmanager"));
+}
+
+#[test]
+fn host_network_survives_upgrades_and_leaves_only_its_data() {
+    let lab = Lab::new(2);
+    let rules = || lab.machine(1).ip("rule") + &lab.machine(1).ip("-6 rule");
+    let rules_before = rules();
+    let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
+    member.sees_joining("docker compose up", || host.follow(UP));
+    add_silence(lab.machine(1));
+
+    let before = host.pid("hushwire");
+    host.pull_alertmanager();
+    member.sees_joining("an upgrade of Alertmanager", || host.follow(UP));
+    assert_eq!(host.pid("hushwire"), before);
+
+    let alertmanager = host.pid("alertmanager");
+    host.docker.hushwire_image("hushwire");
+    member.sees_staying(&lab, "an upgrade of hushwire", || host.follow(UP));
+    assert_ne!(host.pid("hushwire"), before);
+    assert_eq!(host.pid("alertmanager"), alertmanager);
+    assert_has_timers(alertmanager);
+
+    host.follow("To uninstall");
+    assert!(!host.tables().contains("hushwire"), "{}", host.tables());
+    assert_eq!(rules(), rules_before);
+    // Without a peer, the silence can come only from the volume.
+    drop(member);
+    host.follow(UP);
+    assert_has_silence(lab.machine(1));
 }
 
 #[test]
 fn sidecar_follows_its_alertmanager_into_a_new_namespace() {
     let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let member = Member::start(&lab, &identities);
-    let docker = docker(&lab);
-    let project = Project::new(&docker, "pod/alertmanager-owns.yml", &identities);
-    member.sees_joining("docker-compose up", || project.up());
-    member.sees_joining("docker restart of the Alertmanager", || {
-        project.restart(&docker, "alertmanager");
-    });
+    let (mut host, member) = Host::prepare(&lab, ISOLATED);
+    member.sees_joining("docker compose up", || host.follow(UP));
+    member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
+    assert_has_timers(host.pid("alertmanager"));
 
     let before = member.losses();
-    member.sees_staying(&lab, "docker restart of the sidecar", || {
-        project.restart(&docker, "hushwire");
-    });
+    member.sees_staying(&lab, "a restart of the sidecar", || host.run("restart", "hushwire"));
     // Longer than memberlist needs to declare a silent member dead.
     std::thread::sleep(seconds(5));
     assert_eq!(member.losses(), before);
 }
 
 #[test]
-fn alertmanager_starts_without_a_key_and_joins_after_the_fix() {
+fn page_upgrades_and_repairs_the_sidecar() {
     let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let member = Member::start(&lab, &identities);
-    let docker = docker(&lab);
-    let project = Project::new(&docker, "pod/alertmanager-owns.yml", &identities);
-    let key = MissingKey::new(project.files.path());
-    project.up();
+    let (mut host, member) = Host::prepare(&lab, ISOLATED);
+    member.sees_joining("docker compose up", || host.follow(UP));
+    add_silence(lab.machine(1));
+    host.pull_alertmanager();
+    member.sees_joining("an upgrade", || host.follow(RECREATE));
+
+    host.operator.type_in("docker compose up --detach --force-recreate --no-deps alertmanager");
     wait_until_alone(lab.machine(1));
-    // The waiting sidecar must follow it into the new namespace.
-    project.restart(&docker, "alertmanager");
-    wait_until_alone(lab.machine(1));
-    member.sees_joining("the key is there", || key.restore());
+    member.sees_joining("a new container of Alertmanager", || host.follow(RECREATE));
+
+    member.sees_joining("a reboot", || {
+        host.docker.stop();
+        host.docker.start_again();
+        host.follow(RECREATE);
+    });
+    assert_has_timers(host.pid("alertmanager"));
+
+    // Without a peer, the silence can come only from the volume.
+    drop(member);
+    host.operator.type_in("docker compose down");
+    host.follow(UP);
+    assert_has_silence(lab.machine(1));
+}
+
+#[test]
+fn alertmanager_starts_without_a_key_and_joins_after_the_fix() {
+    for file in [HOST_NETWORK, ISOLATED] {
+        let lab = Lab::new(2);
+        let (mut host, member) = Host::prepare(&lab, file);
+        host.operator.type_in("mv /etc/hushwire/private.key .");
+        host.follow(UP);
+        wait_until_alone(lab.machine(1));
+        // A waiting sidecar must follow it into the new namespace.
+        host.run("restart", "alertmanager");
+        wait_until_alone(lab.machine(1));
+        member.sees_joining("the key is there", || {
+            host.operator.type_in("mv private.key /etc/hushwire/")
+        });
+    }
 }
 
 #[test]
@@ -115,7 +200,8 @@ fn missing_device_or_capability_is_one_clear_error() {
     let lab = Lab::new(1);
     let identities = Identity::all(1, Family::V4, &[Family::V4]);
     let files = Tunnel::write_files(&identities[0], &shared_file("", &identities));
-    let docker = docker(&lab);
+    let docker = Docker::start(lab.machine(1), &[]);
+    docker.hushwire_image("hushwire");
     let volume = format!("{}:/etc/hushwire:ro", files.path().display());
     let tun: &[&str] = &["--device", "/dev/net/tun"];
     let right: &[&str] = &["--cap-add", "NET_ADMIN"];

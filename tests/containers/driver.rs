@@ -17,7 +17,7 @@ const PLUGIN: &str = "[docker]\nplugin = true";
 const BOTH: &[Family] = &[Family::V4, Family::V6];
 
 /// Starts the driver and Docker on machine1, with the network `gossip`.
-pub(crate) fn driver<'lab>(
+fn driver<'lab>(
     machine: &'lab Machine,
     identities: &[Identity],
     options: &[&str],

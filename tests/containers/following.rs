@@ -78,9 +78,7 @@ fn container_of_podman_joins_on_every_start() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
     let podman = Podman::with_images(machine, &[ALERTMANAGER]);
-    machine.run("mkdir", &["/run/podman"]);
-    let service = ["system", "service", "--time", "0", "unix:///run/podman/podman.sock"];
-    let _service = machine.start(&podman.path("podman"), &service);
+    let _socket = podman.serve();
 
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
@@ -89,7 +87,8 @@ fn container_of_podman_joins_on_every_start() {
     waits_for(&tunnel, "there is no container am; create it");
     member.sees_joining("podman run", || {
         let run = ["run", "--detach", "--name", "am", "--network", "none"];
-        let config = ["--config.file=/etc/alertmanager/alertmanager.yml"];
+        let config =
+            ["--config.file=/etc/alertmanager/alertmanager.yml", "--storage.path=/alertmanager"];
         let flags = tunnel.alertmanager_flags();
         let flags: Vec<_> = flags.iter().map(String::as_str).collect();
         podman.run(&[&run[..], &NONLOCAL, &[ALERTMANAGER], &config, &flags].concat());

@@ -19,6 +19,7 @@ mod compose;
 mod driver;
 mod following;
 mod image;
+mod operator;
 mod page;
 mod pod;
 #[expect(dead_code, reason = "other suites use the rest")]
@@ -28,7 +29,6 @@ mod waiting;
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 
 use support::alertmanager::{Alertmanager, members};
 use support::lab::{Family, Lab};
@@ -44,8 +44,11 @@ struct Member<'lab> {
 
 impl<'lab> Member<'lab> {
     fn start(lab: &'lab Lab, identities: &[Identity]) -> Self {
-        let file = shared_file("", identities);
-        let mut tunnel = Tunnel::start(lab.machine(2), &identities[1], &file);
+        Self::start_with(lab, &identities[1], &shared_file("", identities))
+    }
+
+    fn start_with(lab: &'lab Lab, identity: &Identity, file: &str) -> Self {
+        let mut tunnel = Tunnel::start(lab.machine(2), identity, file);
         tunnel.wait_until_attached();
         let alertmanager = Alertmanager::start(lab.machine(2), &tunnel.alertmanager_flags());
         Self { _tunnel: tunnel, alertmanager }
@@ -53,7 +56,7 @@ impl<'lab> Member<'lab> {
 
     /// Runs `act`, and waits until the member in the container has joined the cluster.
     #[track_caller]
-    fn sees_joining(&self, what: &str, act: impl FnOnce()) {
+    fn sees_joining<T>(&self, what: &str, act: impl FnOnce() -> T) {
         let joined = || self.alertmanager.metric("alertmanager_cluster_peers_joined_total");
         let before = joined();
         act();
@@ -81,28 +84,45 @@ impl<'lab> Member<'lab> {
     }
 }
 
-/// A private key that was moved out of the way.
-struct MissingKey(PathBuf);
-
-impl MissingKey {
-    fn new(directory: &Path) -> Self {
-        let key = directory.join("private.key");
-        fs::rename(&key, key.with_extension("away")).expect("cannot rename the key");
-        Self(key)
-    }
-
-    fn restore(self) {
-        fs::rename(self.0.with_extension("away"), &self.0).expect("cannot rename the key");
+/// Panics unless this process is an Alertmanager with the launcher's timers.
+#[track_caller]
+fn assert_has_timers(pid: Option<u32>) {
+    let pid = pid.expect("the container runs");
+    let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("the process exists");
+    assert!(command.starts_with("/bin/alertmanager\0"), "{command:?}");
+    for timer in ["--cluster.probe-interval=", "--cluster.pushpull-interval="] {
+        assert!(command.contains(timer), "{command:?}");
     }
 }
 
-/// Waits until the published API of a container's Alertmanager reports that it has no gossip port.
+/// Waits until a container's Alertmanager reports that it has no gossip port.
 #[track_caller]
 fn wait_until_alone(machine: &Machine) {
+    let status = request(machine, "GET", "/api/v2/status", "");
+    assert!(status.contains(r#""status":"disabled""#), "{status}");
+}
+
+#[track_caller]
+fn add_silence(machine: &Machine) {
+    let silence = r#"{"matchers": [{"name": "a", "value": "b", "isRegex": false}], "createdBy": "t",
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z", "comment": "preserved"}"#;
+    request(machine, "POST", "/api/v2/silences", silence);
+}
+
+/// Panics unless a container's Alertmanager has the silence of [`add_silence`].
+#[track_caller]
+fn assert_has_silence(machine: &Machine) {
+    let silences = request(machine, "GET", "/api/v2/silences", "");
+    assert!(silences.contains("preserved"), "{silences}");
+}
+
+/// Repeats a request to the API on the machine's port 9093 until it succeeds, and returns the body.
+#[track_caller]
+fn request(machine: &Machine, method: &str, path: &str, body: &str) -> String {
     let web = SocketAddr::from(([127, 0, 0, 1], 9093));
-    let (status, _) = wait_for("the published API to answer", seconds(30), || {
-        let response = http::request(machine, web, "GET", "/api/v2/status", "").ok();
+    let (body, _) = wait_for("the container's API to answer", seconds(30), || {
+        let response = http::request(machine, web, method, path, body).ok();
         response.filter(|(code, _)| *code == 200).map(|(_, body)| body)
     });
-    assert!(status.contains(r#""status":"disabled""#), "{status}");
+    body
 }

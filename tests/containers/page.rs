@@ -1,80 +1,22 @@
-//! The commands of config/docker/README.md, as typed. scripts/boot_attach.sh types its first block, which needs the static
-//! binary.
+//! The commands and files of config/docker/README.md, as printed.
 
-use std::net::SocketAddr;
-
-use crate::Member;
+use crate::operator::{Operator, block_after};
+use crate::pod::Podman;
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
-use crate::support::process::Process;
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{http, seconds, wait_for};
+use crate::support::tunnel::{Identity, shared_file};
+use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
 const PAGE: &str = include_str!("../../config/docker/README.md");
 
-/// Installs hushwire. The machine sees the files below /etc and /usr, and the host does not.
-const INSTALL: &str = r#"
-for directory in etc usr; do
-  mkdir -p /run/files/$directory /run/scratch/$directory
-  mount -t overlay "$directory" -o \
-    "lowerdir=/$directory,upperdir=/run/files/$directory,workdir=/run/scratch/$directory" "/$directory"
-done
-PREFIX=/usr BINARY=$1 "$2/scripts/install.sh"
-# The host may have files of its own there.
-rm -rf /etc/hushwire
-cp -r "$3" /etc/hushwire
-"#;
-
-/// Prints the command of the service.
-const COMMAND: &str = "cat /usr/lib/systemd/system/hushwire.service /etc/systemd/system/hushwire.service.d/*.conf \
-                       2>/dev/null | sed -n 's/^ExecStart=//p' | tail -n 1";
-
-/// A machine with hushwire and Docker, on which an operator follows the page.
-struct Operator<'lab> {
-    machine: &'lab Machine,
-    service: Option<Process>,
+fn block(after: &str) -> &'static str {
+    block_after(PAGE, after)
 }
 
-impl<'lab> Operator<'lab> {
-    fn new(machine: &'lab Machine, identities: &[Identity]) -> Self {
-        let files = Tunnel::write_files(&identities[0], &shared_file("", identities));
-        let (source, files) = (env!("CARGO_MANIFEST_DIR"), files.path().display().to_string());
-        machine.run("sh", &["-ec", INSTALL, "sh", HUSHWIRE, source, &files]);
-        let mut this = Self { machine, service: None };
-        this.type_in("systemctl restart hushwire");
-        this
-    }
-
-    /// Runs the commands of a code block. systemd does not run here, so hushwire starts as its unit says.
-    #[track_caller]
-    fn type_in(&mut self, block: &str) {
-        for command in block.replace("\\\n", " ").lines() {
-            match command {
-                "systemctl daemon-reload" => {}
-                "systemctl restart hushwire" => {
-                    if let Some(mut service) = self.service.take() {
-                        service.terminate(seconds(20));
-                    }
-                    let command = self.machine.run("sh", &["-c", COMMAND]);
-                    let command = format!("exec {command}");
-                    self.service = Some(self.machine.start("sh", &["-c", &command]));
-                    wait_for("hushwire to answer", seconds(20), || {
-                        let status = self.machine.attempt("sh", &["-c", "hushwire status"]);
-                        status.status.success().then_some(())
-                    });
-                }
-                _ => drop(self.machine.run("sh", &["-ec", command])),
-            }
-        }
-    }
-}
-
-/// Returns the code block after this text of the page.
-fn block_after(text: &str) -> &'static str {
-    let (_, rest) = PAGE.split_once(text).unwrap_or_else(|| panic!("the page has no {text:?}"));
-    let (_, rest) = rest.split_once("\n```sh\n").expect("a code block follows");
-    rest.split_once("```").expect("it ends").0
+/// Returns the commands in the header of a Compose file.
+fn commands_in(file: &str) -> String {
+    Vec::from_iter(file.lines().filter_map(|line| line.strip_prefix("#   "))).join("\n")
 }
 
 fn docker(machine: &Machine) -> Docker<'_> {
@@ -85,12 +27,31 @@ fn docker(machine: &Machine) -> Docker<'_> {
 }
 
 #[test]
+fn page_and_compose_file_lead_to_a_member_on_the_host_network() {
+    let lab = Lab::new(2);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let member = Member::start(&lab, &identities);
+    let mut operator = Operator::with_service(lab.machine(1), &identities);
+    let docker = docker(lab.machine(1));
+    member.sees_joining("docker run", || operator.type_in(block("## The host network")));
+    assert_has_timers(docker.pid("alertmanager"));
+    operator.type_in("docker stop alertmanager");
+
+    let file = include_str!("../../config/docker/launcher.yml");
+    operator.write("launcher.yml", file);
+    member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
+    let container = operator.type_in("docker ps --quiet");
+    assert_has_timers(docker.pid(container.trim()));
+}
+
+#[test]
 fn drop_in_makes_hushwire_the_driver_with_the_file_of_all_machines() {
     let machine = Machine::new("machine1");
-    let mut operator = Operator::new(&machine, &Identity::all(2, Family::V4, &[Family::V4]));
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let mut operator = Operator::with_service(&machine, &identities);
     let has_driver = || machine.attempt("test", &["-S", "/run/docker/plugins/hushwire.sock"]);
     assert!(!has_driver().status.success());
-    operator.type_in(block_after("Enable the driver first."));
+    operator.type_in(block("Enable the driver first."));
     assert!(has_driver().status.success());
 }
 
@@ -99,50 +60,94 @@ fn page_leads_to_a_member_on_the_driver() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
-    let mut operator = Operator::new(lab.machine(1), &identities);
-    let _docker = docker(lab.machine(1));
-    operator.type_in(block_after("Enable the driver first."));
-    member.sees_joining("docker run --network gossip", || {
-        operator.type_in(block_after("Then create the network once"));
-    });
+    let mut operator = Operator::with_service(lab.machine(1), &identities);
+    let docker = docker(lab.machine(1));
+    operator.type_in(block("Enable the driver first."));
+    member.sees_joining("docker run", || operator.type_in(block("Then create the network once")));
+    assert_has_timers(docker.pid("alertmanager"));
+    operator.retry("hushwire doctor");
 }
 
 #[test]
-fn running_container_is_connected_or_replaced() {
+fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
-    let mut operator = Operator::new(lab.machine(1), &identities);
+    let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block_after("Enable the driver first."));
-    operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
-
-    let nonlocal = "--sysctl net.ipv4.ip_nonlocal_bind=1";
-    operator.type_in(&format!(
-        "docker run --detach --name alertmanager {nonlocal} prom/alertmanager \
-         --config.file=/etc/alertmanager/alertmanager.yml $(hushwire alertmanager-flags)"
-    ));
-    let pid = docker.pid("alertmanager");
-    member.sees_joining("docker network connect", || {
-        operator.type_in(block_after("## An existing container"));
+    operator.type_in(block("Enable the driver first."));
+    let file = include_str!("../../config/docker/network-driver.yml");
+    operator.write("network-driver.yml", file);
+    member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
+    add_silence(lab.machine(1));
+    member.sees_joining("docker compose restart", || {
+        operator.type_in("docker compose -f network-driver.yml restart")
     });
-    assert_eq!(docker.pid("alertmanager"), pid);
-    member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
-    docker.cli(&["rm", "--force", "alertmanager"]);
+    let container = operator.type_in("docker ps --quiet");
+    assert_has_timers(docker.pid(container.trim()));
+}
+
+#[test]
+fn running_container_is_replaced_or_connected() {
+    let lab = Lab::new(2);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let member = Member::start(&lab, &identities);
+    let mut operator = Operator::with_service(lab.machine(1), &identities);
+    let docker = docker(lab.machine(1));
+    operator.type_in(block("Enable the driver first."));
+    operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
 
     operator
         .type_in("docker run --detach --name alertmanager --publish 9093:9093 prom/alertmanager");
-    let web = SocketAddr::from(([127, 0, 0, 1], 9093));
-    let request = |method, body| {
-        let answer = http::request(lab.machine(1), web, method, "/api/v2/silences", body).ok();
-        answer.filter(|(code, _)| *code == 200).map(|(_, text)| text)
-    };
-    let silence = r#"{"matchers": [{"name": "a", "value": "b", "isRegex": false}], "createdBy": "t",
-        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z", "comment": "preserved"}"#;
-    wait_for("a silence", seconds(20), || request("POST", silence));
-    member.sees_joining("a replacement", || {
-        operator.type_in(block_after("Without these flags"));
+    add_silence(lab.machine(1));
+    member.sees_joining("a replacement", || operator.type_in(block("## An existing container")));
+    assert_has_timers(docker.pid("alertmanager"));
+    assert_has_silence(lab.machine(1));
+    operator.type_in("docker stop alertmanager; docker rm alertmanager");
+
+    // These commands use the launcher on Docker's default network.
+    operator.type_in(block("Then start the container"));
+    wait_until_alone(lab.machine(1));
+    let pid = docker.pid("alertmanager");
+    member.sees_joining("docker network connect", || operator.type_in(block("connect it instead")));
+    assert_eq!(docker.pid("alertmanager"), pid);
+    assert_has_timers(pid);
+    member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
+}
+
+#[test]
+fn page_leads_to_a_member_in_a_named_container_of_docker() {
+    let lab = Lab::new(2);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let member = Member::start(&lab, &identities);
+    let mut operator = Operator::with_service(lab.machine(1), &identities);
+    let docker = docker(lab.machine(1));
+    let head = block("## A container by name").lines().filter(|it| !it.contains("only for podman"));
+    let head = Vec::from_iter(head).join("\n");
+    operator.write("/etc/hushwire/hushwire.toml", &shared_file(&head, &identities));
+    operator.type_in(block("needs more capabilities"));
+    member.sees_joining("docker run", || operator.type_in(block("Then start the container")));
+    member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
+    assert_has_timers(docker.pid("alertmanager"));
+}
+
+#[test]
+fn page_leads_to_a_member_in_a_named_container_of_podman() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let member = Member::start(&lab, &identities);
+    let mut operator = Operator::with_service(machine, &identities);
+    let podman = Podman::with_images(machine, &[ALERTMANAGER]);
+    podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
+    let _socket = podman.serve();
+    let file = shared_file(block("## A container by name"), &identities);
+    operator.write("/etc/hushwire/hushwire.toml", &file);
+    operator.type_in(block("needs more capabilities"));
+    let run = format!("{} run", podman.path("podman"));
+    member.sees_joining("podman run", || {
+        operator.type_in(&block("Then start the container").replace("docker run", &run))
     });
-    let (silences, _) = wait_for("an answer", seconds(20), || request("GET", ""));
-    assert!(silences.contains("preserved"), "{silences}");
+    member.sees_joining("podman restart", || podman.run(&["restart", "alertmanager"]));
+    assert_has_timers(podman.pid("alertmanager"));
 }

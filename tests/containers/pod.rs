@@ -2,16 +2,18 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
-use crate::support::alertmanager::{Alertmanager, members};
+use crate::operator::{Operator, block_after};
+use crate::support::alertmanager::members;
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
-use crate::support::process::need;
-use crate::support::tunnel::{Identity, Tunnel, shared_file};
+use crate::support::process::{Process, need};
+use crate::support::tunnel::{Identity, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
-use crate::{MissingKey, wait_until_alone};
+use crate::{Member, assert_has_timers, wait_until_alone};
+
+const PAGE: &str = include_str!("../../config/pod/README.md");
 
 /// Settings of podman for a namespace without systemd, with limits that every host allows.
 const SETTINGS: &str = "[containers]\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=4096:4096\"]\n\
@@ -64,6 +66,20 @@ impl<'lab> Podman<'lab> {
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
         self.machine.run(&self.path("podman"), arguments)
     }
+
+    /// Serves podman's API, as podman.socket does.
+    pub(crate) fn serve(&self) -> Process {
+        self.machine.run("mkdir", &["-p", "/run/podman"]);
+        let service = ["system", "service", "--time", "0", "unix:///run/podman/podman.sock"];
+        self.machine.start(&self.path("podman"), &service)
+    }
+
+    /// Returns the process id of a container's first process; none if the container does not run.
+    #[track_caller]
+    pub(crate) fn pid(&self, container: &str) -> Option<u32> {
+        let pid = self.run(&["container", "inspect", "--format", "{{.State.Pid}}", container]);
+        pid.trim().parse().ok().filter(|pid| *pid != 0)
+    }
 }
 
 impl Drop for Podman<'_> {
@@ -83,29 +99,22 @@ impl Drop for Podman<'_> {
 fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
+    let mut operator = Operator::new(machine);
     let podman = Podman::with_images(machine, &[ALERTMANAGER, "localhost/hushwire"]);
     podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
 
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let file = shared_file("", &identities);
-    let files = Tunnel::write_files(&identities[0], &file);
-    let mut tunnel = Tunnel::start(lab.machine(2), &identities[1], &file);
-    tunnel.wait_until_attached();
-    let member = Alertmanager::start(lab.machine(2), &tunnel.alertmanager_flags());
+    let init = block_after(PAGE, "2. Create the key").replace("docker", &podman.path("podman"));
+    let other = [Identity::new(2, Family::V4, &[Family::V4])];
+    let file = shared_file(&operator.type_in(&init), &other);
+    operator.write("/etc/hushwire/hushwire.toml", &file);
+    let member = Member::start_with(&lab, &other[0], &file);
 
-    // Run the shipped script with another directory for key and configuration.
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/pod/podman/pod.sh");
-    let script = fs::read_to_string(script).expect("it is shipped");
-    let (here, there) = ("/etc/hushwire:/etc/hushwire", files.path().display());
-    assert!(script.contains(here));
-    let script = script.replace(here, &format!("{there}:/etc/hushwire"));
-    fs::write(podman.path("pod.sh"), script).expect("cannot write a file");
-    let path = format!("PATH={}:/usr/sbin:/usr/bin:/sbin:/bin", podman.scratch.path().display());
-    let key = MissingKey::new(files.path());
-    machine.run("env", &[&path, "sh", &podman.path("pod.sh")]);
+    operator.write("pod.sh", include_str!("../../config/pod/podman/pod.sh"));
+    operator.type_in("mv /etc/hushwire/private.key .");
+    operator.type_in(&format!("PATH={}:$PATH sh pod.sh", podman.scratch.path().display()));
     wait_until_alone(machine);
-    key.restore();
-    member.wait_for_members(&members(2, Family::V4), seconds(40));
+    member.sees_joining("the key is there", || operator.type_in("mv private.key /etc/hushwire/"));
+    assert_has_timers(podman.pid("alertmanager-app"));
 
     for container in ["alertmanager-app", "hushwire"] {
         podman.run(&["restart", "--time", "2", container]);
@@ -113,13 +122,12 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
         wait_for("an echo", seconds(20), || {
             lab.machine(2).attempt("ping", &ping).status.success().then_some(())
         });
-        member.wait_for_members(&members(2, Family::V4), seconds(40));
+        member.alertmanager.wait_for_members(&members(2, Family::V4), seconds(40));
     }
 
-    let joined = || member.metric("alertmanager_cluster_peers_joined_total");
-    let before = joined();
     podman.run(&["pod", "stop", "--time", "2", "alertmanager"]);
     // podman-restart.service runs this at boot.
-    podman.run(&["start", "--all", "--filter", "restart-policy=always"]);
-    wait_for("a member to join after a boot", seconds(40), || (joined() > before).then_some(()));
+    member.sees_joining("a boot", || {
+        podman.run(&["start", "--all", "--filter", "restart-policy=always"])
+    });
 }

@@ -181,10 +181,16 @@ impl<'lab> Docker<'lab> {
         let scratch = Scratch::new("alertmanager");
         let file = scratch.path().join("alertmanager.yml");
         fs::write(&file, super::alertmanager::CONFIGURATION).expect("cannot write a file");
+        // The official image's data directory belongs to its user.
+        let data = scratch.path().join("data");
+        fs::create_dir(&data).expect("cannot make a directory");
+        fs::set_permissions(&data, fs::Permissions::from_mode(0o777))
+            .expect("cannot change a mode");
         let templates = "/usr/share/prometheus/alertmanager";
         let mut files = vec![
             (need("prometheus-alertmanager"), "/bin/alertmanager".to_owned()),
             (file, "/etc/alertmanager/alertmanager.yml".to_owned()),
+            (data, "/alertmanager".to_owned()),
         ];
         for template in ["default.tmpl", "email.tmpl"] {
             let path = format!("{templates}/{template}");
@@ -194,6 +200,7 @@ impl<'lab> Docker<'lab> {
         let changes = [
             "ENTRYPOINT [\"/bin/alertmanager\"]",
             "CMD [\"--config.file=/etc/alertmanager/alertmanager.yml\", \"--storage.path=/alertmanager\"]",
+            "USER 65534",
             "VOLUME /alertmanager",
             "WORKDIR /alertmanager",
             "EXPOSE 9093",
@@ -205,10 +212,7 @@ impl<'lab> Docker<'lab> {
     #[track_caller]
     pub(crate) fn hushwire_image(&self, name: &str) {
         let changes = ["ENTRYPOINT [\"/hushwire\"]", "CMD [\"up\"]"];
-        // Only the static binary also runs as the launcher in Alertmanager's container.
-        let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/image/hushwire");
-        assert!(binary.exists(), "run scripts/image.sh first");
-        self.image(name, &[(&binary, "/hushwire")], &changes);
+        self.image(name, &[(Path::new(static_binary()), "/hushwire")], &changes);
     }
 
     /// Runs Alertmanager in a container in the background. `options` are for `docker run`.
@@ -276,6 +280,13 @@ impl Drop for Docker<'_> {
     }
 }
 
+/// Returns the path of the static binary, the only one that runs as the launcher in Alertmanager's container.
+pub(crate) fn static_binary() -> &'static str {
+    let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/target/image/hushwire");
+    assert!(Path::new(binary).exists(), "run scripts/image.sh first");
+    binary
+}
+
 /// Returns true for root outside of a user namespace.
 fn is_root() -> bool {
     let users = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
@@ -291,10 +302,12 @@ fn libraries(program: &Path) -> Vec<PathBuf> {
     words.map(PathBuf::from).filter(|path| path.is_file() && path != program).collect()
 }
 
+/// Copies a file, or a directory without its contents.
 fn copy(from: &Path, to: &Path) {
     let directory = to.parent().expect("a file is in a directory");
     fs::create_dir_all(directory).expect("cannot make a directory");
-    fs::copy(from, to).unwrap_or_else(|error| panic!("cannot copy {}: {error}", from.display()));
+    let copied = if from.is_dir() { fs::create_dir(to) } else { fs::copy(from, to).map(drop) };
+    copied.unwrap_or_else(|error| panic!("cannot copy {}: {error}", from.display()));
     // A container may run as any user.
     let mode = fs::metadata(from).expect("it was copied").permissions().mode() | 0o444;
     fs::set_permissions(to, fs::Permissions::from_mode(mode)).expect("cannot change a mode");
