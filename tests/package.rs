@@ -129,6 +129,18 @@ fn alertmanager_runs_alone_without_a_good_configuration() {
     assert_eq!(root.flags_after_start(""), "");
 }
 
+#[test]
+fn alertmanager_gets_the_last_good_addresses_only_behind_the_firewall() {
+    let root = Root::new();
+    fs::create_dir(root.path("var/lib/hushwire")).unwrap();
+    let copy = root.path("var/lib/hushwire/etc-hushwire-hushwire.toml");
+    fs::rename(root.path("etc/hushwire/hushwire.toml"), copy).unwrap();
+    assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"));
+    let script = include_str!("../config/systemd/alertmanager-args");
+    let tables = root.run(&format!("({script}); /usr/sbin/nft list tables"), &[], "").stdout;
+    assert_eq!(String::from_utf8(tables).unwrap(), "table inet hushwire_hush0\n");
+}
+
 const PRERM: &str = include_str!("../config/debian/prerm");
 
 #[test]
@@ -175,6 +187,10 @@ fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
         (asked.contains("restart hushwire.service"), String::from_utf8(output.stderr).unwrap())
     };
     assert!(upgrade().0);
+    root.program("policy-rc.d", "exit 101");
+    let (is_restarted, said) = upgrade();
+    assert!(!is_restarted && said.contains("policy-rc.d forbids"), "{said}");
+    root.program("policy-rc.d", "exit 0");
 
     let good = fs::read_to_string(&file).unwrap();
     root.write("etc/hushwire/hushwire.toml", &format!("{good}no_such_key = 1\n"));
