@@ -85,8 +85,8 @@ pub enum ToWorker {
     /// The response to [`FromWorker::Count`]. The last state reflects everything that happened before the request. The
     /// number counts datagrams to members outside the overlay.
     Counted(Refused, u64),
-    /// The gossip port has a new listener, which now joins its peers.
-    AlertmanagerStarted,
+    /// The gossip port got a new listener this long ago, which now joins its peers.
+    AlertmanagerStarted(Duration),
     /// Whether the peers are told when this Alertmanager has gone. `hushwire exec --no-timers` turns that off.
     SendsLeave(bool),
     /// The gossip port had no listener at this time of the monotonic clock. It is repeated after each poll.

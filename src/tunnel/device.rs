@@ -827,9 +827,10 @@ impl Device {
 
     // The local Alertmanager, and probes for host firewalls.
 
-    /// Handles the start of the local Alertmanager, which now connects to each peer.
-    pub(crate) fn begin_join(&mut self, now: Instant) {
-        self.with_each_peer(now, |peer, _| peer.join_mut().begin(now));
+    /// Handles the start of the local Alertmanager, some time ago. It now connects to each peer.
+    pub(crate) fn begin_join(&mut self, now: Instant, ago: Duration) {
+        let started = now.checked_sub(ago).unwrap_or(now);
+        self.with_each_peer(now, |peer, _| peer.join_mut().begin(started));
     }
 
     /// Sets whether the peers are told when the local Alertmanager has gone.

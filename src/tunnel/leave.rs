@@ -46,7 +46,7 @@ pub(super) enum Observed {
     Replaced,
 }
 
-/// What is known about the local Alertmanager.
+/// The identity of the local Alertmanager, as its gossip shows it.
 #[derive(Debug, Default)]
 pub(super) struct LocalMember {
     is_disabled: bool,

@@ -212,3 +212,21 @@ fn no_timers_turns_the_leave_off_for_one_process() {
     second.process().kill();
     wait_for("it to leave", seconds(60), || (!is_listed()).then_some(()));
 }
+
+/// A container engine stops all containers at once.
+#[test]
+fn member_that_is_stopped_together_with_hushwire_leaves() {
+    let lab = Lab::new(2);
+    let mut tunnels = tunnels(&lab, 2, Family::V4);
+    tunnels[1].terminate();
+    // A stand-in for the container's command, which adds the option.
+    tunnels[1].restart_through(&["sh", "-c", "exec \"$@\" --watch", "sh"]);
+    tunnels[1].wait_until_attached();
+    let mut all = [0, 1].map(|index| launch(&tunnels[index], &[], &[]));
+    wait_for_names(&lab, 2);
+    wait_for_poll(&tunnels[1]);
+    tunnels[1].process().signal(Signal::SIGTERM);
+    all[1].process().terminate(seconds(20));
+    wait_for_names(&lab, 1);
+    wait_for("hushwire to exit", seconds(10), || tunnels[1].process().ended());
+}

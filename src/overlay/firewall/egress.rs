@@ -4,9 +4,8 @@
 //! payload.
 //!
 //! ```text
-//! chain no_tunnel { ip saddr { ours } accept; tcp dport 9094 reject with tcp reset }
 //! chain stray     { udp sport 9094 counter name stray drop }
-//! chain outside   { ip daddr { closed } goto no_tunnel; ip saddr { ours } jump stray }
+//! chain outside   { ip daddr { closed } return; ip saddr { ours } jump stray }
 //! chain send      { hook output; oifgroup 9094 accept; oif "lo" accept; from or to port 9094 jump outside
 //!                   goto strict_out }
 //! ```
@@ -18,8 +17,8 @@ use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
 use super::STRAY;
 use super::nftables::{
-    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, SADDR, SPORT, Table, counter, goto, is,
-    jump,
+    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN, SADDR, SPORT, Table, counter,
+    goto, is, jump,
 };
 use super::strict::{self, Confined};
 
@@ -38,24 +37,14 @@ impl Egress<'_> {
         let port = |protocol, field| {
             [is(L4PROTO, &[protocol as u8]), is(field, &self.port.to_be_bytes())].concat()
         };
-        let ours = || self.ours.iter().copied();
-
-        // A connection opened while the interface existed succeeds by retransmission once it is back. One opened
-        // without it has another source address, which the peer will never accept: waiting would only delay
-        // Alertmanager's start.
-        table.chain("no_tunnel", None);
-        table.rules_for(SADDR, ours(), ACCEPT);
-        if self.can_reject {
-            table.reset(&port(TCP, DPORT));
-        }
 
         table.counter(STRAY);
         table.chain("stray", None);
         table.rule(&[port(UDP, SPORT), counter(STRAY)], DROP);
 
         table.chain("outside", None);
-        table.rules_to(self.closed.iter().copied(), goto("no_tunnel"));
-        table.rules_for(SADDR, ours(), jump("stray"));
+        table.rules_to(self.closed.iter().copied(), RETURN);
+        table.rules_for(SADDR, self.ours.iter().copied(), jump("stray"));
 
         if let Some(confined) = self.confined {
             confined.add_chains(table, self.port, self.closed, self.can_reject);

@@ -101,11 +101,17 @@ impl Table {
 
     /// Adds a chain for the next rules. Without a hook, packets reach it only by a jump.
     pub fn chain(&mut self, name: &str, hook: Option<i32>) {
+        if let Some(hook) = hook {
+            return self.base_chain(name, hook, PRIORITY);
+        }
         self.chain = text(name);
-        let Some(hook) = hook else {
-            return self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name)]);
-        };
-        let (hook, policy) = (list(&[&number(hook), &number(PRIORITY)]), number(libc::NF_ACCEPT));
+        self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name)]);
+    }
+
+    /// Adds a chain for the next rules, at a hook.
+    pub(super) fn base_chain(&mut self, name: &str, hook: i32, priority: i32) {
+        self.chain = text(name);
+        let (hook, policy) = (list(&[&number(hook), &number(priority)]), number(libc::NF_ACCEPT));
         self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name), &hook, &policy, &[], b"filter\0"]);
     }
 
@@ -193,6 +199,16 @@ impl Table {
                 [&name, &flags, &kind, &width, &[], &[], &[], &size, &id, &time];
             self.add(libc::NFT_MSG_NEWSET, &values);
         }
+    }
+
+    /// Adds a set for [`remember_port`].
+    pub(super) fn port_memory(&mut self, name: &str) {
+        let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
+        let (size, id) = (list(&[&number(MAX_SET_SIZE)]), number(self.messages.len() as i32));
+        // For `nft list`, 13 is the data type of a port.
+        let values: [&[u8]; 9] =
+            [&text(name), &flags, &number(13), &number(2), &[], &[], &[], &size, &id];
+        self.add(libc::NFT_MSG_NEWSET, &values);
     }
 
     /// Installs the table atomically, so that a packet sees either all old rules or all new ones.
@@ -307,6 +323,18 @@ pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -
 pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
     let lookup = expression("lookup", &[&text(&of_family(set, is_ipv6)), &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), lookup].concat()
+}
+
+/// Returns the expressions that keep a packet's destination port in a set for this long, from now on.
+pub(super) fn remember_port(set: &str, time: Duration) -> Vec<u8> {
+    let (update, time) = (number(1), (time.as_millis() as u64).to_be_bytes());
+    let values: [&[u8]; 6] = [&text(set), &[], &update, &number(REGISTER), &[], &time];
+    [load(DPORT), expression("dynset", &values)].concat()
+}
+
+/// Returns the expressions that match a packet if a set contains its destination port.
+pub(super) fn is_remembered_port(set: &str) -> Vec<u8> {
+    [load(DPORT), expression("lookup", &[&text(set), &number(REGISTER)])].concat()
 }
 
 /// Loads an address and two ports of a UDP packet into adjacent registers.

@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use super::nftables::{DROP, L4PROTO, LOOPBACK, OIF, Table, is, transport_has};
 
 const MARK: &[u8] = b"hushwire";
-const UDP_HEADER_LEN: usize = 8;
+pub(super) const UDP_HEADER_LEN: usize = 8;
 
 pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
     let addresses: Vec<_> = addresses.map(encode).collect();
@@ -44,7 +44,8 @@ pub(crate) fn protects(addresses: impl IntoIterator<Item = IpAddr>) -> bool {
     probe().unwrap_or(false)
 }
 
-fn encode(address: IpAddr) -> Vec<u8> {
+/// Returns an address of either family as 16 bytes.
+pub(super) fn encode(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),

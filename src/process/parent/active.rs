@@ -23,7 +23,7 @@ use crate::alertmanager::sockets;
 use crate::config::Config;
 use crate::config::strict::Strict;
 use crate::health::status::{ConfigurationStatus, ParentStatus, STRAY_WARNING};
-use crate::overlay::{NetnsTarget, Reconciler};
+use crate::overlay::{JoinSignal, NetnsTarget, Reconciler};
 use crate::process::channel::{self, Socket, State, ToWorker};
 use crate::process::clock::monotonic;
 use crate::process::error::Error;
@@ -173,6 +173,9 @@ impl Active {
         self.worker = Some(worker);
         self.exit.worker_replaced();
         self.publish(parent);
+        if let Some(time) = self.member.joining_for() {
+            self.send(&ToWorker::AlertmanagerStarted(time));
+        }
         self.worker.iter().for_each(|worker| self.sockets().report_port(worker));
         service.reloaded(self.status_line());
     }
@@ -266,8 +269,15 @@ impl Active {
         let Some(own) = config.own_address() else { return };
         let listeners = observed.of_member().accepting((own, port).into());
         if self.member.has_started(listeners.map(|socket| socket.cookie).collect()) {
-            self.send(&ToWorker::AlertmanagerStarted);
+            self.send(&ToWorker::AlertmanagerStarted(Duration::ZERO));
+            let watch = || JoinSignal::Watching.send((own, port).into());
+            self.overlay.reconciler().in_its_namespace(watch);
         }
+    }
+
+    /// Returns true if the gossip port had a listener at the last poll.
+    pub(super) fn has_member(&self) -> bool {
+        self.member.is_running()
     }
 
     pub(super) fn is_conflict_scan_due(&self) -> bool {

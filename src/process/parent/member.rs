@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+/// The time after which a worker has ended the join to every unreachable peer.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long stray gossip is reported. In a large cluster, Alertmanager probes each member only now and then.
 const STRAY_TTL: Duration = Duration::from_secs(60);
 
@@ -11,6 +13,7 @@ const STRAY_TTL: Duration = Duration::from_secs(60);
 pub(super) struct MemberWatch {
     /// The listening sockets at the last poll; `None` before the first.
     listeners: Option<Vec<u64>>,
+    last_start: Option<Instant>,
     /// The firewall's count of stray datagrams at the last poll, and when it last increased.
     strays: Option<u64>,
     last_stray: Option<Instant>,
@@ -20,7 +23,16 @@ impl MemberWatch {
     /// Returns true if the gossip port has a new listener since the last call.
     pub(super) fn has_started(&mut self, listeners: Vec<u64>) -> bool {
         let before = self.listeners.replace(listeners.clone());
-        before.is_some_and(|before| listeners.iter().any(|socket| !before.contains(socket)))
+        let is_new = before.is_some_and(|before| listeners.iter().any(|it| !before.contains(it)));
+        if is_new {
+            self.last_start = Some(Instant::now());
+        }
+        is_new
+    }
+
+    /// Returns the time since the last start, if its join may still be under way.
+    pub(super) fn joining_for(&self) -> Option<Duration> {
+        self.last_start.map(|start| start.elapsed()).filter(|time| *time < JOIN_TIMEOUT)
     }
 
     /// Returns true if the gossip port had a listener at the last poll.

@@ -82,6 +82,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for a replaced worker to send its last responses. It carries packets until then.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which `--watch` keeps the tunnel after SIGTERM, so that Alertmanager can tell its peers that it leaves.
+const LINGER_TIME: Duration = Duration::from_secs(2);
 /// Capabilities for interfaces, addresses, routes and the firewall, and for a port below 1024.
 const BASE_CAPABILITIES: CapabilitySet =
     CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE);
@@ -169,6 +171,7 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
 struct Parent {
     force_docker_plugin: bool,
     is_sidecar: bool,
+    is_watching: bool,
     source: ConfigSource,
     blocked: BlockedPrefixes,
     history: HistoryFile,
@@ -192,6 +195,7 @@ impl Parent {
         Ok(Self {
             force_docker_plugin: options.docker_plugin,
             is_sidecar: mode.is_sidecar,
+            is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
             blocked: BlockedPrefixes::new(&last_known_good),
             history: HistoryFile::beside(&last_known_good),
@@ -213,6 +217,7 @@ impl Parent {
         let mut tables = Tables::watch();
         // The worker watches too, but a sidecar that waits for a fix has none.
         let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
+        let mut exit_at = None;
         self.start()?;
         loop {
             // Publish before the next event, so that a status request sees all earlier ones.
@@ -220,7 +225,13 @@ impl Parent {
                 active.publish(&self.status);
             }
             tokio::select! {
-                _ = signals.terminate.recv() => break,
+                _ = signals.terminate.recv() => {
+                    if exit_at.is_some() || !self.must_linger() {
+                        break;
+                    }
+                    exit_at = Some(Instant::now() + LINGER_TIME);
+                }
+                () = sleep_until(exit_at.unwrap_or(self.next_check)), if exit_at.is_some() => break,
                 _ = signals.interrupt.recv() => break,
                 _ = signals.hangup.recv() => self.reload(),
                 message = Child::next(self.worker()) => match message {
@@ -249,6 +260,11 @@ impl Parent {
         self.active.iter_mut().for_each(|active| drop(active.set_worker(None)));
         self.history.end();
         Ok(())
+    }
+
+    /// Returns true if Alertmanager may be stopping too. A container engine stops its containers in no order.
+    fn must_linger(&self) -> bool {
+        self.is_watching && self.active.as_ref().is_some_and(Active::has_member)
     }
 
     fn worker(&self) -> Option<&Child> {

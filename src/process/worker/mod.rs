@@ -254,7 +254,9 @@ impl Worker {
         match message {
             ToWorker::State(state) => self.state = *state,
             ToWorker::Docker(result) => self.servers.finish_docker(result),
-            ToWorker::AlertmanagerStarted => drop(self.packets.with(Device::begin_join).await),
+            ToWorker::AlertmanagerStarted(ago) => {
+                let _ = self.packets.with(move |device, now| device.begin_join(now, ago)).await;
+            }
             ToWorker::SendsLeave(is_on) => {
                 let _ = self.packets.with(move |device, _| device.set_sends_leave(is_on)).await;
             }
