@@ -413,6 +413,10 @@ causes! {
         message: "{detail}, the address of {peer}",
         fix: "if this is {peer}, it has the private key of another machine: give each its own",
     }
+    OutdatedAddress = "outdated_address", Identified, "Gossip port", Launcher {
+        message: "it listens on {detail}, an address that this machine no longer has",
+        fix: "restart it, and the launcher gives it the present one",
+    }
     RunningAlone = "running_alone", Identified, "Running alone", Launcher {
         message: "it runs alone, with its gossip port closed",
         fix: "its log has the reason, in the line that begins with \"hushwire:\"",

@@ -92,6 +92,11 @@ pub(crate) fn ask(listener: SocketAddr) -> io::Result<Api> {
     })
 }
 
+/// Returns true if an Alertmanager's API answers on this address, if only to ask for TLS or a password.
+pub(super) fn answers(listener: SocketAddr) -> bool {
+    ask(listener).map_or_else(|error| error.kind() == ErrorKind::PermissionDenied, |_| true)
+}
+
 fn get(address: SocketAddr, path: &str) -> io::Result<Response> {
     let response = http::get(TimedStream::tcp(address, API_TIMEOUT)?, &address.to_string(), path)?;
     let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));

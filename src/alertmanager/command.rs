@@ -28,8 +28,8 @@ pub(crate) struct Invocation {
 /// A program that stands between the launcher and Alertmanager, and may not pass on its arguments.
 #[derive(Default)]
 pub(crate) struct Wrapper {
-    /// True if a script may set a cluster timer itself. Alertmanager refuses a repeated flag.
-    pub(crate) may_set_timers: bool,
+    /// True for a shell or a script. It may set a timer itself, and Alertmanager refuses a repeated flag.
+    pub(crate) is_script: bool,
     /// The lines of its scripts and shell words, each with its place.
     lines: Vec<(String, String)>,
 }
@@ -42,9 +42,9 @@ impl Invocation {
             let files = files.iter().enumerate().filter(|(at, _)| may_be_binary(words, *at));
             files.filter_map(|(at, file)| Some((at, file.as_deref()?))).filter(|(_, it)| is_elf(it))
         };
-        let by_name =
-            |(_, file): &(_, &Path)| file.as_os_str().as_bytes().ends_with(b"alertmanager");
-        let binary = candidates().find(by_name).or_else(|| candidates().find(|it| has_help(it.1)));
+        let binary = candidates()
+            .find(|it| has_name(it.1))
+            .or_else(|| candidates().find(|it| has_help(it.1)));
         let binary = binary.map(|(at, _)| at);
         let scripts = read_scripts(&words[..binary.unwrap_or(words.len())], &files);
         // In `sh -c '… "$@"' --`, the last word is the name of the shell.
@@ -52,10 +52,7 @@ impl Invocation {
         let end = binary.or(searched.iter().rposition(|word| word == "--")).unwrap_or_default();
         let wrapper = match scripts {
             None => binary.is_none().then(Wrapper::default),
-            Some(lines) => {
-                let has_flags = lines.iter().any(|(_, line)| line.contains("--cluster."));
-                Some(Wrapper { may_set_timers: binary.is_none() || has_flags, lines })
-            }
+            Some(lines) => Some(Wrapper { is_script: true, lines }),
         };
         let (prefix, flags) = words.split_at(end + 1);
         Self { prefix: prefix.to_vec(), flags: Flags::parse(flags), wrapper }
@@ -65,14 +62,19 @@ impl Invocation {
 impl Wrapper {
     /// Returns true if it gives Alertmanager a listen address of its own, so that a second one would prevent the start.
     pub(crate) fn sets_listen_address(&self) -> bool {
-        let rests = self.lines.iter().flat_map(|(_, line)| line.split(LISTEN).skip(1));
-        // In a pattern, the script looks for the flag among its arguments.
-        rests.into_iter().any(|rest| !rest.trim_start_matches(['=', '"', '\'']).starts_with('*'))
+        let text: String = self.lines.iter().map(|(_, line)| format!("{line}\n")).collect();
+        text.replace("\\\n", " ").lines().filter(|line| line.contains(LISTEN)).any(|line| {
+            // Elsewhere, a script may look for the flag among its arguments, or set it only on request.
+            let is_conditional = line.starts_with([' ', '\t'])
+                || ["||", "&&", ";", "*"].iter().any(|it| line.contains(it));
+            binary_in_line(line).is_some() || !is_conditional
+        })
     }
 
     /// Returns the change that puts `launcher`, a shell line, directly in front of Alertmanager.
     pub(crate) fn advice(&self, launcher: &str) -> String {
         let change = self.lines.iter().rev().find_map(|(place, line)| {
+            let line = line.trim();
             let (before, command) = line.split_at(binary_in_line(line)?);
             Some(format!("in {place}, replace `{line}` with `{before}{launcher} {command}`"))
         });
@@ -94,15 +96,15 @@ fn read_scripts(words: &[OsString], files: &[Option<PathBuf>]) -> Option<Vec<(St
             let text = file::read(path, file::MAX_LEN).unwrap_or_default();
             let place = |number| format!("{}, line {number}", path.display());
             let text = String::from_utf8_lossy(&text);
-            lines.extend((1..).map(place).zip(text.lines().map(|line| line.trim().to_owned())));
+            lines.extend((1..).map(place).zip(text.lines().map(|line| line.to_owned())));
             has_script = true;
         } else if has_script && word.as_bytes().iter().any(u8::is_ascii_whitespace) {
             let (text, place) = (word.to_string_lossy(), "the shell command");
-            lines.extend(text.lines().map(|line| (place.to_owned(), line.trim().to_owned())));
+            lines.extend(text.lines().map(|line| (place.to_owned(), line.to_owned())));
         }
         has_script |= is_shell(path);
     }
-    lines.retain(|(_, line)| !line.starts_with('#'));
+    lines.retain(|(_, line)| !line.trim_start().starts_with('#'));
     has_script.then_some(lines)
 }
 
@@ -125,6 +127,15 @@ fn may_be_binary(words: &[OsString], at: usize) -> bool {
     };
     let is_doubtful = || rest.len() == 1 && !rest[0].contains('/') && may_be_value(&words[at - 1]);
     at == 0 || rest.windows(2).enumerate().all(is_argument) && !is_doubtful()
+}
+
+/// Returns true if a file is Alertmanager's binary.
+pub(super) fn is_binary(path: &Path) -> bool {
+    has_name(path) || has_help(path)
+}
+
+fn has_name(path: &Path) -> bool {
+    path.as_os_str().as_bytes().ends_with(b"alertmanager")
 }
 
 /// Returns the file that a word would execute.

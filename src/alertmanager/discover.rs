@@ -1,15 +1,23 @@
 //! Finds running Alertmanagers in `/proc`, including those in containers. Only root sees all of their details.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+use super::command;
 use super::flags::{Flags, LISTEN};
-use super::launcher::{ADVICE_VARIABLE, MODE_VARIABLE};
+use crate::sys::impersonate::Surroundings;
+
+/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
+pub(super) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
+/// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
+pub(super) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
 
 /// A running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +78,47 @@ impl Process {
         Some((if groups.contains("libpod") { "podman" } else { "docker" }, id.to_owned()))
     }
 
+    /// Returns the process that runs Alertmanager's binary: this one, or one that it has started.
+    pub(crate) fn find_alertmanager(self) -> Option<Self> {
+        if command::is_binary(&self.binary().ok()?) {
+            return Some(self);
+        }
+        let is_child = |other: &Self| other.ids("PPid:").first() == Some(&self.pid);
+        processes().filter(is_child).find_map(Self::find_alertmanager)
+    }
+
+    /// Returns true unless it has exited.
+    pub(crate) fn is_running(&self) -> bool {
+        self.binary().is_ok()
+    }
+
+    /// Returns a command without arguments that runs its binary again, with its user, files and environment.
+    pub(crate) fn duplicate(&self) -> io::Result<Command> {
+        let mut command = Command::new(self.binary()?);
+        let variables = self.words("environ");
+        command.env_clear().envs(variables.iter().filter_map(|it| it.to_str()?.split_once('=')));
+        let is_elsewhere =
+            fs::read_link(self.path("ns/mnt"))? != fs::read_link("/proc/self/ns/mnt")?;
+        let id = |field| self.ids(field).first().copied().ok_or(io::ErrorKind::NotFound);
+        let (uid, gid) = (id("Uid:")?, id("Gid:")?);
+        let is_other_user = uid != rustix::process::geteuid().as_raw();
+        let surroundings = Surroundings {
+            mount_namespace: is_elsewhere.then(|| File::open(self.path("ns/mnt"))).transpose()?,
+            directory: File::open(self.path("cwd"))?,
+            ids: is_other_user.then(|| (uid, gid, self.ids("Groups:"))),
+        };
+        surroundings.apply_to(&mut command);
+        Ok(command)
+    }
+
+    /// Returns the path at which this process finds a file that the other one knows by `path`.
+    pub(crate) fn locate(&self, path: &Path) -> PathBuf {
+        match path.strip_prefix("/") {
+            Ok(below_root) => self.path("root").join(below_root),
+            Err(_) => self.path("cwd").join(path),
+        }
+    }
+
     /// Returns the time since it started.
     pub(crate) fn age(&self) -> Option<Duration> {
         // Field 22 of proc_pid_stat(5), in hundredths of a second since boot. Field 2 is the name, in parentheses.
@@ -98,6 +147,20 @@ impl Process {
     pub(crate) fn is_in_this_namespace(&self) -> bool {
         let own = fs::read_link("/proc/thread-self/ns/net").ok();
         own.is_some() && own == fs::read_link(self.path("ns/net")).ok()
+    }
+
+    /// Returns the path of its binary, which an upgrade may have replaced since.
+    fn binary(&self) -> io::Result<PathBuf> {
+        let link = fs::read_link(self.path("exe"))?.into_os_string();
+        let path = link.as_bytes().strip_suffix(b" (deleted)").unwrap_or(link.as_bytes());
+        Ok(OsStr::from_bytes(path).into())
+    }
+
+    /// Returns the numbers in a line of its status, such as `Uid:`.
+    fn ids(&self, field: &str) -> Vec<u32> {
+        let status = fs::read_to_string(self.path("status")).unwrap_or_default();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
+        line.split_whitespace().flat_map(str::parse).collect()
     }
 
     fn variable(&self, name: &str) -> Option<String> {

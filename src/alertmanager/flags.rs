@@ -40,6 +40,14 @@ impl Migration {
             Self::Advertise => "advertise",
         }
     }
+
+    /// Returns the launcher's message for it.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::Listen => "migration step 1, gossip is in plaintext",
+            Self::Advertise => "migration step 2, gossip is still partly in plaintext",
+        }
+    }
 }
 
 /// The arguments of an Alertmanager, without the name of its binary.
@@ -142,6 +150,19 @@ impl Flags {
             let end = words.len().min(at + if words[at] == PEER_NAME { 2 } else { 1 });
             words.splice(at..end, [format!("{PEER_NAME}={name}").into()]);
         }
+        Self::parse(&words)
+    }
+
+    /// Returns the same flags without those of these names.
+    pub(crate) fn without(&self, names: &[&str]) -> Self {
+        let mut awaits_value = false;
+        let mut words = self.expanded.clone();
+        words.retain(|word| {
+            let word = word.to_string_lossy();
+            let is_value = awaits_value && !word.starts_with('-');
+            awaits_value = names.contains(&word.as_ref());
+            !is_value && !names.contains(&word.split('=').next().unwrap_or_default())
+        });
         Self::parse(&words)
     }
 

@@ -1,7 +1,7 @@
-//! Starts Alertmanager on the overlay, or alone with its gossip port closed. It never falls back to plaintext gossip.
+//! Starts Alertmanager on the overlay, or alone with its gossip port closed.
 //!
-//! Normally the launcher execs Alertmanager. Only while Alertmanager runs alone does it stay as the parent, to restart it
-//! once when the overlay is up. It has no key and needs no capability.
+//! Normally the launcher execs Alertmanager. Only if no interface has the overlay address yet does it stay as the parent,
+//! to restart Alertmanager when the overlay comes up with an address that it lacks. It has no key and needs no capability.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -10,26 +10,27 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::command::{Invocation, Wrapper};
+use super::discover::{ADVICE_VARIABLE, MODE_VARIABLE, Process};
 use super::flags::{self, Migration};
 use super::membership::{Membership, Sources};
-use super::{leave, timers};
-use crate::overlay;
+use super::{leave, rehearsal, timers};
+use crate::overlay::{self, JoinSignal};
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
-
-/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
-pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
-/// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
-pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
 
 /// How often to check the overlay before the start, and while Alertmanager runs alone.
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
 const ALONE_INTERVAL: Duration = Duration::from_millis(500);
+/// How often to check whether an Alertmanager that could not start again has been fixed.
+const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The wait for a signal once nothing is left to check.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The time for Alertmanager to save its state before the restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -64,27 +65,30 @@ impl Launcher {
                 signals::die_of(signal);
             }
         }
-        let membership = match self.check() {
-            Ok(membership) => membership,
+        loop {
+            let checked = self.check();
+            let is_live = checked.as_ref().is_ok_and(Membership::is_assigned);
             // The cluster is still in plaintext. Leaving it would lose the silences of a pod without a volume.
-            Err(reason) if self.migration == Some(Migration::Listen) => {
+            if let (Err(reason), Some(Migration::Listen)) = (&checked, self.migration) {
                 log(&format!("migration step 1 without the overlay: flags unchanged ({reason})"));
                 let Invocation { prefix, flags, .. } = &self.invocation;
-                let mut command = Command::new(&prefix[0]);
+                let mut command = self.command(false, &signals);
                 command.args(&prefix[1..]).args(flags.with_addresses(&flags.addresses()));
-                return Err(signals.unblock_in(command.env(MODE_VARIABLE, "listen")).exec());
+                return Err(command.env(MODE_VARIABLE, "listen").exec());
             }
-            Err(reason) => self.run_alone(&reason, &signals)?,
-        };
-        let (mode, news) = match self.migration {
-            None => ("overlay", "Alertmanager joins the overlay"),
-            Some(Migration::Listen) => ("listen", "migration step 1, gossip is in plaintext"),
-            Some(Migration::Advertise) => ("advertise", "migration step 2, gossip port still open"),
-        };
-        let mut command = Command::new(self.program());
-        self.prepare(&mut command, mode, Some(&membership), news);
-        let _no_leave = self.turn_leave_off(&membership);
-        Err(signals.unblock_in(&mut command).exec())
+            let mut command = self.command(!is_live, &signals);
+            self.prepare(&mut command, &checked);
+            let _no_leave = checked.as_ref().ok().and_then(|it| self.turn_leave_off(it));
+            if let (Ok(membership), true) = (&checked, is_live) {
+                // A table of an older version would pass the signal on to the gossip port.
+                if overlay::protects([membership.own.ip()]) {
+                    JoinSignal::Starting.send(membership.own);
+                }
+                return Err(command.exec());
+            }
+            let mut child = end_with_starter(&mut command).spawn()?;
+            self.supervise(&mut child, checked.ok(), &signals)?;
+        }
     }
 
     /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the overlay now.
@@ -133,7 +137,7 @@ impl Launcher {
             return flags.addresses();
         }
         let Some(membership) = membership else { return flags::alone() };
-        let adds_timers = self.adds_timers && !wrapper.as_ref().is_some_and(|it| it.may_set_timers);
+        let adds_timers = self.adds_timers && !wrapper.as_ref().is_some_and(|it| it.is_script);
         let timers = if adds_timers { timers::missing(flags) } else { Vec::new() };
         let migrating = self.migration.map(|step| flags.migrating(step, membership));
         [timers, migrating.unwrap_or_else(|| membership.flags())].concat()
@@ -157,52 +161,61 @@ impl Launcher {
         self.check().and_then(|it| if it.is_assigned() { Ok(it) } else { Err(unassigned(&it)) })
     }
 
-    /// Runs Alertmanager without a cluster, and stops it when the overlay is up. If it exits first, so does the launcher.
-    fn run_alone(&self, reason: &str, signals: &Blocked) -> io::Result<Membership> {
-        let mut reason = reason.to_owned();
-        loop {
-            let mut child = self.spawn_alone(&reason, signals)?;
-            self.supervise(&mut child, signals)?;
-            // The overlay may have gone down while Alertmanager was stopping.
-            match self.check() {
-                Ok(membership) => return Ok(membership),
-                Err(problem) => reason = problem,
-            }
-        }
-    }
-
-    fn spawn_alone(&self, reason: &str, signals: &Blocked) -> io::Result<Child> {
+    /// Returns the command without its arguments, to exec it or to run it as a child.
+    fn command(&self, is_child: bool, signals: &Blocked) -> Command {
         let mut command = Command::new(self.program());
-        if self.is_socket_activated {
+        if is_child && self.is_socket_activated {
             // Only the process that this variable names accepts the sockets.
             command = Command::new("/bin/sh");
             command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(self.program());
         }
-        let news = format!(
-            "Alertmanager runs alone, with its gossip port closed, until the overlay is up ({reason})"
-        );
-        if self.invocation.wrapper.is_some() {
-            log(&format!("waiting for the overlay, to restart Alertmanager ({reason})"));
+        // Alertmanager handles a reload only after its join, and would die of an earlier one. A shell, though, cannot
+        // trap a signal that it inherits as ignored.
+        if self.invocation.wrapper.is_none() {
+            signals::ignore_hangup_in(&mut command);
         }
-        self.prepare(&mut command, "alone", None, &news);
-        end_with_starter(signals.unblock_in(&mut command)).spawn()
+        signals.unblock_in(&mut command);
+        command
     }
 
-    /// Forwards signals to Alertmanager. Returns once it has been stopped for the restart.
-    fn supervise(&self, child: &mut Child, signals: &Blocked) -> io::Result<()> {
-        let pid = Pid::from_child(child);
+    /// Forwards signals to Alertmanager, and exits with it. Returns once it has been stopped for a restart.
+    ///
+    /// `given` is the membership that it was started with; `None` if it runs alone.
+    fn supervise(
+        &self,
+        child: &mut Child,
+        given: Option<Membership>,
+        signals: &Blocked,
+    ) -> io::Result<()> {
+        let (pid, process) = (Pid::from_child(child), Process { pid: child.id() });
         let (mut restarting_since, mut is_stopping) = (None::<Instant>, false);
+        let (mut interval, mut refused) = (ALONE_INTERVAL, None::<(Instant, String)>);
         loop {
-            if let Some(signal) = signals.wait(ALONE_INTERVAL).filter(|it| *it != Signal::CHILD) {
+            if let Some(signal) = signals.wait(interval).filter(|it| *it != Signal::CHILD) {
                 is_stopping |= STOPPING.contains(&signal);
                 kill_process(pid, signal)?;
             }
+            let is_due = refused.as_ref().is_none_or(|(at, _)| at.elapsed() > REHEARSAL_INTERVAL);
             match (child.try_wait()?, restarting_since) {
                 (Some(_), Some(_)) if !is_stopping => return Ok(()),
                 (Some(status), _) => signals::exit_like(status),
                 (None, Some(since)) if since.elapsed() > STOP_TIMEOUT => child.kill()?,
-                (None, None) if !is_stopping && self.check_live().is_ok() => {
+                (None, None) if is_stopping || interval == IDLE_INTERVAL => {}
+                (None, None) if given.as_ref().is_some_and(Membership::is_assigned) => {
+                    interval = IDLE_INTERVAL
+                }
+                (None, None) if is_due && self.check_live().is_ok() => {
+                    if let Some(error) = rehearsal::obstacle(process, None, true) {
+                        if refused.is_none_or(|(_, logged)| logged != error) {
+                            log(&format!(
+                                "the overlay is up, but Alertmanager is not restarted until it would start again: {error}"
+                            ));
+                        }
+                        refused = Some((Instant::now(), error));
+                        continue;
+                    }
                     log("the overlay is up: restarting Alertmanager");
+                    stop_descendant(process);
                     kill_process(pid, Signal::TERM)?;
                     restarting_since = Some(Instant::now());
                 }
@@ -212,13 +225,20 @@ impl Launcher {
     }
 
     /// Gives a command the rewritten arguments, and logs what has changed.
-    fn prepare(
-        &self,
-        command: &mut Command,
-        mode: &str,
-        membership: Option<&Membership>,
-        news: &str,
-    ) {
+    fn prepare(&self, command: &mut Command, checked: &Result<Membership, String>) {
+        let (mode, news) = match (checked, self.migration) {
+            (Ok(_), None) => ("overlay", "Alertmanager joins the overlay".to_owned()),
+            (Ok(_), Some(step)) => (step.name(), step.describe().to_owned()),
+            (Err(reason), _) => {
+                if self.invocation.wrapper.is_some() {
+                    log(&format!("waiting for the overlay, to restart Alertmanager ({reason})"));
+                }
+                let news =
+                    "Alertmanager runs alone, with its gossip port closed, until the overlay is up";
+                ("alone", format!("{news} ({reason})"))
+            }
+        };
+        let membership = checked.as_ref().ok();
         command.args(self.arguments(membership)).env(MODE_VARIABLE, mode);
         let set = self.cluster_flags(membership);
         let mut removed = self.invocation.flags.addresses();
@@ -241,6 +261,18 @@ impl Launcher {
             line += &format!("; removed {}", shell_line(&removed));
         }
         log(&line);
+    }
+}
+
+/// Stops an Alertmanager that a wrapper has started as its child. A shell would exit alone, and leave the ports taken.
+#[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
+fn stop_descendant(wrapper: Process) {
+    let Some(process) = wrapper.find_alertmanager().filter(|it| *it != wrapper) else { return };
+    let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return };
+    let since = Instant::now();
+    let _ = kill_process(pid, Signal::TERM);
+    while process.is_running() && since.elapsed() < STOP_TIMEOUT {
+        sleep(WAIT_INTERVAL);
     }
 }
 

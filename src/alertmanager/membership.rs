@@ -103,17 +103,21 @@ pub(crate) struct Sources {
 impl Sources {
     /// Returns the membership, or the reason why it is unknown.
     ///
-    /// The published file takes precedence, unless the operator names a block: the file may have changed without a reload.
+    /// The published file takes precedence, because the configuration may have changed without a reload. It does not if
+    /// the operator names a block, or if it is outdated: the running overlay has another address of the configuration.
     pub(crate) fn find(&self) -> Result<Membership, String> {
         match (&self.name, self.read_published()) {
-            (None, Ok(published)) => Ok(published),
+            (None, Ok(published)) if published.is_assigned() => Ok(published),
+            (None, Ok(published)) => {
+                Ok(self.read_config().ok().filter(Membership::is_assigned).unwrap_or(published))
+            }
             (_, published) => self.read_config().or_else(|problem| {
                 published.map_err(|unpublished| format!("{unpublished}, and {problem}"))
             }),
         }
     }
 
-    pub(super) fn read_published(&self) -> Result<Membership, String> {
+    fn read_published(&self) -> Result<Membership, String> {
         let mut problem = String::new();
         for path in &self.published {
             match Membership::read(path) {

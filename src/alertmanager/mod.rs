@@ -8,6 +8,7 @@
 //! - [`flags`]: parses and rewrites an argument list; [`timers`]: the cluster timers added to it
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up; [`leave`]: its opt-out of leave messages
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
+//! - [`rehearsal`]: whether a restart would succeed
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
 //! - [`strict`]: the users whose gossip must stay in the tunnel, which [`accounts`] looks up
@@ -29,6 +30,7 @@ pub(crate) mod leave;
 pub(crate) mod listeners;
 pub mod memberlist;
 pub(crate) mod membership;
+pub(crate) mod rehearsal;
 pub(crate) mod sockets;
 pub(crate) mod strict;
 pub(crate) mod systemd;

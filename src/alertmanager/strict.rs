@@ -1,6 +1,6 @@
 //! Applies `strict` to a network namespace: finds its users, and tells Alertmanager's sockets from their neighbours.
 //!
-//! Whatever listens while the member is on the overlay cannot be that member. So it is remembered as a neighbour, and
+//! Another socket that listens while the member is on the overlay cannot be that member's. So it is remembered as a neighbour, and
 //! the rules spare it.
 
 use std::collections::BTreeSet;
@@ -67,10 +67,17 @@ impl Confinement {
         let ip = |socket: &Socket| socket.address.ip();
         let others = on_port().chain(&sockets.udp).filter(|socket| !is_confined(socket));
         let services = self.neighbours.iter().filter(is_confined);
+        // A listener on all addresses excludes the member. One on a single address may be a receiver that was there first.
+        let replaces_member = |socket: &Socket| {
+            let is_new = self.neighbours.iter().all(|known| known.address != socket.address);
+            is_new && (socket.address.ip().is_unspecified() || self.member_uid.is_some())
+        };
+        let mut outside = on_port().filter(is_outside).filter(is_confined);
         Some(Confined {
             exposed: sockets.gossiping().filter(is_outside).filter(is_confined).map(ip).collect(),
             foreign: others.filter(is_outside).map(ip).collect(),
-            other_ports: services.map(|socket| socket.address.port()).collect(),
+            other_ports: services.map(|it| it.address.port()).filter(|it| *it != port).collect(),
+            blocks_tls: member.is_none() && expects_member && outside.any(replaces_member),
             users,
         })
     }
@@ -135,6 +142,13 @@ fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
         all.iter().any(|(ip, _)| *ip == address.ip())
     };
     !address.ip().is_loopback() && !config.is_in_overlay(address.ip()) && !is_in_another()
+}
+
+/// Returns true if a socket is bound to an address that no interface of the caller's namespace has any more.
+pub(crate) fn is_outdated(address: SocketAddr) -> bool {
+    let ip = address.ip();
+    !ip.is_unspecified()
+        && overlay::addresses_of_others(|_, _| false).iter().all(|(own, _)| *own != ip)
 }
 
 /// Returns the warnings of `hushwire check`.

@@ -10,12 +10,12 @@ use super::finding::{Check, THIS_MACHINE};
 use super::members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
-use super::{latency, parallel, stray};
+use super::{latency, parallel, stray, timers};
 use crate::alertmanager::api::{self, Api, Cluster};
-use crate::alertmanager::attach;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::listeners::{self, Listener, Program};
 use crate::alertmanager::memberlist::{self, Alive, Member};
+use crate::alertmanager::{attach, strict};
 use crate::cause::{Cause, Context};
 use crate::config::Config;
 use crate::control::uapi::fetch_label;
@@ -36,6 +36,8 @@ pub(super) struct LocalAlertmanager<'a> {
     own: SocketAddr,
     /// The sockets with a gossip port that other machines can reach, in each namespace of hushwire.
     gossip: Vec<Listener>,
+    /// The listeners in the namespace of the interface whose address is on no interface.
+    outdated: Vec<SocketAddr>,
     /// The response of its API, or why the request failed.
     api: Result<Api, String>,
     /// The failure if the launcher runs it alone, or in a migration.
@@ -71,9 +73,12 @@ impl<'a> LocalAlertmanager<'a> {
             if all.iter().any(|it| it.address == own) {
                 remove_other_clusters(&mut all, own, program.as_ref());
             }
-            (all, program, api, check_launch())
+            let on_port = all.iter().map(|it| it.address).filter(|it| it.port() == own.port());
+            let outdated: Vec<_> =
+                on_port.filter(|address| strict::is_outdated(*address)).collect();
+            (all, outdated, program, api, check_launch())
         });
-        Some(inside.map(|(mut gossip, program, api, launch)| {
+        Some(inside.map(|(mut gossip, outdated, program, api, launch)| {
             if matches!(netns, OverlayNetns::Other(_)) {
                 // In this namespace, the overlay address is not that of the interface.
                 let mut outside = listeners::all();
@@ -91,7 +96,7 @@ impl<'a> LocalAlertmanager<'a> {
                 let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
                 config.gossip.ports.contains(&it.address.port()) && (is_in_overlay(it) || is_open)
             });
-            Self { config, overlay: overlay.clone(), own, gossip, api, launch }
+            Self { config, overlay: overlay.clone(), own, gossip, outdated, api, launch }
         }))
     }
 
@@ -140,6 +145,8 @@ impl<'a> LocalAlertmanager<'a> {
         let is_exposed = port.cause == Some(Cause::OpenPort);
         let mut checks = vec![port];
         checks.extend(latency::check(facts, netns, healthy, self.process()));
+        let process = self.process().filter(Process::is_alertmanager);
+        checks.extend(process.into_iter().flat_map(|it| timers::check(it, self.own, netns)));
         let api = match &self.api {
             Ok(api) => api,
             Err(reason) => {
@@ -194,6 +201,9 @@ impl<'a> LocalAlertmanager<'a> {
             };
             let fix = format!("{}. Otherwise, {}", Cause::PeerAddress.fix(context), attach_fix());
             return Check::failed(Cause::PeerAddress, context).with_fix(fix);
+        }
+        if self.outdated.contains(&other.address) && !self.is_listening() {
+            return Check::failed_here(Cause::OutdatedAddress, &other.address.to_string());
         }
         let port = other.address.port();
         let is_forwarder = port == own.port() && self.is_listening();

@@ -13,7 +13,8 @@ use crate::config::{AllKeys, Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::health::fallback::{self, Fallback};
 use crate::health::status::{
-    CUT_OFF_WARNING, ConfigurationStatus, InterfaceStatus, PLAINTEXT_WARNING, STRAY_WARNING, Status,
+    CUT_OFF_WARNING, ConfigurationStatus, InterfaceStatus, PLAINTEXT_WARNING, RESTART_WARNING,
+    STRAY_WARNING, Status,
 };
 use crate::overlay;
 use crate::sys::platform::Platform;
@@ -73,7 +74,7 @@ pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&AllKey
         let others = fallback::warnings(status).filter(|it| !facts.conflicts.contains(it));
         // `peers.rs` checks the fallback, and the checks of Alertmanager name a member outside the overlay.
         let others = others.filter(|it| !fallback::is_note(status, Fallback::Down, it));
-        let of_members = [CUT_OFF_WARNING, PLAINTEXT_WARNING, STRAY_WARNING];
+        let of_members = [CUT_OFF_WARNING, PLAINTEXT_WARNING, RESTART_WARNING, STRAY_WARNING];
         let others = others.filter(|warning| !of_members.contains(&warning.as_str()));
         let conflicts = facts.conflicts.iter().chain(others);
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));

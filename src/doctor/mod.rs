@@ -22,6 +22,7 @@ mod ping;
 mod pod;
 mod settle;
 mod stray;
+mod timers;
 
 use std::thread;
 

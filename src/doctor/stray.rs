@@ -88,7 +88,7 @@ fn effect_of_strict(
         let bound = socket.address;
         bound.port() == port && (bound.ip().is_unspecified() || is_overlay(bound.ip()))
     });
-    let is_spared = address.port() != port && other_ports.contains(&address.port());
+    let is_spared = other_ports.contains(&address.port());
     match local.next() {
         Some(local) if users.contains(local.uid) && !is_spared => {
             "strict blocks gossip with it on this machine, which can cause duplicate notifications"

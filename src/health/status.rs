@@ -26,6 +26,8 @@ pub(crate) const CUT_OFF_WARNING: &str = "Alertmanager is outside the overlay, a
     causes duplicate notifications; `hushwire doctor` has the fix. If it is in a live cluster, remove strict, reload, \
     and follow /usr/share/doc/hushwire/migration/README.md";
 pub(crate) const PLAINTEXT_WARNING: &str = "Alertmanager's gossip port is open outside the overlay, in plaintext; `hushwire doctor` has the fix";
+/// The warning there while Alertmanager listens on a former overlay address.
+pub(crate) const RESTART_WARNING: &str = "Alertmanager listens on an address that this machine no longer has; restart it to join the overlay";
 pub(crate) const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
 /// The state of a running hushwire at one moment.

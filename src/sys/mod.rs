@@ -16,6 +16,7 @@ pub(crate) mod command;
 pub mod fd_passing;
 pub mod file;
 pub(crate) mod http;
+pub(crate) mod impersonate;
 pub mod inherit;
 pub mod locked;
 pub mod log;

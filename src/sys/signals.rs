@@ -38,6 +38,17 @@ impl Blocked {
     }
 }
 
+/// Makes a command start with SIGHUP ignored, until it installs a handler.
+pub(crate) fn ignore_hangup_in(command: &mut Command) {
+    let ignore = || {
+        // SAFETY: no handler is installed.
+        unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
+        Ok(())
+    };
+    // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
+    unsafe { command.pre_exec(ignore) };
+}
+
 /// Exits with the status of another process.
 pub(crate) fn exit_like(status: ExitStatus) -> ! {
     match status.signal().and_then(Signal::from_named_raw) {

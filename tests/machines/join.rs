@@ -4,9 +4,11 @@ use std::io::ErrorKind;
 use std::thread::{scope, sleep};
 use std::time::Instant;
 
+use nix::sys::signal::Signal;
+
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};
 
 /// Starts an Alertmanager that would wait an hour for each peer, unless its connection is reset.
@@ -36,6 +38,36 @@ fn api_opens_with_nine_peers_down() {
         tunnel.terminate();
         drop(start(&tunnel, "hushwire is stopped"));
     }
+}
+
+#[test]
+fn api_opens_while_no_hushwire_serves_the_join() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    machine.ip("route add default via 192.0.2.254");
+    machine.sysctl("net/ipv4/ip_nonlocal_bind", "1");
+    let identities = Identity::all(4, Family::V4, &[Family::V4]);
+    let mut tunnel = Tunnel::start(machine, &identities[0], &shared_file(GOSSIP_ONLY, &identities));
+    tunnel.wait_until_attached();
+    scope(|scope| {
+        let config = tunnel.config_path().display().to_string();
+        scope.spawn(move || {
+            wait_for("a SYN", seconds(60), || {
+                machine.run("ss", &["-Htn", "state", "syn-sent"]).contains(":9094").then_some(())
+            });
+            // By now, the first worker has heard of the start.
+            sleep(seconds(1));
+            machine.run(HUSHWIRE, &["reload", "--config", &config]);
+        });
+        drop(start(&tunnel, "hushwire is reloaded"));
+    });
+    tunnel.signal_both(Signal::SIGSTOP);
+    drop(start(&tunnel, "hushwire is frozen"));
+    tunnel.signal_both(Signal::SIGCONT);
+    tunnel.terminate();
+    let rules = "table inet host { chain input { type filter hook input priority 0; ct state invalid drop; }; }";
+    machine.run("nft", &[rules]);
+    drop(start(&tunnel, "hushwire is stopped, behind a firewall"));
 }
 
 #[test]

@@ -200,9 +200,8 @@ fn published_flags_outlive_the_daemon_the_key_and_the_file() {
     tunnels[0].write_config("broken");
     tunnels[0].write_secret("private.key", "gone");
     lab.machine(1).sysctl("net/ipv4/ip_nonlocal_bind", "1");
-    let mut alertmanager = launch(&tunnels[0]);
+    let alertmanager = launch(&tunnels[0]);
     assert_eq!(alertmanager.cluster().1, ["10.99.0.1:9094"]);
-    assert!(is_alertmanager(alertmanager.process()));
     assert_eq!(
         lab.machine(1).run("sh", &["-c", "stat -c %a /run/state /run/state/*.member"]),
         "755\n644\n"

@@ -6,7 +6,7 @@
 //!
 //! - [`cluster`]: two and three Alertmanagers gossip, in every mix of address families and in every size
 //! - [`launcher`]: `hushwire exec` always starts Alertmanager; [`join`]: unreachable peers do not delay it
-//! - [`wrappers`]: other programs in front of Alertmanager
+//! - [`wrappers`]: other programs in front of Alertmanager; [`restart`]: the launcher's own restart
 //! - [`leave`]: the peers learn at once that an Alertmanager has died; [`removal`]: or soon, that its machine was removed
 //! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
@@ -89,6 +89,7 @@ mod queries;
 mod recovery;
 mod reload;
 mod removal;
+mod restart;
 mod rolling;
 mod rulesets;
 mod service;

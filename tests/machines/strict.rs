@@ -124,7 +124,7 @@ fn receiver_on_the_gossip_port_is_notified() {
     );
     let flags = ["--cluster.settle-timeout=1s".to_owned()];
     let launcher = tunnels[0].launcher(&[]);
-    let _member = Alertmanager::start_through(lab.machine(1), &launcher, &configuration, &flags);
+    let member = Alertmanager::start_through(lab.machine(1), &launcher, &configuration, &flags);
     let alert = r#"[{"labels": {"alertname": "DiskFull"}}]"#;
     http::request(lab.machine(1), ([127, 0, 0, 1], 9093).into(), "POST", "/api/v2/alerts", alert)
         .expect("it answers");
@@ -133,11 +133,20 @@ fn receiver_on_the_gossip_port_is_notified() {
         let ((mut client, _), _) =
             wait_for("a notification", seconds(30), || receiver.accept().ok());
         client.set_read_timeout(Some(seconds(60))).expect("an option of sockets");
-        client.write_all(b"HTTP/1.0 200 OK\r\n\r\n").expect("the response passes");
         let mut method = [0; 4];
         client.read_exact(&mut method).expect("the request passes");
         assert_eq!(&method, b"POST");
     }
+
+    // The handshake of an HTTPS receiver passes too.
+    drop(member);
+    let receiver = lab.machine(2).listen("192.0.2.2:9094").expect("a port");
+    sleep(seconds(1));
+    let mut client =
+        lab.machine(1).connect(([192, 0, 2, 2], 9094).into(), seconds(30)).expect("open");
+    receiver.accept().and_then(|(mut it, _)| it.write_all(b"\x16\x03\x03")).expect("it is sent");
+    client.set_read_timeout(Some(seconds(60))).expect("an option of sockets");
+    client.read_exact(&mut [0; 3]).expect("the handshake passes");
 }
 
 /// The table alone must do this: at boot, the daemon may come later or not at all.
@@ -148,8 +157,6 @@ fn member_without_its_flags_neither_joins_nor_is_joined() {
         let mut host = Host::start(&lab, "\"root\"");
         host.tunnel.terminate();
         lab.machine(1).sysctl("net/ipv4/tcp_syncookies", "2");
-        // Without timestamps, TCP has a shorter header. A dropped reset leaves a closed socket to retransmit.
-        lab.machine(1).sysctl("net/ipv4/tcp_timestamps", if label.is_empty() { "1" } else { "0" });
         let outside = Alertmanager::start(lab.machine(2), &plaintext(2, 1, 9094, label));
         let capture = Capture::start(lab.machine(2), "eth0");
         let stray = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9094, label));
@@ -167,6 +174,8 @@ fn first_join_is_blocked_on_any_port_even_if_the_reset_is_lost() {
     for label in labels(&Machine::new("machine")) {
         let lab = Lab::new(2);
         let _host = Host::start(&lab, "\"root\"");
+        // Without timestamps, TCP has a shorter header.
+        lab.machine(1).sysctl("net/ipv4/tcp_timestamps", "0");
         let lose_resets = "table inet host { chain in { type filter hook input priority 0; \
             iif lo tcp sport 9095 tcp flags & rst == rst drop; }; }";
         lab.machine(1).run("nft", &[lose_resets]);
@@ -179,6 +188,7 @@ fn first_join_is_blocked_on_any_port_even_if_the_reset_is_lost() {
         let stray = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9095, &hasty));
         assert_apart(&lab, &stray, &outside, &format!("{label:?}"));
         assert_eq!(capture.count(SIGNATURE), 0, "{label:?}");
+        assert!(capture.stop().packets.iter().any(|packet| packet.2 == 6), "no TCP connection");
     }
 }
 
@@ -214,6 +224,10 @@ fn member_with_tls_and_without_its_flags_cannot_be_joined() {
     let mut flags = plaintext(1, 2, 9094, &[&tls]);
     flags.retain(|flag| !flag.contains("peer="));
     let stray = Alertmanager::start(lab.machine(1), &flags);
+    wait_for("hushwire to see the listener", seconds(10), || {
+        let rules = lab.machine(1).run("nft", &["list table inet hushwire_hush0"]);
+        rules.contains("jump tls").then_some(())
+    });
     let outside = Alertmanager::start(lab.machine(2), &plaintext(2, 1, 9094, &[&tls]));
     assert_apart(&lab, &stray, &outside, "TLS");
     host.write("false");

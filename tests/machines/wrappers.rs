@@ -33,7 +33,8 @@ fn start<'lab>(tunnel: &Tunnel<'lab>, wrapper: &[&str], flags: &[&str]) -> Alert
 fn prefix_keeps_alertmanager_on_the_overlay() {
     let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    let script = script(&scratch, "exec \"$@\"");
+    let script =
+        script(&scratch, "[ -z \"$L\" ] || set -- \"$@\" --cluster.listen-address=$L\nexec \"$@\"");
     for prefix in [
         &["env", "GOGC=50", "nice", "-n", "5"][..],
         &["setpriv", "--no-new-privs", "--"],
@@ -46,7 +47,7 @@ fn prefix_keeps_alertmanager_on_the_overlay() {
         let log = alertmanager.process().log();
         let is_plain = !["sh", &script].contains(&prefix[0]);
         assert_eq!(log.contains("joins the overlay"), is_plain, "{log}");
-        assert!(log.contains("--cluster.probe-interval=6s"), "{log}");
+        assert_eq!(log.contains("--cluster.probe-interval=6s"), is_plain, "{log}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! A stock Alertmanager in a machine, and the questions that the tests ask it over HTTP.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -90,8 +91,12 @@ impl<'lab> Alertmanager<'lab> {
         &mut self.process
     }
 
+    pub(crate) fn config_path(&self) -> PathBuf {
+        self.scratch.path().join("alertmanager.yml")
+    }
+
     #[track_caller]
-    fn wait_until_it_answers(&mut self) {
+    pub(crate) fn wait_until_it_answers(&mut self) {
         wait_for(&format!("{}'s Alertmanager to answer", self.machine.name), seconds(20), || {
             assert!(self.process.ended().is_none(), "Alertmanager ended:\n{}", self.process.log());
             http::request(self.machine, self.web, "GET", "/-/ready", "").ok()

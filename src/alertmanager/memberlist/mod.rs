@@ -108,6 +108,17 @@ fn fetch(
     })
 }
 
+/// Returns how many bytes of its state a member sends within the timeout, without decoding them.
+pub(crate) fn state_size(address: SocketAddr, label: &str, timeout: Duration) -> u64 {
+    let Ok(mut stream) = TimedStream::tcp(address, timeout) else { return 0 };
+    let (mut buffer, mut size) = (vec![0; 1 << 16], 0);
+    let _ = stream.write_all(&state::request(label));
+    while let Ok(count @ 1..) = stream.read(&mut buffer) {
+        size += count as u64;
+    }
+    size
+}
+
 /// Returns true if the port speaks TLS. Such a member ignores plaintext, so silence alone does not tell it from a slow one.
 fn speaks_tls(address: SocketAddr) -> bool {
     let mut head = [0; 2];

@@ -60,7 +60,7 @@ impl Users {
     }
 }
 
-/// What `strict` means in one network namespace. An unspecified address stands for all addresses.
+/// The rules of `strict` in one network namespace. An unspecified address stands for all addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Confined {
     pub(crate) users: Users,
@@ -68,8 +68,10 @@ pub(crate) struct Confined {
     pub(crate) exposed: BTreeSet<IpAddr>,
     /// The addresses at which other users have the gossip port.
     pub(crate) foreign: BTreeSet<IpAddr>,
-    /// The TCP ports of these users' other services, such as a second cluster. On the gossip port, only TLS is spared.
+    /// The TCP ports of these users' other services, such as a second cluster.
     pub(crate) other_ports: BTreeSet<u16>,
+    /// True if a listener of these users has taken the member's place on the gossip port.
+    pub(crate) blocks_tls: bool,
 }
 
 impl Confined {
@@ -88,7 +90,7 @@ impl Confined {
         add_signatures(table, "tls", &[TLS_HANDSHAKE]);
 
         table.chain(OTHER_PORTS, None);
-        for other in self.other_ports.iter().filter(|other| **other != port) {
+        for other in &self.other_ports {
             for field in [DPORT, SPORT] {
                 table.rule(&[tcp.clone(), is(field, &other.to_be_bytes())], ACCEPT);
             }
@@ -102,7 +104,7 @@ impl Confined {
             table.rule(&[udp.clone(), has_port(field)], goto("refuse"));
         }
         table.rule(&[is_not(L4PROTO, &[TCP as u8])], ACCEPT);
-        if !self.other_ports.contains(&port) {
+        if self.blocks_tls {
             // With --cluster.tls-config, Alertmanager has no UDP socket to give it away, and accepts any client.
             table.rule(&[tcp.clone(), has_port(SPORT)], jump("tls"));
         }

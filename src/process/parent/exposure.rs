@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use crate::alertmanager::sockets::Sockets;
+use crate::alertmanager::sockets::{Socket, Sockets};
 use crate::alertmanager::strict::{self, Confinement};
 use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING};
+use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING, RESTART_WARNING};
 use crate::overlay::Confined;
 
 /// The sockets of hushwire's own network namespace, and of the interface's if that is another one.
@@ -31,7 +31,7 @@ pub(super) struct Exposure {
     there: Confinement,
     /// True if a member is expected, and nothing listens on its overlay address alone.
     is_member_missing: bool,
-    /// What it means that a gossip port is open outside the overlay instead, if one is.
+    /// The warning, if a gossip port is open outside the overlay instead.
     warning: Option<&'static str>,
 }
 
@@ -60,7 +60,11 @@ impl Exposure {
         self.is_member_missing =
             expects_member && !sockets.tcp.iter().any(|socket| Some(socket.address) == own);
         self.warning = None;
-        if self.is_member_missing {
+        let is_outdated =
+            |socket: &Socket| observed.there.is_none() && strict::is_outdated(socket.address);
+        if self.is_member_missing && sockets.gossiping().any(is_outdated) {
+            self.warning = Some(RESTART_WARNING);
+        } else if self.is_member_missing {
             let confined = if observed.there.is_some() { &there } else { &here };
             self.warning = strict::outside_overlays(sockets, config).first().map(|socket| {
                 let is_confined = confined.iter().any(|rules| rules.users.contains(socket.uid));

@@ -16,7 +16,7 @@ pub(super) struct ExitWatch {
     listeners: Vec<u64>,
     /// True if their launcher has turned the leave off.
     is_turned_off: bool,
-    /// What the present worker knows of that.
+    /// True if the present worker has been told of that.
     has_told: bool,
 }
 

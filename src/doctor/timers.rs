@@ -1,0 +1,46 @@
+//! Notes what Alertmanager's cluster timers cost: duplicates with its defaults, and traffic with a large state.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::finding::Check;
+use super::netns::OverlayNetns;
+use crate::alertmanager::discover::Process;
+use crate::alertmanager::memberlist;
+
+const PUSH_PULL: &str = "--cluster.pushpull-interval";
+const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
+/// The traffic that is worth a note, in bytes per second. It amounts to 9 GB a day.
+const TRAFFIC_THRESHOLD: f64 = 100e3;
+const STATE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns notes about the Alertmanager that gossips on `own`. Neither is a failure.
+pub(super) fn check(process: Process, own: SocketAddr, netns: &OverlayNetns) -> Vec<Check> {
+    let flags = process.flags();
+    let mut notes = Vec::new();
+    if flags.value("--cluster.probe-interval").is_none() {
+        notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(
+            "an outage of 6 s then causes duplicate notifications. To avoid that, start it through `hushwire attach UNIT` or `hushwire exec`, without --no-timers",
+        ));
+    }
+    let interval = flags.duration(PUSH_PULL).unwrap_or(DEFAULT_PUSH_PULL_INTERVAL).as_secs_f64();
+    let label = flags.value("--cluster.label").unwrap_or_default();
+    let has_tls = flags.value("--cluster.tls-config").is_some_and(|path| !path.is_empty());
+    let measure = || if has_tls { 0 } else { memberlist::state_size(own, &label, STATE_TIMEOUT) };
+    let size = netns.inside(measure).unwrap_or_default();
+    // In each interval, a member starts one exchange and on average answers one. Each carries its whole state.
+    let traffic = 2.0 * size as f64 / interval;
+    if traffic.is_finite() && traffic > TRAFFIC_THRESHOLD {
+        let message = format!(
+            "its state has {:.1} MB, and exchanging it every {interval} s sends about {:.1} MB/s",
+            size as f64 / 1e6,
+            traffic / 1e6
+        );
+        let longer = (4.0 * interval).ceil();
+        let fix = format!(
+            "to send a quarter of that, at the cost of more duplicates in an outage, set\n{PUSH_PULL}={longer}s"
+        );
+        notes.push(Check::passed(message).with_fix(fix));
+    }
+    notes
+}
