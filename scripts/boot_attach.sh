@@ -19,12 +19,15 @@ short_steps() {
   step "Debian's unit: faults and removal" faults systemctl restart "$DEBIAN"
   step "removal with Debian's automatic drop-in" automatic_drop_in
   step 'other shapes of units' unit_shapes
+  step 'attach reports only what it has seen' false_success
   step 'a wrapper script' wrapper
   step 'strict for a dynamic user' dynamic_user
   step 'removal with overlay addresses in files' hard_coded_addresses
   step 'a hand-written unit' own_unit
+  step 'a hand-written unit: shutdown' shutdown_is_announced
   step 'a hand-written unit: faults and removal' faults systemctl restart own
   step 'Docker and Compose' compose
+  step 'Compose: shutdown' shutdown_is_announced
   step 'Compose: faults and removal' faults docker-compose -f /root/launcher.yml restart
   step 'the former cluster, and a migration from it' former_cluster
 }
@@ -152,6 +155,18 @@ rollback() {
   is_member
 }
 
+is_peer_alone() {
+  curl --silent 127.0.0.1:9093/metrics | grep -x 'alertmanager_cluster_members 1'
+}
+
+# Without a leave, the peer needs 5 s to notice.
+shutdown_is_announced() {
+  power_off
+  until_true 2 is_peer_alone || fail 'the peer still lists the member after a shutdown'
+  boot
+  is_member
+}
+
 # notifies ADDRESS: checks the gossip port, a notification, and the capture.
 notifies() {
   listens "$1"
@@ -184,8 +199,23 @@ faults() {
 
 automatic_drop_in() {
   echo 'ARGS=""' >"$tree$DEFAULTS"
+  # A member without cluster flags gets Alertmanager's default back, and keeps it. No peer must learn of it.
+  succeeds systemctl stop hushwire
+  # Without flags, Alertmanager needs a private address.
+  refuses 'does not stay up It was rolled back' hushwire detach "$DEBIAN" --restore
+  succeeds ip address add 10.1.0.2/32 dev eth0
   succeeds hushwire detach "$DEBIAN" --restore
-  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'files are left'
+  listens '*:9094'
+  succeeds dpkg --remove hushwire
+  restart "$DEBIAN"
+  listens '*:9094'
+  succeeds sh -ec "$(sed -n '/^rm -r \/etc\/systemd\/hushwire/,/^```/p' config/operations/README.md | sed '$d')"
+  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the cleanup of the operations page leaves files'
+  restart "$DEBIAN"
+  listens '*:9094'
+  succeeds systemctl stop "$DEBIAN"
+  reinstall
+  restart "$DEBIAN"
   is_member
   succeeds dpkg --remove hushwire
   listens ''
@@ -199,7 +229,7 @@ automatic_drop_in() {
   restart "$DEBIAN"
   is_member
   succeeds systemctl disable --now "$DEBIAN"
-  succeeds hushwire detach "$DEBIAN" --restore
+  forget_record "$DEBIAN"
 }
 
 # unit NAME <LINES: writes a service.
@@ -210,7 +240,12 @@ unit() {
 
 forget() {
   succeeds systemctl stop "$1"
-  rm -rf "$tree$UNITS/${1%@*}"*.service* "$tree/etc/systemd/hushwire/$1.service"
+  rm -rf "$tree$UNITS/${1%@*}"*.service*
+  forget_record "$1"
+}
+
+forget_record() {
+  rm -f "$tree/etc/systemd/hushwire/$1.service"
   succeeds systemctl daemon-reload
 }
 
@@ -275,6 +310,50 @@ END
   succeeds systemctl stop "$DEBIAN"
 }
 
+false_success() {
+  local command="alertmanager --config.file=/etc/prometheus/own.yml ${BASICS#* } --cluster.listen-address=" before
+  cp "$BOOT/alertmanager.yml" "$tree/etc/prometheus/own.yml"
+  printf 'basic_auth_users: {a: "$2y$10$X0h1gDsPszWURQaxFh.zoubFi6DXncSjhoQNJgRrnGs7EsimhC7zG"}\n' >"$tree/etc/prometheus/web.yml"
+  unit seen <<<"ExecStart=$command"$'\nRestart=always\nEnvironment=PATH=/nowhere mode=mine config=mine'
+  restart seen
+  listens ''
+  before=$(main_pid seen)
+  echo 'typo: 1' >>"$tree/etc/prometheus/own.yml"
+  refuses 'would not start again' hushwire attach seen
+  [[ $(main_pid seen) == "$before" && ! -e $tree/etc/systemd/hushwire/seen.service ]] || fail 'something was changed'
+  cp "$BOOT/alertmanager.yml" "$tree/etc/prometheus/own.yml"
+  on cat "/proc/$before/environ" | tr '\0' '\n' | grep -vE '^(INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID)=' | sort >"$BOOT/before"
+  succeeds hushwire attach seen
+  said 'joined: here'
+  on cat "/proc/$(main_pid seen)/environ" | tr '\0' '\n' |
+    grep -vE '^(INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|HUSHWIRE_EXEC)=' | sort | diff "$BOOT/before" - ||
+    fail 'its environment was changed'
+  # Hardened later, it starts with its own flags.
+  unit seen <<<"ExecStart=$command"$'\nNoExecPaths=/\nExecPaths=/usr/local/bin/alertmanager /usr/lib'
+  restart seen
+  listens ''
+  refuses 'the generator cannot wrap' hushwire doctor
+  forget seen
+
+  unit seen <<<"ExecStart=$command --web.config.file=/etc/prometheus/web.yml"
+  restart seen
+  succeeds hushwire attach seen
+  said 'joined: here'
+  forget seen
+  # The running process does not have the mistyped flag yet.
+  unit seen <<<"ExecStart=$command \$MORE"$'\nEnvironmentFile=-/etc/default/seen'
+  restart seen
+  listens ''
+  echo 'MORE="--log.level=warn --cluster.typo"' >"$tree/etc/default/seen"
+  refuses "unknown long flag '--cluster.typo'" hushwire attach seen
+  rm "$tree/etc/default/seen"
+  succeeds nft 'table inet sandbox { chain out { type filter hook output priority 0; skuid prometheus oifname hush0 drop; }
+    chain in { type filter hook input priority 0; iifname hush0 th dport 9094 drop; }; }'
+  refuses 'does not join 10.99.0.1:9094' hushwire attach seen
+  succeeds nft delete table inet sandbox
+  forget seen
+}
+
 # suse_unit FLAGS: writes a unit in the style of SUSE's.
 suse_unit() {
   mkdir -p "$tree/etc/sysconfig"
@@ -295,6 +374,7 @@ wrapper() {
   succeeds hushwire status
   sed -i s/10.99.0.2/127.0.0.1/ "$tree$script"
   refuses "In $script, line 2, replace" hushwire attach wrapped
+  [[ ! -e $tree/etc/systemd/hushwire/wrapped.service ]] || fail 'a refused attach has left a record'
   sed -n '/^with$/{n;p}' "$BOOT/said" | sed -i -e '2r /dev/stdin' -e 2d "$tree$script"
   round_trip wrapped "${BASICS% *}"
 }
@@ -379,10 +459,10 @@ own_unit() {
   succeeds hushwire attach own
   said already
   # Inside a shell line, Alertmanager keeps its own flags, and everything names that line.
-  printf "[Service]\nExecStart=\nExecStart=sh -c 'exec alertmanager %s --cluster.listen-address=:9094'\n" "$flags" >"$late"
+  printf "[Service]\nExecStart=\nExecStart=sh -c 'exec alertmanager %s --cluster.listen-address=192.0.2.2:9094'\n" "$flags" >"$late"
   succeeds systemctl daemon-reload
   restart own
-  listens '*:9094'
+  listens 192.0.2.2:9094
   refuses "zzzz.conf, line 3, replace" hushwire doctor
   until_true 20 on sh -c 'hushwire status | grep -F zzzz.conf' || fail "status names no line: $(on hushwire status)"
   succeeds journalctl --unit own
@@ -421,6 +501,10 @@ has_two_members() {
 
 # This step gossips in plaintext, and so comes last.
 former_cluster() {
+  succeeds dpkg --remove hushwire
+  listens ''
+  reinstall
+  is_whole_within 60
   succeeds docker-compose -f /root/launcher.yml down
   no_plaintext
   refuses 'strict blocks' hushwire attach own --migrate listen

@@ -1,5 +1,6 @@
 //! Changes how a systemd service starts its Alertmanager, and rolls back if it does not come up.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::thread::sleep;
@@ -8,21 +9,27 @@ use std::time::Duration;
 use super::discover::{self, Process};
 use super::flags::{self, LISTEN};
 use super::launcher::shell_line;
+use super::started::{Peers, Started};
 use super::systemd::record::{self, LAUNCH, Mode};
 use super::systemd::{Service, systemctl};
 use super::{api, debian};
 use crate::config::Config;
 use crate::sys::command::run;
 
-/// A restarted Alertmanager counts as running once it is seen this many times in a row, within the maximum.
-const STABLE_POLLS: usize = 10;
-const MAX_POLLS: usize = 200;
+/// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
+const MAX_POLLS: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of processes that shows a crash loop. The launcher's own restart makes two.
+const CRASH_LOOP_THRESHOLD: usize = 3;
 
 /// The effect of a change on a service.
 pub(crate) enum Applied {
     Unchanged,
-    Restarted,
+    /// Alertmanager's API answers again. It runs alone if there is no gossip address, and has these peers, if known.
+    Restarted {
+        gossip: Option<SocketAddr>,
+        peers: Option<Peers>,
+    },
     /// The change takes effect at its next start.
     Pending,
 }
@@ -31,9 +38,9 @@ pub(crate) enum Applied {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Restart {
     No,
-    /// Alertmanager must stay up.
+    /// Alertmanager must come up, with its gossip port where it belongs or closed.
     Yes,
-    /// Alertmanager must stay up, and must not have fallen back to running alone.
+    /// It must also be on the overlay, and must not be cut off from all peers that answer.
     OnOverlay,
 }
 
@@ -49,75 +56,150 @@ pub(crate) fn apply(
             "{name} runs in a container or in a root directory of its own; use `hushwire exec` as the entrypoint there"
         )));
     }
-    let before = record::read(name);
-    service.set_mode(mode)?;
-    if !service.obeys_record() && mode.is_some() {
-        // The record stays: the changed wrapper needs it.
+    if mode.is_some() && !service.obeys_record() {
+        // The changed wrapper will call the script, perhaps before the next `attach`.
+        record::install_launch_script()?;
         return Err(io::Error::other(wrapper_advice(service)));
     }
+    let before = record::read(name);
+    service.set_mode(mode)?;
     let is_same = before == record::read(name);
-    activate(service, mode, restart, is_same).or_else(|error| {
-        record::write(name, before.as_deref())?;
+    let mut has_restarted = false;
+    let applied = prepare(service, mode, restart, is_same).and_then(|early| {
+        has_restarted = early.is_none();
+        early.map_or_else(|| restart_and_verify(service, mode, restart), Ok)
+    });
+    applied.or_else(|error| {
+        service.write_record(before.as_deref())?;
         systemctl(&["daemon-reload"])?;
-        if restart != Restart::No && service.should_run() && service.process().is_none_or(is_alone)
-        {
-            let _ = service.restart();
+        if !has_restarted {
+            return Err(io::Error::other(format!("{error}\nNothing was changed.")));
         }
+        let _ = service.restart();
         Err(io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`.")))
     })
 }
 
-fn activate(
+/// Makes systemd use the new record. Returns `None` if the service must be restarted now, and can be.
+fn prepare(
     service: &Service,
     mode: Option<Mode<'_>>,
     restart: Restart,
     is_same: bool,
-) -> io::Result<Applied> {
+) -> io::Result<Option<Applied>> {
     let name = service.name();
     systemctl(&["daemon-reload"])?;
-    if mode.is_some() && service.is_direct() && !Service::load(name)?.is_generated() {
-        return Err(io::Error::other(format!("the generator cannot wrap the ExecStart of {name}")));
+    let wrapped = Service::load(name)?;
+    if mode.is_some() && service.is_direct() && !wrapped.is_generated() {
+        return Err(io::Error::other(cannot_wrap(name)));
+    }
+    // systemd resolves a bare name only in the first word.
+    let words = |service: &Service| {
+        let command = service.command();
+        let program = command.first().and_then(|path| path.rsplit('/').next());
+        Vec::from_iter(program.iter().chain(command.iter().skip(1)).map(|word| word.to_string()))
+    };
+    if words(&wrapped) != words(service) {
+        let [shown, generated] = [service, &wrapped].map(|it| it.command().join(" "));
+        return Err(io::Error::other(format!(
+            "{name} runs\n    {shown}\nbut the generator has found another command in its files:\n    {generated}"
+        )));
     }
     let expected = match mode {
         Some(Mode::Overlay { migration, .. }) => {
             Some(migration.map_or("overlay", flags::Migration::name))
         }
         Some(Mode::Alone) => Some("alone"),
+        Some(Mode::Unchanged) => Some("unchanged"),
         _ => None,
     };
-    if is_same && service.process().is_some_and(|it| it.launch_mode().as_deref() == expected) {
-        return Ok(Applied::Unchanged);
+    let is_in_effect = |process: Process| {
+        let listen = process.flags().value(LISTEN).and_then(|it| it.parse::<SocketAddr>().ok());
+        process.launch_mode().as_deref() == expected
+            && (expected != Some("overlay") || listen.is_some_and(|it| !is_outdated(it, mode)))
+    };
+    if is_same && service.process().and_then(Process::find_alertmanager).is_some_and(is_in_effect) {
+        return Ok(Some(Applied::Unchanged));
     }
     if restart == Restart::No || !service.should_run() {
-        return Ok(Applied::Pending);
+        return Ok(Some(Applied::Pending));
     }
+    match wrapped.restart_obstacle(matches!(mode, Some(Mode::Overlay { .. }))) {
+        Some(error) => {
+            Err(io::Error::other(format!("{name} runs, but would not start again: {error}")))
+        }
+        None => Ok(None),
+    }
+}
+
+/// Returns true if hushwire has published another address for the member.
+fn is_outdated(listen: SocketAddr, mode: Option<Mode<'_>>) -> bool {
+    let Some(Mode::Overlay { published, .. }) = mode else { return false };
+    published.is_some_and(|own| own != listen)
+}
+
+fn cannot_wrap(name: &str) -> String {
+    format!(
+        "the generator cannot wrap {name}: it needs one ExecStart with a known prefix, no root directory, and \
+         permission to execute /bin/sh and hushwire"
+    )
+}
+
+/// Restarts a service, and waits until its Alertmanager is seen in the state that its record asks for.
+fn restart_and_verify(
+    service: &Service,
+    mode: Option<Mode<'_>>,
+    restart: Restart,
+) -> io::Result<Applied> {
+    let name = service.name();
+    let failure = |text: &str| Err(io::Error::other(format!("{name} {text}")));
     if name == debian::UNIT {
         let _ = std::fs::remove_file(debian::GENERATED);
     }
     service.restart()?;
-    let (mut last, mut count) = (None, 0);
-    for _ in 0..MAX_POLLS {
-        sleep(POLL_INTERVAL);
-        let now = Service::load(name)?;
-        let process = now.process();
-        count = if process.is_some() && process == last { count + 1 } else { 0 };
-        last = process;
-        if count == STABLE_POLLS {
-            if restart == Restart::OnOverlay && process.is_some_and(is_alone) {
-                let reason =
-                    reason_for_running_alone(name).map(|it| format!(" ({it})")).unwrap_or_default();
-                return Err(io::Error::other(format!("{name} cannot join the overlay{reason}")));
-            }
-            return Ok(Applied::Restarted);
-        } else if now.has_failed() {
-            break;
+    let started = wait_for_start(name)?;
+    let gossip = started.gossip;
+    let is_wildcard = gossip.is_some_and(|address| address.ip().is_unspecified());
+    match (mode, gossip) {
+        (Some(Mode::Overlay { .. }), None) if restart == Restart::OnOverlay => {
+            let reason = reason_for_running_alone(name).map(|reason| format!(" ({reason})"));
+            failure(&format!("cannot join the overlay{}", reason.unwrap_or_default()))
         }
+        (Some(Mode::Alone), Some(address)) => failure(&format!("still gossips on {address}")),
+        (Some(Mode::Overlay { migration: None, .. }), Some(address)) => {
+            if is_wildcard || is_outdated(address, mode) {
+                return failure(&format!("gossips on {address}, not on its overlay address"));
+            }
+            let peers = started.peers();
+            let is_cut_off =
+                |peers: &&Peers| restart == Restart::OnOverlay && peers.joined.is_empty();
+            match peers.as_ref().filter(is_cut_off).and_then(|peers| peers.apart.first()) {
+                Some(peer) => failure(&format!(
+                    "does not join {peer}, which answers other programs on this machine; check its \
+                     IPAddressDeny= and --cluster.peer-name"
+                )),
+                None => Ok(Applied::Restarted { gossip, peers }),
+            }
+        }
+        _ => Ok(Applied::Restarted { gossip, peers: None }),
     }
-    Err(io::Error::other(format!("{name} does not stay up")))
 }
 
-fn is_alone(process: Process) -> bool {
-    process.launch_mode().is_some_and(|mode| mode == "alone")
+fn wait_for_start(name: &str) -> io::Result<Started> {
+    let mut processes = BTreeSet::new();
+    for _ in 0..MAX_POLLS {
+        sleep(POLL_INTERVAL);
+        let service = Service::load(name)?;
+        let process = service.process().and_then(Process::find_alertmanager);
+        if let Some(started) = process.and_then(Started::observe) {
+            return Ok(started);
+        }
+        processes.extend(process.map(|process| process.pid));
+        if service.has_exited() || processes.len() >= CRASH_LOOP_THRESHOLD {
+            return Err(io::Error::other(format!("{name} does not stay up")));
+        }
+    }
+    Err(io::Error::other(format!("the API of {name} does not answer")))
 }
 
 /// Returns the reason in the launcher's last log line, if the service logs to the journal.
@@ -146,9 +228,11 @@ fn wrapper_advice(service: &Service) -> String {
             )
         }
         None => {
-            // The changed line may be in a file that is not scanned, so repeating the command would fail again.
+            // The changed line may be in a file that is not scanned. After a restart, the process shows it.
             format!(
-                "Where it starts Alertmanager, put this in front of the binary:\n    {prefix}\nThen restart the service."
+                "Where it starts Alertmanager, put this in front of the binary:\n    {prefix}\n\
+                 Then restart the service, and run `hushwire attach {}`.",
+                shell_line(&[service.name()])
             )
         }
     };
@@ -200,6 +284,9 @@ pub(crate) fn explain() -> Option<String> {
         let command = format!("run `hushwire attach {}`", shell_line(&[name]));
         let start = if service.should_run() { "" } else { ", then start it" };
         match service.address_flag() {
+            _ if record::is_attached(name) && service.is_direct() && !service.is_generated() => {
+                cannot_wrap(name)
+            }
             _ if record::is_attached(name) && service.obeys_record() => {
                 format!("{name} is attached: run `systemctl restart {name}`, and read its log")
             }

@@ -8,7 +8,7 @@
 //! - [`flags`]: parses and rewrites an argument list; [`timers`]: the cluster timers added to it
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up; [`leave`]: its opt-out of leave messages
 //! - [`attach`]: makes a service of [`systemd`] use the launcher; [`uninstall`]: takes all Alertmanagers off the overlay
-//! - [`rehearsal`]: whether a restart would succeed
+//! - [`rehearsal`]: whether a restart would succeed; [`started`]: whether it has
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
 //! - [`strict`]: the users whose gossip must stay in the tunnel, which [`accounts`] looks up
@@ -32,6 +32,7 @@ pub mod memberlist;
 pub(crate) mod membership;
 pub(crate) mod rehearsal;
 pub(crate) mod sockets;
+pub(crate) mod started;
 pub(crate) mod strict;
 pub(crate) mod systemd;
 pub(crate) mod timers;

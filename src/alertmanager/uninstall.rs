@@ -48,6 +48,11 @@ impl Plan {
             }
         }
         services.into_iter().for_each(|service| plan.add(service, &addresses));
+        for (service, _) in &plan.services {
+            plan.obstacles.extend(service.restart_obstacle(false).map(|error| {
+                format!("{} would not start again: {error}\nFix that first.", service.name())
+            }));
+        }
         plan
     }
 

@@ -2,7 +2,8 @@
 # A systemd generator, installed by `hushwire attach`. It starts each unit that has a record in /etc/systemd/hushwire
 # through the script `launch` there. It runs at each daemon-reload, so later changes to the unit take effect.
 #
-# It does not need hushwire, and stays after an uninstall. To get rid of it, delete it and /etc/systemd/hushwire.
+# It does not need hushwire, and stays after an uninstall. To get rid of it, delete it and /etc/systemd/hushwire, and
+# run `systemctl daemon-reload`.
 
 directories='/etc/systemd/system.control /run/systemd/system.control /etc/systemd/system /run/systemd/system
   /usr/local/lib/systemd/system /usr/lib/systemd/system /lib/systemd/system'
@@ -34,14 +35,26 @@ drop_in() {
     /^[^=]*\[[^=]*\][ \t]*$/ { in_service = /\[Service\]/ }
     !in_service { next }
     /^SyslogIdentifier[ \t]*=/ { has_identifier = 1 }
+    sub(/^NoExecPaths[ \t]*=/, "") { denied = /[^ \t]/ ? denied " " $0 : "" }
+    sub(/^ExecPaths[ \t]*=/, "") { allowed = /[^ \t]/ ? allowed " " $0 : "" }
+    sub(/^Root(Directory|Image)[ \t]*=/, "") { has_root = /[^ \t]/ }
+    /^ExecSearchPath[ \t]*=/ { has_search_path = 1 }
     sub(/^ExecStart[ \t]*=[ \t]*/, "") { commands = $0 == "" ? 0 : commands + 1; command = $0 }
     END {
-      if (commands != 1) exit
+      # A unit that could not start through the script keeps its own command.
+      shell = "[ \t\"][-+]*/(usr/?)?(bin(/|/sh)?)?[ \t\"]"
+      if (commands != 1 || has_root || (denied " ") ~ shell && (allowed " ") !~ shell) exit
       match(command, /^[-@:+!]*/)
       prefix = substr(command, 1, RLENGTH)
       command = substr(command, RLENGTH + 1)
+      if (command !~ /^[\/A-Za-z0-9_%"\047]/) exit
       # With @, the second word is only the name of the process.
       if (sub(/@/, "", prefix)) sub(/[ \t]+[^ \t]+/, "", command)
+      # systemd looks for a bare name in these directories, whatever the PATH of the unit is.
+      if (!has_search_path && match(command, /^[A-Za-z0-9_.-]+([ \t]|$)/)) {
+        lookup = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin command -v " substr(command, 1, RLENGTH)
+        if ((lookup | getline path) > 0 && path ~ /^\//) sub(/^[^ \t]+/, path, command)
+      }
       # At a shutdown, Alertmanager needs the network to tell its peers that it leaves.
       print "[Unit]\nAfter=network.target"
       print "[Service]"
@@ -70,6 +83,6 @@ for record in /etc/systemd/hushwire/*.service; do
   [ "$last" = "$ours" ] || ours=$last-hushwire-launch.conf
   printf '%s\n' "$all" | while read -r file; do cat "$file" && printf '\n\n'; done | drop_in >"$1/$unit.d/$ours"
   case $mode in
-    overlay | alone) echo '# Supersedes the automatic drop-in for Debian.' >"$1/$unit.d/zz-hushwire.conf" ;;
+    overlay | alone | unchanged) echo '# Supersedes the automatic drop-in for Debian.' >"$1/$unit.d/zz-hushwire.conf" ;;
   esac
 done

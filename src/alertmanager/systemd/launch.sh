@@ -3,7 +3,33 @@
 # `hushwire attach`.
 #
 # It works without hushwire and with versions that lack `exec`, so that neither a rollback nor an uninstall keeps
-# Alertmanager from starting, or opens its gossip port. It exports nothing but HUSHWIRE_EXEC.
+# Alertmanager from starting, or opens its gossip port. Alertmanager gets the unit's own environment, with HUSHWIRE_EXEC.
+
+# In bash, these are read-only, and so cannot be restored.
+# shellcheck disable=SC3028,SC3045
+hushwire_environment=$([ -z "${BASH-}" ] || export -n BASHOPTS EUID PPID SHELLOPTS UID; export -p)
+unit_path=${PATH-}
+# For the tools of this script, whatever the unit's PATH is.
+PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+# The shell exports these by itself.
+for name in PWD OLDPWD SHLVL; do
+  grep -qsz "^$name=" "/proc/$$/environ" || hushwire_environment="$hushwire_environment
+unset $name"
+done
+
+# run MODE COMMAND...: execs the command in the unit's environment, which the variables of this script may have changed.
+run() {
+  eval "$hushwire_environment"
+  export HUSHWIRE_EXEC="$1"
+  [ -n "$1" ] || unset HUSHWIRE_EXEC
+  shift
+  exec "$@"
+}
+
+# resolve WORD: prints the file that the unit would execute for a word.
+resolve() {
+  PATH=${unit_path:-$PATH} command -v -- "$1"
+}
 
 load() {
   record=/etc/systemd/hushwire/$1 saved=/run/hushwire-flags.$1 mode=unchanged hushwire='' config='' migrate=''
@@ -19,7 +45,7 @@ has_exec() {
 # is_binary NAME|CONTENT WORD: succeeds if the word executes an Alertmanager. One with another name is known by its help.
 # The brackets keep hushwire, which embeds this file, from matching.
 is_binary() {
-  binary=$(command -v -- "$2") && [ -f "$binary" ] && [ -x "$binary" ] || return 1
+  binary=$(resolve "$2") && [ -f "$binary" ] && [ -x "$binary" ] || return 1
   [ ! -r "$binary" ] || head -c 4 "$binary" | grep -q ELF || return 1
   case $1:$binary in
     NAME:*alertmanager) ;;
@@ -53,7 +79,7 @@ search() {
   shift
   until is_binary "$test" "$1" && { [ "$position" = 1 ] || is_invocation "$@"; }; do
     # A script with a listen address of its own would get a second one.
-    ! grep -qsIF -e --cluster.listen-address -- "$(command -v -- "$1")" || return 1
+    ! grep -qsIF -e --cluster.listen-address -- "$(resolve "$1")" || return 1
     previous=$1 position=$((position + 1))
     shift
     [ $# -gt 0 ] || return 1
@@ -112,7 +138,7 @@ start() {
   printf 'hushwire: %s\n' "$message" >&2
   set -f
   # shellcheck disable=SC2086 # a list of words
-  exec env HUSHWIRE_EXEC="$started" "$@" $flags
+  run "$started" "$@" $flags
 }
 
 case $1 in
@@ -136,7 +162,7 @@ esac
 unit=$1
 load "$unit"
 shift
-[ "$mode" != unchanged ] || exec "$@"
+[ "$mode" != unchanged ] || run unchanged "$@"
 # A unit that calls `hushwire exec` itself must not depend on the binary either.
 case "${1##*/} $2 $*" in
   'hushwire exec '*' -- '*)
@@ -150,19 +176,19 @@ esac
 # A wrapper must call this script again for Alertmanager itself. Flags added here could end up repeated.
 if ! find_alertmanager "$@"; then
   for word; do
-    case $word in *"$0"*) exec "$@" ;; esac
-    [ ! -f "$word" ] || ! grep -qsIF -e "$0" -- "$word" || exec "$@"
+    case $word in *"$0"*) run '' "$@" ;; esac
+    [ ! -f "$word" ] || ! grep -qsIF -e "$0" -- "$word" || run '' "$@"
   done
   printf 'hushwire: %s\n' "the cluster flags are unchanged, so gossip may be in plaintext: no word of the command is \
 Alertmanager's binary. Put \`$0 $unit\` in front of that binary, in: $*" >&2
-  exec "$@"
+  run '' "$@"
 fi
 
 if [ "$mode" = overlay ] && has_exec; then
-  exec "$hushwire" exec --config "$config" ${migrate:+--migrate "$migrate"} ${no_timers:+--no-timers} -- "$@"
+  run '' "$hushwire" exec --config "$config" ${migrate:+--migrate "$migrate"} ${no_timers:+--no-timers} -- "$@"
 elif [ "$mode" = overlay ] && [ "$migrate" = listen ]; then
   # Its cluster is still in plaintext, and the overlay's flags would split it.
-  exec "$@"
+  run '' "$@"
 elif [ "$mode" = overlay ] && [ -s "$saved" ]; then
   started=overlay message="Alertmanager joins the overlay, with the flags of an older hushwire"
   start "$(cat "$saved")" "$@"
@@ -174,4 +200,4 @@ case $mode in
 esac
 start --cluster.listen-address= "$@"
 # The operator has given it a cluster of its own.
-exec "$@"
+run '' "$@"

@@ -5,6 +5,7 @@
 pub(crate) mod record;
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -12,15 +13,15 @@ use std::{fs, io};
 use super::command::binary_in_line;
 use super::discover::{self, Process};
 use super::flags::ADDRESS_FLAGS;
-use super::words;
+use super::{rehearsal, words};
 use crate::sys::command::run;
 use crate::sys::file;
 use record::{LAUNCH, Mode};
 
 const UNIT_DIRECTORIES: [&str; 3] =
     ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/lib/systemd/system"];
-const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,MainPID,ExecStart,FragmentPath,DropInPaths,\
-    EnvironmentFiles,RootDirectory,RootImage";
+const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,MainPID,ExecStart,FragmentPath,DropInPaths,\
+    Environment,EnvironmentFiles,RootDirectory,RootImage";
 
 /// Returns true if systemd manages this machine.
 pub(crate) fn is_booted() -> bool {
@@ -104,8 +105,10 @@ impl Service {
         self.get("ActiveState") != "inactive"
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
-        self.get("ActiveState") == "failed"
+    /// Returns true if it has exited since it was last started on request.
+    pub(crate) fn has_exited(&self) -> bool {
+        ["failed", "inactive"].contains(&self.get("ActiveState"))
+            || self.get("SubState").starts_with("auto-restart")
     }
 
     /// Returns true if it starts a container, or has a root directory of its own.
@@ -121,7 +124,29 @@ impl Service {
         self.binary().is_some()
     }
 
+    /// Returns the arguments that Alertmanager will get at its next start, if `ExecStart` has them.
+    fn next_arguments(&self) -> Option<Vec<OsString>> {
+        let (words, binary) = (self.words(), self.binary()?);
+        let is_binary = |word: &String| *word == binary || binary.ends_with(&format!("/{word}"));
+        let mut properties = vec![format!("Environment={}", self.get("Environment"))];
+        properties.extend(self.environment_files().map(|path| format!("EnvironmentFile=-{path}")));
+        // Only systemd knows how it reads and expands the variables.
+        let mut arguments = vec!["--quiet", "--pipe", "--collect"];
+        arguments.extend(properties.iter().flat_map(|property| ["--property", property]));
+        arguments.extend(["--", "printf", "%s\\0", "-"]);
+        let at =
+            words.iter().rposition(|word| *word == binary).or(words.iter().position(is_binary))?;
+        arguments.extend(words[at + 1..].iter().map(String::as_str));
+        let expanded = run("systemd-run", &arguments).ok()?;
+        Some(expanded.strip_prefix("-\0")?.split_terminator('\0').map(OsString::from).collect())
+    }
+
     fn binary(&self) -> Option<String> {
+        record::find_alertmanager(self.words().iter().map(String::as_str))
+    }
+
+    /// Returns the words of [`Self::command`], with the quoted ones in one piece.
+    fn words(&self) -> Vec<String> {
         // systemd shows no quotes, and so makes the inside of `sh -c '…'` look like words. The unit has them.
         let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();
         let text = text.join("\n").replace("\\\n", " ");
@@ -130,11 +155,11 @@ impl Service {
         let phrases: Vec<_> = written.iter().flatten().map(words::Word::text).collect();
         let mut command = self.command().join("\0");
         for phrase in phrases.iter().filter(|word| word.contains(' ')) {
-            // What follows a specifier may have been replaced.
+            // systemd has expanded the specifiers, so only the text before them is the same.
             let start = phrase.split('%').next().unwrap_or_default();
             command = command.replace(&start.replace(' ', "\0"), start);
         }
-        record::find_alertmanager(command.split('\0'))
+        command.split('\0').map(str::to_owned).collect()
     }
 
     /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that are not scanned.
@@ -148,8 +173,14 @@ impl Service {
 
     /// Returns true if a record decides its flags: it is direct, or its wrapper calls the launch script.
     pub(crate) fn obeys_record(&self) -> bool {
-        !self.is_container()
-            && (self.is_direct() || self.lines().iter().any(|line| line.text.contains(LAUNCH)))
+        !self.is_container() && (self.is_direct() || self.calls_launch_script())
+    }
+
+    fn calls_launch_script(&self) -> bool {
+        // The call may be in a file that is not scanned.
+        let has_passed = || self.process().is_some_and(|process| process.launch_mode().is_some());
+        self.lines().iter().any(|line| line.text.contains(LAUNCH))
+            || !self.is_direct() && self.wrapper_line().is_none() && has_passed()
     }
 
     /// Returns true if the generator's drop-in is in effect.
@@ -181,8 +212,6 @@ impl Service {
     /// Returns the operator's files that decide its command: unit, drop-ins, environment files, script and `@file`.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let units = self.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
-        let environment =
-            self.values("EnvironmentFiles").filter_map(|it| Some(it.rsplit_once(" (")?.0));
         let command = self.command();
         let is_script = |word: &&str| {
             word.ends_with(".sh")
@@ -198,7 +227,7 @@ impl Service {
                     .any(|it| path.starts_with(it))
         };
         units
-            .chain(environment)
+            .chain(self.environment_files())
             .chain(scripts)
             .chain(included)
             .filter(|it| !is_ours(it))
@@ -257,6 +286,11 @@ impl Service {
         all.find(|it| it.is_alertmanager() || Some(*it) == main && is_binary(it))
     }
 
+    /// Returns Alertmanager's own error if it runs now, and would not start again with or without a cluster.
+    pub(crate) fn restart_obstacle(&self, has_cluster: bool) -> Option<String> {
+        rehearsal::obstacle(self.process()?, self.next_arguments().as_deref(), has_cluster)
+    }
+
     /// Writes its record, or deletes it. This takes effect with a `daemon-reload`.
     pub(crate) fn set_mode(&self, mode: Option<Mode<'_>>) -> io::Result<()> {
         let aliases =
@@ -264,7 +298,13 @@ impl Service {
         let template = self.name().split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));
         let names: Vec<_> = aliases.chain(template).collect();
         let text = mode.map(|mode| mode.render(&names)).transpose()?;
-        record::write(self.name(), text.as_deref()).map_err(|error| {
+        self.write_record(text.as_deref())
+    }
+
+    /// Does the same with the text of a record.
+    pub(crate) fn write_record(&self, text: Option<&str>) -> io::Result<()> {
+        let is_script_needed = || Self::all().iter().any(Self::calls_launch_script);
+        record::write(self.name(), text, is_script_needed).map_err(|error| {
             io::Error::other(format!("cannot write to {}: {error}", record::DIRECTORY))
         })
     }
@@ -273,6 +313,10 @@ impl Service {
     pub(crate) fn restart(&self) -> io::Result<()> {
         let _ = systemctl(&["reset-failed", "--", self.name()]);
         systemctl(&["restart", "--", self.name()]).map(drop)
+    }
+
+    fn environment_files(&self) -> impl Iterator<Item = &str> {
+        self.values("EnvironmentFiles").filter_map(|line| Some(line.rsplit_once(" (")?.0))
     }
 
     fn get(&self, property: &'static str) -> &str {

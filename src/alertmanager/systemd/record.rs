@@ -2,6 +2,7 @@
 //!
 //! None of these files belongs to the package, or lies in `/etc/hushwire`: they must outlive a rollback and a purge.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
@@ -18,13 +19,18 @@ const LAUNCH_SCRIPT: &str = include_str!("launch.sh");
 /// The cluster flags with which a unit starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode<'a> {
-    /// Those of the overlay.
-    Overlay { config: &'a Path, migration: Option<Migration>, adds_timers: bool },
+    /// Those of the overlay. `published` is the member's present address, if known; it is not recorded.
+    Overlay {
+        config: &'a Path,
+        migration: Option<Migration>,
+        adds_timers: bool,
+        published: Option<SocketAddr>,
+    },
     /// None: the gossip port is closed.
     Alone,
     /// Its own, or those of Debian's drop-in. Without any, the gossip port is closed.
     ClosedByDefault,
-    /// Its own. The record only keeps the script in place, which a wrapper calls.
+    /// Its own, and none of Debian's drop-in.
     Unchanged,
 }
 
@@ -32,7 +38,7 @@ impl Mode<'_> {
     /// Returns the text of a record. `names` are the unit's aliases and its template.
     pub(super) fn render(self, names: &[String]) -> io::Result<String> {
         let mode = match self {
-            Self::Overlay { config, migration, adds_timers } => {
+            Self::Overlay { config, migration, adds_timers, .. } => {
                 format!(
                     "overlay\nhushwire={}\nconfig={}\nmigrate={}\nno_timers={}",
                     shell_line(&[std::env::current_exe()?]),
@@ -66,24 +72,38 @@ pub(crate) fn is_attached(unit: &str) -> bool {
     read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
 }
 
-/// Writes or deletes a record. The scripts exist as long as any record does.
-pub(crate) fn write(unit: &str, text: Option<&str>) -> io::Result<()> {
+/// Writes or deletes a record. The scripts go with the last one, unless a wrapper still calls the launch script.
+pub(super) fn write(
+    unit: &str,
+    text: Option<&str>,
+    is_script_needed: impl FnOnce() -> bool,
+) -> io::Result<()> {
     match text {
         Some(text) => file::replace(&path(unit), text.as_bytes(), 0o644)?,
         None if path(unit).exists() => fs::remove_file(path(unit))?,
         None => {}
     }
+    if units().is_empty() {
+        let _ = fs::remove_file(GENERATOR);
+        if !is_script_needed() {
+            let _ = [fs::remove_file(LAUNCH), fs::remove_dir(DIRECTORY)];
+        }
+    }
     update_scripts()
 }
 
-/// Installs the scripts of this version, or deletes them after the last record.
+/// Installs the scripts of this version where they are needed.
 pub(crate) fn update_scripts() -> io::Result<()> {
     if units().is_empty() {
-        let _ = [fs::remove_file(GENERATOR), fs::remove_file(LAUNCH), fs::remove_dir(DIRECTORY)];
-        return Ok(());
+        return if Path::new(LAUNCH).exists() { install_launch_script() } else { Ok(()) };
     }
-    file::replace(Path::new(LAUNCH), LAUNCH_SCRIPT.as_bytes(), 0o755)?;
+    install_launch_script()?;
     file::replace(Path::new(GENERATOR), include_bytes!("generator.sh"), 0o755)
+}
+
+/// Installs the launch script. For a unit without a record, it changes no flag.
+pub(crate) fn install_launch_script() -> io::Result<()> {
+    file::replace(Path::new(LAUNCH), LAUNCH_SCRIPT.as_bytes(), 0o755)
 }
 
 /// Returns the units that have a record.

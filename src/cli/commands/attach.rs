@@ -1,14 +1,18 @@
 //! `hushwire attach` and `hushwire detach`: put the Alertmanager of a systemd service on the overlay, and take it off.
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
+
+use ipnet::IpNet;
 
 use super::{Environment, Failure, enable_command, read_or_last_known_good, remark, running_with};
 use crate::alertmanager::attach::{self, Applied, Restart};
 use crate::alertmanager::debian;
+use crate::alertmanager::started::Peers;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cli::additions::{Attach, Detach, UnitChoice};
-use crate::config::{self, strict::Strict};
+use crate::config::{self, Config, strict::Strict};
 use crate::health::status::MIGRATION_PAGE;
 use crate::text::wrap;
 
@@ -47,7 +51,14 @@ pub(super) fn attach(
             path.display()
         )));
     }
-    let is_running = running_with(path).is_some();
+    let running = running_with(path);
+    let is_running = running.is_some();
+    let own = running.iter().flat_map(|status| &status.interface.address).map(IpNet::addr);
+    let block = config
+        .peers
+        .iter()
+        .position(|peer| own.clone().any(|ip| config.address_of(peer) == Some(ip)));
+    let own = config.clone().for_block(block).own_address().filter(|_| is_running);
     if !is_running {
         let start = enable_command(path);
         remark(format_args!(
@@ -67,10 +78,12 @@ pub(super) fn attach(
             config: path,
             migration: arguments.migrate,
             adds_timers: !arguments.no_timers,
+            published: own.map(|ip| (ip, config.gossip_port()).into()),
         }),
         &arguments.unit,
         restart,
         state,
+        Some(&config),
         out,
     )
 }
@@ -80,12 +93,13 @@ pub(super) fn detach(arguments: &Detach, out: &mut dyn Write) -> Result<(), Fail
     let is_wrapped = service.obeys_record() && !service.is_direct();
     let (mode, state) = match arguments.restore {
         false => (Some(Mode::Alone), "detached, with its gossip port closed"),
-        true if debian::is_automatic(&service) => {
-            (None, "back on the automatic drop-in, since it has no cluster flags")
+        // Debian's drop-in would put a unit without cluster flags back on the overlay.
+        true => {
+            let needs_record = is_wrapped || debian::is_automatic(&service);
+            (needs_record.then_some(Mode::Unchanged), "back on its own cluster flags")
         }
-        true => (is_wrapped.then_some(Mode::Unchanged), "back on its own cluster flags"),
     };
-    change(&service, mode, &arguments.unit, Restart::Yes, state, out)
+    change(&service, mode, &arguments.unit, Restart::Yes, state, None, out)
 }
 
 fn load(choice: &UnitChoice) -> Result<Service, Failure> {
@@ -119,16 +133,42 @@ fn change(
     choice: &UnitChoice,
     restart: Restart,
     state: &str,
+    config: Option<&Config>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let name = service.name();
     let restart = if choice.no_restart { Restart::No } else { restart };
     let text = match attach::apply(service, mode, restart).map_err(Failure::failed)? {
         Applied::Unchanged => format!("{name} is already {state}"),
-        Applied::Restarted => format!("restarted {name}: it is {state}"),
+        Applied::Restarted { gossip: None, .. } if matches!(mode, Some(Mode::Overlay { .. })) => {
+            format!("restarted {name}: it is attached, and runs alone until the overlay is up")
+        }
+        Applied::Restarted { peers, .. } => {
+            let members =
+                config.filter(|_| matches!(mode, Some(Mode::Overlay { migration: None, .. })));
+            let members = members.map(|config| describe_peers(peers, config));
+            format!("restarted {name}: it is {state}{}", members.unwrap_or_default())
+        }
         Applied::Pending => {
             format!("{name} is {state}, from its next start: `systemctl restart {name}`")
         }
     };
     Ok(out.write_all(wrap::lines(&text).as_bytes())?)
+}
+
+/// Returns a line for the peers that have joined, and one for the others.
+fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
+    let Some(Peers { joined, apart, absent }) = peers else {
+        return "\nmembers not checked, because of TLS".to_owned();
+    };
+    let name = |address: &SocketAddr| {
+        let peer = config.peers.iter().find(|peer| config.address_of(peer) == Some(address.ip()));
+        peer.and_then(|peer| peer.name.clone()).unwrap_or_else(|| address.to_string())
+    };
+    let line = |label: &str, peers: &[SocketAddr], advice: &str| {
+        let names = peers.iter().map(name).reduce(|all, name| format!("{all}, {name}"));
+        names.map(|names| format!("\n{label}: {names}{advice}")).unwrap_or_default()
+    };
+    let advice = "; if they are attached, run `hushwire doctor`";
+    line("joined", &joined, "") + &line("not joined yet", &[apart, absent].concat(), advice)
 }

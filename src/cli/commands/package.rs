@@ -114,6 +114,7 @@ fn pre_downgrade(out: &mut dyn Write) -> io::Result<()> {
             config: Path::new(DEFAULT_CONFIG),
             migration: None,
             adds_timers: false,
+            published: None,
         };
         Service::load(debian::UNIT)
             .and_then(|service| service.set_mode(Some(mode)))
