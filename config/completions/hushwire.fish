@@ -116,13 +116,13 @@ advertise\t'Step 2: also advertise the overlay address'"
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l dry-run -d 'Print the command instead of running it'
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l replace-peer-name -d 'Replace the value of --cluster.peer-name with this machine\'s name'
-complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l no-timers -d 'Do not add cluster timers: keep Alertmanager\'s defaults'
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l no-timers -d 'Keep Alertmanager\'s default timers, and send no leave after a crash'
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l migrate -d 'Temporarily keep plaintext gossip, while a live cluster migrates' -r -f -a "listen\t'Step 1: accept gossip from the overlay too'
 advertise\t'Step 2: also advertise the overlay address'"
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-restart -d 'Do not restart it; the change takes effect at its next start'
-complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-timers -d 'Do not add cluster timers: keep Alertmanager\'s defaults'
+complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-timers -d 'Keep Alertmanager\'s default timers, and send no leave after a crash'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l force -d 'Attach it even if that splits a live cluster'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l no-restart -d 'Do not restart it; the change takes effect at its next start'

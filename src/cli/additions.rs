@@ -94,7 +94,7 @@ Example:
 
 Exit codes:
   0  done
-  1  refused, or rolled back because Alertmanager did not stay up or join
+  1  refused, or rolled back because Alertmanager did not come up or join
   2  the configuration has errors, and there is no last good one"
     )]
     Attach(Attach),
@@ -175,7 +175,7 @@ pub(crate) struct Exec {
     /// For pods that have the same name in two Kubernetes clusters. The flag is never added.
     #[arg(long)]
     pub(crate) replace_peer_name: bool,
-    /// Do not add cluster timers: keep Alertmanager's defaults
+    /// Keep Alertmanager's default timers, and send no leave after a crash
     #[arg(long)]
     pub(crate) no_timers: bool,
     /// hushwire's state directory [default: /var/lib/hushwire]
@@ -211,7 +211,7 @@ pub(crate) struct Attach {
     /// Temporarily keep plaintext gossip, while a live cluster migrates
     #[arg(long, value_name = "STEP")]
     pub(crate) migrate: Option<Migration>,
-    /// Do not add cluster timers: keep Alertmanager's defaults
+    /// Keep Alertmanager's default timers, and send no leave after a crash
     #[arg(long)]
     pub(crate) no_timers: bool,
     /// Attach it even if that splits a live cluster

@@ -141,8 +141,11 @@ Exit codes:
 Example:
   hushwire docker-plugin &
   docker network create -d hushwire --ipam-driver hushwire gossip
-  docker run --network gossip prom/alertmanager \\
-    $(hushwire alertmanager-flags) --config.file=...
+  hushwire install-launcher /opt/hushwire
+  docker run --network gossip --entrypoint /opt/hushwire/hushwire \\
+    -v /opt/hushwire:/opt/hushwire:ro \\
+    -v /var/lib/hushwire:/var/lib/hushwire:ro \\
+    prom/alertmanager exec -- /bin/alertmanager --config.file=...
 
 Exit codes:
   0  stopped by a signal

@@ -13,7 +13,7 @@ argument_specs:
         required: true
       hushwire_network:
         description:
-          - Network of all overlay addresses, such as C(10.99.0.0/24). No gossip for it leaves a machine unencrypted.
+          - Network of all overlay addresses, such as C(10.99.0.0/24). The firewall blocks it outside the tunnel.
           - Versions 0.1 and 0.2 refuse it, so install the new version on all machines first.
       hushwire_endpoint:
         description:
