@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Counts the duplicate notifications of real Alertmanager clusters under network faults, over hushwire and other
-# transports. tests/notifications/README.md has the method and the results; --help lists the commands.
+# Counts the duplicate and late notifications of real Alertmanager clusters under network faults and restarts, over hushwire
+# and other transports. tests/notifications/README.md has the method and the results; --help lists the commands.
 #
 # HUSHWIRE=FILE and ALERTMANAGER=FILE measure other binaries than target/release/hushwire and Debian's Alertmanager. The
 # script needs root, and installs missing Debian packages.
@@ -20,7 +20,7 @@ prepare() {
 main() {
   local root
   root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
-  if [[ ${1-} =~ ^(run|state)$ && ! " $* " =~ \ (--help|-h)\  ]]; then
+  if [[ ${1-} =~ ^(run|scenario|state)$ && ! " $* " =~ \ (--help|-h)\  ]]; then
     ((EUID == 0)) || { echo 'the benchmark needs root' >&2; exit 1; }
     (cd "$root"; prepare)
     HUSHWIRE=$(realpath "${HUSHWIRE:-$root/target/release/hushwire}")

@@ -60,7 +60,8 @@ class Cluster:
         # Members notify in the order of their names, which begin with the time of their start.
         for machine, flags in zip(self.machines, transport_flags, strict=True):
             peers = [other.address for other in self.machines if other is not machine]
-            machine.start_alertmanager(machine.cluster_flags(peers, flags + self.contestant.flags()))
+            machine.flags = machine.cluster_flags(peers, flags + self.contestant.flags())
+            machine.start_alertmanager()
             wait(f"the Alertmanager in {machine.folder}", machine.cluster)
 
     def wait_until_ready(self) -> None:
@@ -75,6 +76,10 @@ class Cluster:
             )
 
         wait(f"{self.contestant.name} with {len(self.machines)} members", is_ready)
+
+    def members(self) -> list[Machine]:
+        """Returns the machines whose Alertmanager runs."""
+        return [machine for machine in self.machines if "alertmanager" in machine.running]
 
     def check_running(self) -> None:
         """Raises an error if a process has exited by itself."""

@@ -1,4 +1,4 @@
-"""Counts duplicate, missing and silenced notifications of real Alertmanager clusters under network faults."""
+"""Counts duplicate, late and missing notifications of real Alertmanager clusters under faults and restarts."""
 
 import argparse
 import os
@@ -10,15 +10,19 @@ from pathlib import Path
 
 import play
 import report
+import scenario_report
 import state
 from clusters import Cluster, Contestant
 from machines import TRANSPORTS, launcher_timers
 from record import Run
-from schedule import FAULTS, draw_alerts, draw_faults
+from scenarios import SCENARIOS, draw_scenario
+from schedule import FAULTS, MAX_SIZE, Alert, Fault, draw_alerts, draw_faults
 
 # When the benchmark exits, the kernel stops all its processes and removes its networks.
 UNSHARE = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 CONTESTANTS = ["plain", "plain,timers", "tls,timers", "hushwire"]
+SCENARIO_CONTESTANTS = ["plain", "hushwire"]
+SIZES = range(2, MAX_SIZE + 1)
 STATE_CONTESTANTS = ["hushwire,pushpull-interval=60s", "hushwire"]
 
 
@@ -26,8 +30,11 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/notifications.sh", description=__doc__)
     commands = parser.add_subparsers(required=True)
     run = commands.add_parser("run", help="play the faults of one seed, in 16 minutes")
+    scenario = commands.add_parser("scenario", help="crash, restart, remove or lose members, in 3 to 5 minutes")
+    described = "; ".join(f"{name}: {each.description}" for name, each in SCENARIOS.items())
+    scenario.add_argument("scenario", choices=SCENARIOS, metavar="scenario", help=described)
     cost = commands.add_parser("state", help="measure the cost of full exchanges with many silences")
-    for command, contestants in ((run, CONTESTANTS), (cost, STATE_CONTESTANTS)):
+    for command, contestants in ((run, CONTESTANTS), (scenario, SCENARIO_CONTESTANTS), (cost, STATE_CONTESTANTS)):
         command.add_argument("folder", type=Path, help="a new folder for logs and results")
         command.add_argument(
             "contestants",
@@ -38,18 +45,25 @@ def parse_arguments() -> argparse.Namespace:
             f"`hushwire exec`, FLAG is one of --cluster.*; default: {' '.join(contestants)}",
         )
         command.add_argument("--prefix", default="10.99.0.", help="an overlay address without the member's number")
-    run.add_argument("--seed", type=int, default=1, help="decides the order and times of faults and alerts")
-    run.add_argument("--rate", type=float, default=2, help="alerts per second")
+    for command in (run, scenario):
+        command.add_argument("--seed", type=int, default=1, help="decides the order and times of faults and alerts")
+        command.add_argument("--rate", type=float, default=2, help="alerts per second")
     run.add_argument("--only", default="", metavar="REGEX", help="play only the faults with a matching name")
     run.add_argument("--rounds", type=int, default=1, help="how often each fault occurs")
     run.add_argument("--no-death", action="store_true", help="do not kill the first member at the end")
+    scenario.add_argument("--seconds", type=float, help="how long alerts fire; default: until its effects have ended")
     cost.add_argument("--silences", type=int, default=30_000)
     cost.add_argument("--seconds", type=float, default=120, help="how long to measure")
     show = commands.add_parser("report", help="add up earlier runs")
     show.add_argument("folders", type=Path, nargs="+")
     show.add_argument("--why", metavar="CONTESTANT", help="list the causes of its duplicates")
-    for command, function in ((run, run_faults), (cost, run_state), (show, run_report)):
-        command.add_argument("--sizes", type=int, nargs="+", default=[2, 3], choices=(2, 3), help="cluster sizes")
+    for command, function, sizes in (
+        (run, run_faults, [2, 3]),
+        (scenario, run_scenario, [2, 3, 4]),
+        (cost, run_state, [2, 3]),
+        (show, run_report, SIZES),
+    ):
+        command.add_argument("--sizes", type=int, nargs="+", default=sizes, choices=SIZES, help="cluster sizes")
         command.set_defaults(function=function)
     return parser.parse_args()
 
@@ -84,12 +98,25 @@ def start(clusters: list[Cluster]) -> None:
 
 def run_faults(options: argparse.Namespace) -> None:
     rng = random.Random(options.seed)
-    faults = draw_faults(rng, options.only, options.rounds, death=not options.no_death)
+    faults = draw_faults(rng, options.only, options.rounds, death=not options.no_death, size=max(options.sizes))
     if not faults:
         raise RuntimeError(f"no fault matches; there are: {'; '.join(fault.name for fault in FAULTS)}")
+    play_and_report(options, faults, draw_alerts(rng, options.rate, faults[-1].end))
+
+
+def run_scenario(options: argparse.Namespace) -> None:
+    min_size = SCENARIOS[options.scenario].min_size
+    options.sizes = [size for size in options.sizes if size >= min_size]
+    if not options.sizes:
+        raise RuntimeError(f"{options.scenario} needs --sizes of {min_size} or more")
+    fault, alerts = draw_scenario(random.Random(options.seed), options.scenario, options.rate, options.seconds)
+    play_and_report(options, [fault], alerts)
+
+
+def play_and_report(options: argparse.Namespace, faults: list[Fault], alerts: list[Alert]) -> None:
     clusters = create_clusters(options)
     start(clusters)
-    play.record(clusters, faults, draw_alerts(rng, options.rate, faults[-1].end)).save(options.folder)
+    play.record(clusters, faults, alerts).save(options.folder)
     print_report([options.folder], options.sizes, why=None)
     for cluster in clusters:
         cluster.check_running()
@@ -113,16 +140,26 @@ def run_report(options: argparse.Namespace) -> None:
 def print_report(folders: list[Path], sizes: list[int], why: str | None) -> None:
     """Prints all tables. A missing notification is an error."""
     runs = [Run.load(folder) for folder in folders]
-    tally = report.Tally(runs, sizes)
-    if why and why not in tally.names:
-        raise RuntimeError(f"{why} is not in all runs; these are: {' '.join(tally.names)}")
     for folder, run in zip(folders, runs, strict=True):
         print(f"{folder}: {report.lateness(run)}")
+    missing = []
+    if fault_runs := [run for run in runs if not scenario_report.is_scenario(run)]:
+        missing += print_faults(report.Tally(fault_runs, sizes), why)
+    if samples := scenario_report.collect([run for run in runs if scenario_report.is_scenario(run)], sizes):
+        print("", scenario_report.summary(samples), sep="\n")
+        missing += [name for (_, _, name), group in samples.items() if any(each.missing for each in group)]
+    if missing:
+        raise RuntimeError(f"notifications are missing: {' '.join(dict.fromkeys(missing))}")
+
+
+def print_faults(tally: report.Tally, why: str | None) -> list[str]:
+    """Prints the tables of network faults, and returns the contestants that missed a notification."""
+    if why and why not in tally.names:
+        raise RuntimeError(f"{why} is not in all runs; these are: {' '.join(tally.names)}")
     print("", *map(tally.by_fault, report.Measure), tally.summary(), sep="\n")
     for cause, count in sorted(tally.causes[why].items() if why else ()):
         print(f"{count:5}  {cause}")
-    if missing := [name for name in tally.names if tally.total(report.Measure.MISSING, name)]:
-        raise RuntimeError(f"notifications are missing: {' '.join(missing)}")
+    return [name for name in tally.names if tally.total(report.Measure.MISSING, name)]
 
 
 if __name__ == "__main__":

@@ -1,32 +1,54 @@
 """Plays one schedule of faults and alerts on all clusters at once, and records every notification."""
 
 import asyncio
+import statistics
 import sys
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import groupby, product
 
 from clusters import Cluster
 from machines import Machine, shell
 from record import Outcome, Page, Run
-from schedule import REST, SILENCE_LEAD, Alert, Fault
+from schedule import SILENCE_LEAD, Alert, Fault, rest
+
+# Traffic is averaged over Alertmanager's default interval of full exchanges.
+TRAFFIC_WINDOW = 60
 
 
 def record(clusters: list[Cluster], faults: list[Fault], alerts: list[Alert]) -> Run:
     """Plays the schedule on clusters that are ready."""
     zero = time.time()
-    lags = asyncio.run(play(zero, [machine for cluster in clusters for machine in cluster.machines], faults, alerts))
+    lags, sent = asyncio.run(play_and_meter(zero, clusters, faults, alerts))
     outcomes = [
         Outcome(
             cluster.contestant.name,
             size=len(cluster.machines),
             pages=[Page(alert, at - zero, each.number) for each in cluster.machines for alert, at in each.pages],
             lost=[at - zero for each in cluster.machines for at in each.members_lost() if at > zero],
+            sent=statistics.fmean(sent[each] for each in cluster.members()),
+            failed_peers=max(int(each.metric("alertmanager_cluster_failed_peers")) for each in cluster.members()),
         )
         for cluster in clusters
     ]
     return Run(zero, lags, faults, alerts, outcomes)
+
+
+async def play_and_meter(
+    zero: float, clusters: list[Cluster], faults: list[Fault], alerts: list[Alert]
+) -> tuple[list[float], dict[Machine, float]]:
+    machines = [machine for cluster in clusters for machine in cluster.machines]
+    return await asyncio.gather(play(zero, machines, faults, alerts), meter(machines, zero + faults[-1].end))
+
+
+async def meter(machines: list[Machine], until: float) -> dict[Machine, float]:
+    """Returns the bytes per second that each machine sends in the window before a time."""
+    await asyncio.sleep(until - TRAFFIC_WINDOW - time.time())
+    begin, before = time.time(), {machine: machine.bytes_sent() for machine in machines}
+    await asyncio.sleep(until - time.time())
+    return {machine: (machine.bytes_sent() - before[machine]) / (time.time() - begin) for machine in machines}
 
 
 async def play(zero: float, machines: list[Machine], faults: list[Fault], alerts: list[Alert]) -> list[float]:
@@ -39,9 +61,9 @@ async def play(zero: float, machines: list[Machine], faults: list[Fault], alerts
             await work
         lags.append(round(time.time() - zero - at, 3))
 
-    def fire(alert: Alert) -> None:
+    def fire(batch: list[Alert]) -> None:
         for machine in machines:
-            machine.fire(alert)
+            machine.fire(batch)
 
     def silence(alert: Alert) -> None:
         for machine in machines:
@@ -56,15 +78,15 @@ async def play(zero: float, machines: list[Machine], faults: list[Fault], alerts
             print(f"{fault.begin:7.1f} s  {fault.name}", file=sys.stderr)
             tasks.create_task(step(fault.begin, partial(drop, fault.drops)))
             tasks.create_task(step(fault.end, partial(drop, ())))
-            for machine in machines:
-                if fault.action and machine.number == 1:
-                    action = partial(asyncio.to_thread, getattr(machine, fault.action))
-                    tasks.create_task(step(fault.begin + fault.action_after, action))
+            for (after, action, member), machine in product(fault.steps, machines):
+                if machine.number == member:
+                    tasks.create_task(step(fault.begin + after, partial(asyncio.to_thread, getattr(machine, action))))
+        for fires, batch in groupby(alerts, lambda alert: alert.fires):
+            tasks.create_task(step(fires, partial(fire, list(batch))))
         for alert in alerts:
-            tasks.create_task(step(alert.fires, partial(fire, alert)))
             if alert.silenced_on:
                 tasks.create_task(step(alert.fires - SILENCE_LEAD, partial(silence, alert)))
-        await asyncio.sleep(faults[-1].end + REST)
+        await asyncio.sleep(faults[-1].end + rest(max(machine.number for machine in machines)))
         for server in servers:
             server.cancel()
     return lags

@@ -3,9 +3,9 @@
 import json
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from schedule import Alert, Fault
+from schedule import Alert, Fault, Step
 
 
 class Page(NamedTuple):
@@ -24,6 +24,9 @@ class Outcome:
     size: int
     pages: list[Page]
     lost: list[float]  # when a member declared another one dead
+    # Older records lack these.
+    sent: float | None = None  # bytes per second and running member, during the last alerts
+    failed_peers: int | None = None  # the most that a member counts at the end
 
 
 @dataclass(frozen=True)
@@ -45,7 +48,14 @@ class Run:
         return cls(
             run["zero"],
             run["lags"],
-            [Fault(**each | {"drops": tuple(each["drops"])}) for each in run["faults"]],
+            [load_fault(each) for each in run["faults"]],
             [Alert(**each) for each in run["alerts"]],
             [Outcome(**each | {"pages": [Page(*page) for page in each["pages"]]}) for each in run["clusters"]],
         )
+
+
+def load_fault(stored: dict[str, Any]) -> Fault:
+    # Older records have at most one step, as `action` and `action_after`.
+    steps = [(stored["action_after"], stored["action"])] if stored.get("action") else stored.get("steps", ())
+    drops = tuple(stored["drops"])
+    return Fault(stored["name"], stored["seconds"], drops, tuple(Step(*step) for step in steps), stored["begin"])

@@ -2,13 +2,11 @@
 
 import os
 import random
-import re
 import time
 import uuid
 from pathlib import Path
 
 from clusters import Cluster
-from machines import Machine
 from report import table
 
 
@@ -47,17 +45,13 @@ def preload(cluster: Cluster, file: Path) -> None:
         machine.run(f"install -D '{file.resolve()}' /run/alertmanager/silences")
 
 
-def metric(machine: Machine, name: str) -> float:
-    return float(re.findall(rf"^{re.escape(name)} (\S+)$", machine.get("/metrics"), re.MULTILINE)[0])
-
-
 def usage(cluster: Cluster) -> tuple[float, float]:
     """Returns the CPU seconds of an average member's Alertmanager, and the bytes that its machine has sent."""
     ticks = sent = 0
     for machine in cluster.machines:
         process = Path("/proc", str(machine.running["alertmanager"].pid))
         ticks += sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:13]))
-        sent += int((process / "net/dev").read_text().partition("eth0:")[2].split()[8])
+        sent += machine.bytes_sent()
     return ticks / os.sysconf("SC_CLK_TCK") / len(cluster.machines), sent / len(cluster.machines)
 
 
@@ -69,7 +63,7 @@ def measure(clusters: list[Cluster], silences: int, seconds: float) -> str:
     rows = []
     for cluster, (cpu_before, sent_before), (cpu, sent) in zip(clusters, before, after, strict=True):
         first = cluster.machines[0]
-        if (loaded := metric(first, 'alertmanager_silences{state="active"}')) != silences:
+        if (loaded := first.metric('alertmanager_silences{state="active"}')) != silences:
             raise RuntimeError(f"{cluster.contestant.name} has {loaded:.0f} of {silences} silences")
         rows.append(
             [

@@ -1,5 +1,6 @@
 """Tests the schedule and the counting, on runs written by hand."""
 
+import json
 import random
 import tempfile
 import unittest
@@ -8,9 +9,10 @@ from itertools import pairwise
 from pathlib import Path
 
 from clusters import Contestant
+from machines import without_first_peer
 from record import Outcome, Page, Run
 from report import FLOOR, Measure, Tally, unavoidable
-from schedule import DEATH, DOWN, FAULTS, REST, TO_FIRST, Alert, Fault, draw_alerts, draw_faults
+from schedule import DEATH, DOWN, FAULTS, TO_FIRST, Alert, Fault, Step, draw_alerts, draw_faults, rest
 
 OUTAGE = Fault("down 30 s", 30, DOWN, begin=100)
 
@@ -36,7 +38,11 @@ class Schedule(unittest.TestCase):
         faults = draw_faults(random.Random(1), "", 2)
         self.assertEqual((len(faults), faults[-1].name), (2 * len(FAULTS) + 1, DEATH.name))
         for earlier, later in pairwise(faults):
-            self.assertGreaterEqual(later.begin, earlier.end + REST)
+            self.assertGreaterEqual(later.begin, earlier.end + rest(3))
+
+    def test_rest_covers_the_wait_of_the_fourth_member(self) -> None:
+        for earlier, later in pairwise(draw_faults(random.Random(1), "", 1, size=4)):
+            self.assertGreater(later.begin, earlier.end + 45)
 
 
 class Floor(unittest.TestCase):
@@ -83,6 +89,22 @@ class Counting(unittest.TestCase):
         with tempfile.TemporaryDirectory() as folder:
             saved.save(Path(folder))
             self.assertEqual(Run.load(Path(folder)), saved)
+
+    def test_record_without_steps_and_traffic_loads(self) -> None:
+        fault = {"name": "f", "seconds": 4, "drops": [], "action": "kill_tunnel", "action_after": 3, "begin": 9}
+        cluster = {"name": "plain", "size": 2, "pages": [], "lost": []}
+        stored = {"zero": 0, "lags": [], "faults": [fault, fault | {"action": ""}], "alerts": [], "clusters": [cluster]}
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, "run.json").write_text(json.dumps(stored))
+            loaded = Run.load(Path(folder))
+        self.assertEqual([each.steps for each in loaded.faults], [(Step(3, "kill_tunnel"),), ()])
+        self.assertIsNone(loaded.clusters[0].sent)
+
+
+class Removal(unittest.TestCase):
+    def test_settings_and_other_peers_stay(self) -> None:
+        config = "[filter]\na = 1\n[[peer]]\nb = 1\n[[peer]]\nb = 2\n"
+        self.assertEqual(without_first_peer(config, "[[peer]]"), "[filter]\na = 1\n[[peer]]\nb = 2\n")
 
 
 class Contestants(unittest.TestCase):
