@@ -210,14 +210,18 @@ python_checks() {
   )
 }
 
-# One short outage for each transport, and a small state. A missing notification fails it.
+# One short outage for each transport, a member that crashes and returns, and a small state. A missing notification fails it.
 notifications() {
-  local folder
+  local folder crash status=0
   folder=$(mktemp -d)
   local -x HUSHWIRE=target/image/hushwire
+  scripts/notifications.sh scenario crash-return "$folder/crash" hushwire --sizes 2 --seconds 20 >"$folder/crash.log" 2>&1 &
+  crash=$!
   scripts/notifications.sh run "$folder/run" plain tls,timers wireguard-go hushwire --sizes 2 --only 'down 2 s' --no-death &&
-    scripts/notifications.sh state "$folder/state" hushwire --sizes 2 --silences 100 --seconds 1 &&
-    rm -r "$folder"
+    scripts/notifications.sh state "$folder/state" hushwire --sizes 2 --silences 100 --seconds 1 || status=1
+  wait "$crash" || status=1
+  cat "$folder/crash.log"
+  ((status == 0)) && rm -r "$folder"
 }
 
 # Builds everything before the tests, which run without a network.
