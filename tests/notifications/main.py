@@ -30,7 +30,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/notifications.sh", description=__doc__)
     commands = parser.add_subparsers(required=True)
     run = commands.add_parser("run", help="play the faults of one seed, in 16 minutes")
-    scenario = commands.add_parser("scenario", help="crash, restart, remove or lose members, in 3 to 5 minutes")
+    scenario = commands.add_parser("scenario", help="crash, restart, remove or lose members, in up to 7 minutes")
     described = "; ".join(f"{name}: {each.description}" for name, each in SCENARIOS.items())
     scenario.add_argument("scenario", choices=SCENARIOS, metavar="scenario", help=described)
     cost = commands.add_parser("state", help="measure the cost of full exchanges with many silences")

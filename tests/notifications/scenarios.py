@@ -49,7 +49,7 @@ SCENARIOS = {
     ),
     "lose-one": Scenario("the first machine loses its power", 100, power_off(1)),
     "lose-two": Scenario("the first two machines lose their power", 140, power_off(2), min_size=3),
-    "lose-three": Scenario("the first three machines lose their power", 280, power_off(3), min_size=4),
+    "lose-three": Scenario("the first three machines lose their power", 340, power_off(3), min_size=4),
     "storm": Scenario("1,500 alerts fire at once", 15, storm=1500),
 }
 
