@@ -352,6 +352,12 @@ false_success() {
   refuses 'does not join 10.99.0.1:9094' hushwire attach seen
   succeeds nft delete table inet sandbox
   forget seen
+  # The generator does not read the drop-ins for a prefix of the name.
+  mkdir "$tree$UNITS/seen-.service.d"
+  printf '[Service]\nExecStart=\nExecStart=%s --log.level=warn\n' "$command" >"$tree$UNITS/seen-.service.d/all.conf"
+  unit seen-a <<<"ExecStart=$command"
+  refuses 'the generator has found another command' hushwire attach seen-a
+  forget seen-a
 }
 
 # suse_unit FLAGS: writes a unit in the style of SUSE's.

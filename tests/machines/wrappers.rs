@@ -109,6 +109,9 @@ fn launcher_and_launch_script_find_the_same_binary() {
         std::os::unix::fs::symlink(&binary, scratch.path().join(name)).expect("cannot link");
     }
     script(&scratch, "");
+    // Grafana has Alertmanager's cluster code, and so its metrics.
+    let grafana = "cp /bin/true \"$0\"; echo alertmanager_cluster_members >>\"$0\"";
+    machine.run("sh", &["-ec", grafana, &format!("{directory}/grafana")]);
     let path = format!("PATH={directory}:/usr/bin:/bin");
     for (command, is_found) in [
         ("alertmanager", true),
@@ -124,6 +127,7 @@ fn launcher_and_launch_script_find_the_same_binary() {
         ("su|-c|exec am|alertmanager", false),
         ("sh|-c|alertmanager --config.file=a", false),
         ("start|--storage.path|/tmp", false),
+        ("grafana|server", false),
         (HUSHWIRE, false),
     ] {
         let words: Vec<_> = command.split('|').collect();

@@ -11,11 +11,8 @@ fn run(command: &str) {
     assert!(Command::new("sh").args(["-ec", command]).status().unwrap().success(), "{command}");
 }
 
-/// Installs the table as on a kernel that lacks some features.
-///
-/// Returns whether a reply passes, and whether an unsolicited datagram with the same source port does.
-fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
-    let overlay = Overlay {
+fn overlay() -> Overlay {
+    Overlay {
         interface: "hush0".to_owned(),
         mtu: 1420,
         addresses: ["10.99.0.1/32".parse().unwrap()].into(),
@@ -26,7 +23,14 @@ fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
         gossip_ports: vec![9094],
         allow: Some(vec![Rule::Udp(53..=53)]),
         exceptions: Vec::new(),
-    };
+    }
+}
+
+/// Installs the table as on a kernel that lacks some features.
+///
+/// Returns whether a reply passes, and whether an unsolicited datagram with the same source port does.
+fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
+    let overlay = overlay();
     unshare(CloneFlags::CLONE_NEWNET).unwrap();
     let own = rustix::thread::gettid().as_raw_nonzero();
     let server = std::thread::spawn(move || {
@@ -74,4 +78,31 @@ fn table_does_without_a_set_that_the_kernel_refuses() {
         let passed = std::thread::spawn(move || udp_replies_without(refused)).join().unwrap();
         assert_eq!(passed, (replies_pass, false), "without {refused:?}");
     }
+}
+
+#[test]
+fn table_with_strict_needs_no_optional_feature() {
+    let check = || {
+        unshare(CloneFlags::CLONE_NEWNET).unwrap();
+        run("ip link set lo up");
+        let users = strict::Users::Only([7].into());
+        let confined = Confined {
+            users: users.clone(),
+            exposed: BTreeSet::new(),
+            foreign: BTreeSet::new(),
+            other_ports: [9095].into(),
+            blocks_tls: true,
+        };
+        let kernel = Netlink::netfilter().unwrap();
+        for features in Features::all() {
+            nftables::delete(&kernel, "t").unwrap();
+            table("t", &overlay(), &[], Some(&confined), features).install(&kernel).unwrap();
+            assert_eq!(strict::read(&kernel, "t").unwrap(), Some((users.clone(), [9095].into())));
+            assert!(probe::protects([[10, 99, 0, 2].into()]));
+            assert!(!probe::protects([[10, 99, 0, 3].into()]));
+        }
+        // The last table is for the oldest kernel.
+        run("! nft list ruleset | grep -wE 'reject|fib|update|ct|socket'");
+    };
+    std::thread::spawn(check).join().unwrap();
 }
