@@ -256,7 +256,9 @@ units_and_manual() {
   # systemd-analyze requires that the program of a unit exists.
   sed -i "s#/usr/bin/hushwire#$root&#" "$units"/*.service
   verify "$units"/*.{service,socket} || return 1
-  systemd-analyze security --offline=true --no-pager --threshold=20 "$units/hushwire.service" >"$root/score" ||
+  # With this line, which only orders the shutdown, systemd does not rate ProtectSystem=, ProtectHome= and PrivateTmp=.
+  grep -v ^DefaultDependencies= "$units/hushwire.service" >"$root/hushwire.service"
+  systemd-analyze security --offline=true --no-pager --threshold=20 "$root/hushwire.service" >"$root/score" ||
     { cat "$root/score"; return 1; }
   tail -n 1 "$root/score" && echo
   # Check each drop-in by itself, because they are alternatives.
