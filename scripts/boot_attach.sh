@@ -350,6 +350,9 @@ false_success() {
   succeeds nft 'table inet sandbox { chain out { type filter hook output priority 0; skuid prometheus oifname hush0 drop; }
     chain in { type filter hook input priority 0; iifname hush0 th dport 9094 drop; }; }'
   refuses 'does not join 10.99.0.1:9094' hushwire attach seen
+  # As with IPAddressDeny=any, which needs BPF, this machine cannot reach it either.
+  succeeds nft add rule inet sandbox in ip daddr 10.99.0.2 tcp dport 9094 drop
+  refuses IPAddressAllow= hushwire attach seen
   succeeds nft delete table inet sandbox
   forget seen
   # The generator does not read the drop-ins for a prefix of the name.

@@ -14,6 +14,7 @@ use super::systemd::record::{self, LAUNCH, Mode};
 use super::systemd::{Service, systemctl};
 use super::{api, debian};
 use crate::config::Config;
+use crate::health::status::MIGRATION_PAGE;
 use crate::sys::command::run;
 
 /// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
@@ -141,7 +142,7 @@ fn is_outdated(listen: SocketAddr, mode: Option<Mode<'_>>) -> bool {
 fn cannot_wrap(name: &str) -> String {
     format!(
         "the generator cannot wrap {name}: it needs one ExecStart with a known prefix, no root directory, and \
-         permission to execute /bin/sh and hushwire"
+         /usr/bin in ExecPaths= if it has NoExecPaths="
     )
 }
 
@@ -169,6 +170,12 @@ fn restart_and_verify(
         (Some(Mode::Overlay { migration: None, .. }), Some(address)) => {
             if is_wildcard || is_outdated(address, mode) {
                 return failure(&format!("gossips on {address}, not on its overlay address"));
+            }
+            if restart == Restart::OnOverlay && started.is_unreachable() {
+                return failure(&format!(
+                    "listens on {address}, but nothing reaches it there; if it has IPAddressDeny=, add the overlay's \
+                     subnet to IPAddressAllow="
+                ));
             }
             let peers = started.peers();
             let is_cut_off =
@@ -296,7 +303,9 @@ pub(crate) fn explain() -> Option<String> {
                 line.file.display(),
                 line.number
             ),
-            None => command + start,
+            None => {
+                format!("{command}{start}. For a live cluster, follow {MIGRATION_PAGE} instead")
+            }
         }
     };
     let mut services = Service::all();

@@ -1,5 +1,6 @@
 //! Observes an Alertmanager that was just restarted: its gossip sockets, its API, and which of its peers have joined.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::sleep;
@@ -55,6 +56,16 @@ impl Started {
             let web = web.iter().map(|listener| listener.address).find(|web| api::answers(*web))?;
             Some(Self { process, gossip: gossip.first().map(|listener| listener.address), web })
         })?
+    }
+
+    /// Returns true if its gossip port drops even this machine's connections, as behind `IPAddressDeny=`.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        let Some(address) = self.gossip else { return false };
+        let label = self.process.flags().value("--cluster.label").unwrap_or_default();
+        let own = [Member { name: String::new(), address }];
+        let result =
+            inside(self.process, || memberlist::fetch_members(&own, &label, QUERY_TIMEOUT).pop());
+        matches!(result.flatten(), Some(Err(Error::Connect(error))) if error.kind() == ErrorKind::TimedOut)
     }
 
     /// Waits until each peer has joined or does not answer. Returns `None` if TLS and a password hide the members.

@@ -112,8 +112,8 @@ fn render(findings: &[Finding]) -> String {
         text += &wrap::words(format!("  {mark} "), 4, &finding.found);
         if let Some(fix) = &finding.cure {
             for line in fix.lines() {
-                // A command to copy stays on one line.
-                text += &match line.starts_with("kubectl ") {
+                // A command or a line to copy stays on one line.
+                text += &match line.starts_with("kubectl ") || line.starts_with("    ") {
                     true => format!("      {line}\n"),
                     false => wrap::indented(6, line),
                 };

@@ -18,7 +18,7 @@ use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
 use crate::health::fallback::{self, Fallback};
 use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING, PeerStatus, Refused, Status};
-use crate::text::wrap::{duration, flow};
+use crate::text::wrap::{self, duration, flow};
 use crate::tunnel::{Counters, DropReason};
 
 /// The column at which the values begin.
@@ -156,7 +156,15 @@ fn render(status: &Status, warnings: &[String]) -> String {
             text += &warning_row(problem);
         }
     }
-    text.extend(warnings.iter().map(|it| warning_row(it)));
+    for warning in warnings {
+        let mut lines = warning.lines();
+        text += &warning_row(lines.next().unwrap_or_default());
+        // An indented line is to be copied, and stays in one piece.
+        text.extend(lines.map(|line| match line.strip_prefix("    ") {
+            Some(verbatim) => format!("{:INDENT$}{verbatim}\n", ""),
+            None => wrap::indented(INDENT, line),
+        }));
+    }
     for peer in &status.peers {
         text.push('\n');
         text += &render_peer(status, peer);
