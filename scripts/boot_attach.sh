@@ -29,6 +29,7 @@ short_steps() {
   step 'Docker and Compose' compose
   step 'Compose: shutdown' shutdown_is_announced
   step 'Compose: faults and removal' faults docker-compose -f /root/launcher.yml restart
+  step 'Compose: removal while Alertmanager joins' removal_during_join
   step 'the former cluster, and a migration from it' former_cluster
 }
 
@@ -504,15 +505,35 @@ compose() {
   is_member
 }
 
+# The launcher runs Alertmanager alone when the removal begins, and has restarted it before hushwire stops.
+removal_during_join() {
+  local container
+  is_member
+  succeeds dpkg --remove hushwire
+  listens ''
+  container=$(on docker ps --quiet)
+  succeeds docker kill --signal STOP "$container"
+  reinstall
+  install -D /dev/stdin "$tree/root/late/systemctl" <<END
+#!/bin/sh
+if [ "\$*" = 'stop hushwire*.socket hushwire*.service' ]; then
+  docker kill --signal CONT $container
+  timeout 60 sh -c 'until ss -Hltn | grep -F 10.99.0.2:9094; do sleep 0.1; done' >/root/late/joined
+fi
+exec /usr/bin/systemctl "\$@"
+END
+  succeeds env "PATH=/root/late:$PATH" dpkg --remove hushwire
+  succeeds test -s /root/late/joined
+  listens ''
+  reinstall
+}
+
 has_two_members() {
   curl --silent 127.0.0.1:9193/metrics | grep '^alertmanager_cluster_members 2'
 }
 
 # This step gossips in plaintext, and so comes last.
 former_cluster() {
-  succeeds dpkg --remove hushwire
-  listens ''
-  reinstall
   is_whole_within 60
   succeeds docker-compose -f /root/launcher.yml down
   no_plaintext

@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
 use std::{fs, io};
 
 use super::discover::{self, Process};
@@ -17,13 +19,13 @@ use crate::config;
 
 const CONFIG_DIRECTORY: &str = "/etc/hushwire";
 const STATE_DIRECTORY: &str = "/var/lib/hushwire";
+const EXEC_MARGIN: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Plan {
     /// The services to take off the overlay, each with the mode that it keeps.
     pub(crate) services: Vec<(Service, Mode<'static>)>,
-    /// The containers whose launcher will start Alertmanager alone after a restart: the runtime, and the id.
-    pub(crate) containers: Vec<(&'static str, String)>,
+    addresses: BTreeSet<IpAddr>,
     /// What would keep an Alertmanager from starting, each with its fix.
     pub(crate) obstacles: Vec<String>,
 }
@@ -35,16 +37,13 @@ impl Plan {
         let services = Service::all();
         let covered: Vec<_> =
             services.iter().filter(|it| it.obeys_record()).filter_map(Service::process).collect();
-        for process in discover::processes()
-            .filter(|it| !covered.contains(it) && is_on_overlay(it, &addresses))
-        {
-            match process.container().filter(|_| process.launch_mode().is_some()) {
-                Some(container) => plan.containers.push(container),
-                None => plan.obstacles.push(format!(
+        for process in on_overlay(&addresses).filter(|it| !covered.contains(it)) {
+            if launching_container(process).is_none() {
+                plan.obstacles.push(format!(
                     "process {} runs on the overlay: {}\nRestart it with {LISTEN}= instead, or with its former cluster.",
                     process.pid,
                     [vec![process.name()], process.flags().addresses()].concat().join(" "),
-                )),
+                ));
             }
         }
         services.into_iter().for_each(|service| plan.add(service, &addresses));
@@ -53,7 +52,16 @@ impl Plan {
                 format!("{} would not start again: {error}\nFix that first.", service.name())
             }));
         }
-        plan
+        Self { addresses, ..plan }
+    }
+
+    /// Returns the containers whose launcher will start Alertmanager alone after a restart: the runtime, and the id.
+    ///
+    /// Call it after [`unpublish`]. Until then, a launcher can still move its Alertmanager onto the overlay.
+    pub(crate) fn containers(&self) -> BTreeSet<(&'static str, String)> {
+        // A launcher that has just read its membership has yet to exec.
+        sleep(EXEC_MARGIN);
+        on_overlay(&self.addresses).filter_map(launching_container).collect()
     }
 
     fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
@@ -141,6 +149,15 @@ pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
 fn files_in(directory: &str, extension: &str) -> impl Iterator<Item = PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.filter(move |path| path.extension().is_some_and(|it| it == extension))
+}
+
+fn on_overlay(addresses: &BTreeSet<IpAddr>) -> impl Iterator<Item = Process> {
+    discover::processes().filter(|process| is_on_overlay(process, addresses))
+}
+
+/// Returns the container in which the launcher has started this process.
+fn launching_container(process: Process) -> Option<(&'static str, String)> {
+    process.container().filter(|_| process.launch_mode().is_some())
 }
 
 fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {

@@ -78,8 +78,8 @@ fn pre_remove() -> io::Result<()> {
     }
     uninstall::unpublish()?;
     // Without the firewall, they would send gossip for their former peers to the default route.
-    for (engine, container) in &plan.containers {
-        command::run(engine, &["restart", container]).map(drop).unwrap_or_else(warn);
+    for (engine, container) in plan.containers() {
+        command::run(engine, &["restart", &container]).map(drop).unwrap_or_else(warn);
     }
     Ok(())
 }
