@@ -434,7 +434,7 @@ causes! {
         fix: "start it without --cluster.advertise-address",
     }
     StrayMember = "stray_member", Identified, "Member outside the overlay", RemoteLauncher {
-        message: "{detail}",
+        message: "member {detail} is outside the overlay",
         fix: "on its machine, run `hushwire attach UNIT`, or start it through `hushwire exec`",
     }
     UnconfinedUser = "unconfined_user", Identified, "Member outside the overlay", Configuration {
@@ -464,6 +464,42 @@ causes! {
     DuplicateName = "duplicate_name", Identified, "Missing member", Same {
         message: "its cluster lacks {peer}, which has the same peer name as {detail}",
         fix: "give each Alertmanager its own --cluster.peer-name, or use `hushwire exec --replace-peer-name`",
+    }
+    StaleMember = "stale_member", Identified, "Stale member", Same {
+        message: "it still lists a previous instance of {detail}, so later members notify late",
+        fix: "wait until Alertmanager drops it, and find out why that member was killed",
+    }
+    UnknownMember = "unknown_member", Identified, "Stale member", Same {
+        message: "it lists the member {detail}, which is not in the configuration file",
+        fix: "if that machine was removed, stop its Alertmanager. Otherwise, copy the new file here, and reload",
+    }
+    PortNotJoined = "port_not_joined", Identified, "Further gossip port", Same {
+        message: "the cluster at {detail} lacks {peer}, where this port is open too",
+        fix: "give each member the overlay addresses of the others as peers, and let it advertise its own; in \
+            Grafana, these are ha_peers and ha_advertise_address",
+    }
+
+    // Warnings: what makes a complete cluster notify twice or late.
+    FailedPeers = "failed_peers", Identified, "Stale member", Same {
+        message: "it counts {detail} as failed, although no member is missing there",
+        fix: "it retries until --cluster.reconnect-timeout has passed. A restart through `hushwire attach` or \
+            `hushwire exec` ends that, and shortens the timeout",
+    }
+    ShortGroupInterval = "short_group_interval", Identified, "Group interval", Same {
+        message: "a route has a group_interval of {detail}",
+        fix: "make group_interval longer than that wait, or a resolved alert can be notified as firing again",
+    }
+    FailingReceiver = "failing_receiver", Identified, "Failing receiver", Same {
+        message: "notification requests have failed {detail}",
+        fix: "Alertmanager's log names the receiver. While it fails, all members retry, and each may succeed",
+    }
+    ReplicaLabel = "replica_label", Identified, "Replica label", Same {
+        message: "two alerts {detail}",
+        fix: "if that label names the sender, drop it there with alert_relabel_configs, or both alerts are notified",
+    }
+    StartDelay = "start_delay", Identified, "Start delay", Same {
+        message: "it notifies nothing for another {detail}, because of --dispatch.start-delay",
+        fix: "restart no other member until then; `hushwire wait --cluster` waits for it",
     }
 }
 

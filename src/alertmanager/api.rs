@@ -1,72 +1,142 @@
-//! Reads the cluster status and the version from Alertmanager's HTTP API.
+//! Reads Alertmanager's status, metrics and alerts from its HTTP API.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::listeners::{Listener, Program};
+use super::listeners;
+use super::memberlist::Alive;
 use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
-const API_TIMEOUT: Duration = Duration::from_secs(1);
-/// The API port to try if the process is in another container.
-const DEFAULT_PORT: u16 = 9093;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// For the metrics and the alerts, of which there may be thousands.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_PATH: &str = "/api/v2/status";
 
-/// The reply of Alertmanager's API to `/api/v2/status`.
-#[derive(Deserialize)]
+/// An API that has answered, and its status at that time.
 pub(crate) struct Api {
-    pub(crate) cluster: Cluster,
-    #[serde(rename = "versionInfo")]
-    pub(crate) version: Version,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Cluster {
-    /// The name of this member.
-    #[serde(default)]
-    pub(crate) name: String,
-    /// `settling`, `ready` or `disabled`.
-    #[serde(default)]
-    pub(crate) status: String,
-    #[serde(default)]
-    pub(crate) peers: Vec<Member>,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Member {
-    pub(crate) name: String,
-    pub(crate) address: String,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Version {
+    address: SocketAddr,
+    /// The value of `--web.route-prefix`, without a slash at its end.
+    prefix: String,
+    cluster: Cluster,
     pub(crate) version: String,
+    /// The loaded configuration as YAML, without its secrets.
+    pub(crate) configuration: String,
 }
 
-/// Requests the status of an Alertmanager by trying its TCP ports, or the default port if `program` is unknown.
+/// The labels of an alert.
+pub(crate) type Labels = BTreeMap<String, String>;
+
+/// Metrics in Prometheus's text format.
+pub(crate) struct Metrics(String);
+
+/// The reply to `/api/v2/status`.
+#[derive(Deserialize)]
+struct Status {
+    cluster: Cluster,
+    #[serde(rename = "versionInfo")]
+    version: Version,
+    #[serde(default)]
+    config: Configuration,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Cluster {
+    /// The name of this member.
+    name: String,
+    status: String,
+    peers: Vec<Member>,
+}
+
+#[derive(Deserialize)]
+struct Member {
+    name: String,
+    address: String,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    version: String,
+}
+
+#[derive(Default, Deserialize)]
+struct Configuration {
+    original: String,
+}
+
+#[derive(Deserialize)]
+struct Alert {
+    labels: Labels,
+}
+
+impl Api {
+    /// Returns `settling`, `ready` or `disabled`.
+    pub(crate) fn cluster_status(&self) -> &str {
+        &self.cluster.status
+    }
+
+    /// Returns the members of its cluster, including itself.
+    pub(crate) fn members(&self) -> Alive {
+        let member = |it: &Member| Some((it.address.parse().ok()?, it.name.clone().into_bytes()));
+        self.cluster.peers.iter().filter_map(member).collect()
+    }
+
+    /// Returns the gossip address that it advertises to the other members.
+    pub(crate) fn advertised(&self) -> Option<SocketAddr> {
+        let Cluster { name, peers, .. } = &self.cluster;
+        peers.iter().find(|member| member.name == *name)?.address.parse().ok()
+    }
+
+    /// Returns the first two numbers of its version.
+    pub(crate) fn release(&self) -> Option<(u32, u32)> {
+        let mut numbers = self.version.split('.').map(|number| number.parse().ok());
+        Some((numbers.next()??, numbers.next()??))
+    }
+
+    /// Requests its metrics.
+    pub(crate) fn metrics(&self) -> io::Result<Metrics> {
+        Ok(Metrics(String::from_utf8_lossy(&self.list("/metrics")?).into_owned()))
+    }
+
+    /// Requests the labels of its firing alerts.
+    pub(crate) fn alerts(&self) -> io::Result<Vec<Labels>> {
+        let alerts: Vec<Alert> = serde_json::from_slice(&self.list("/api/v2/alerts")?)?;
+        Ok(alerts.into_iter().map(|alert| alert.labels).collect())
+    }
+
+    fn list(&self, path: &str) -> io::Result<Vec<u8>> {
+        let response = get(self.address, &format!("{}{path}", self.prefix), LIST_TIMEOUT)?;
+        match response.status {
+            200 => Ok(response.body),
+            status => Err(io::Error::other(format!("{path} returns status {status}"))),
+        }
+    }
+}
+
+impl Metrics {
+    /// Returns the samples of a metric: the labels as they are written, and the value.
+    pub(crate) fn samples<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
+        self.0.lines().filter_map(move |line| {
+            let rest = line.strip_prefix(name).filter(|rest| rest.starts_with([' ', '{']))?;
+            let (labels, value) = rest.rsplit_once(' ')?;
+            Some((labels, value.parse().ok()?))
+        })
+    }
+}
+
+/// Returns the first of these listeners that is an Alertmanager's API.
 ///
 /// # Errors
 /// `PermissionDenied` if the API requires a password or TLS, and `NotFound` if none responds.
-pub(crate) fn find(
-    listeners: &[Listener],
-    program: Option<&Program>,
-    gossip_port: u16,
-) -> io::Result<Api> {
-    let may_be_api = |it: &&Listener| {
-        // The API can have the port number of the gossip, on loopback.
-        let is_gossip = it.address.port() == gossip_port && !it.address.ip().is_loopback();
-        let is_its = match program {
-            Some(_) => it.program.as_ref() == program,
-            None => it.address.port() == DEFAULT_PORT,
-        };
-        it.is_tcp && is_its && !is_gossip
-    };
+pub(super) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Api> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "does not answer");
-    for listener in listeners.iter().filter(may_be_api) {
-        match ask(listener.address) {
+    for listener in listeners {
+        match ask(listener) {
             Ok(api) => return Ok(api),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => failure = error,
             Err(_) => {}
@@ -75,30 +145,30 @@ pub(crate) fn find(
     Err(failure)
 }
 
-/// Requests the status of the Alertmanager whose API listens on this address.
-///
-/// # Errors
-/// `PermissionDenied` if the API requires a password or TLS.
-pub(crate) fn ask(listener: SocketAddr) -> io::Result<Api> {
-    // A wildcard listener accepts IPv4 too, and Docker's containers often have no IPv6.
-    let is_wildcard = listener.ip().is_unspecified();
-    let ip = if is_wildcard { Ipv4Addr::LOCALHOST.into() } else { listener.ip() };
-    let address = SocketAddr::new(ip, listener.port());
-    serde_json::from_slice(&get(address, STATUS_PATH)?.body).or_else(|_| {
-        // With --web.route-prefix, the root redirects to the prefix.
-        let prefix = get(address, "/")?.location.ok_or(ErrorKind::InvalidData)?;
-        let path = format!("{}{STATUS_PATH}", prefix.trim_end_matches('/'));
-        Ok(serde_json::from_slice(&get(address, &path)?.body)?)
-    })
-}
-
 /// Returns true if an Alertmanager's API answers on this address, if only to ask for TLS or a password.
 pub(super) fn answers(listener: SocketAddr) -> bool {
     ask(listener).map_or_else(|error| error.kind() == ErrorKind::PermissionDenied, |_| true)
 }
 
-fn get(address: SocketAddr, path: &str) -> io::Result<Response> {
-    let response = http::get(TimedStream::tcp(address, API_TIMEOUT)?, &address.to_string(), path)?;
+fn ask(listener: SocketAddr) -> io::Result<Api> {
+    let address = listeners::local(listener);
+    let get = |path: &str| get(address, path, STATUS_TIMEOUT);
+    let (prefix, status) = match serde_json::from_slice(&get(STATUS_PATH)?.body) {
+        Ok(status) => (String::new(), status),
+        Err(_) => {
+            // With --web.route-prefix, the root redirects to the prefix.
+            let location = get("/")?.location.ok_or(ErrorKind::InvalidData)?;
+            let prefix = location.trim_end_matches('/').to_owned();
+            let status = serde_json::from_slice(&get(&format!("{prefix}{STATUS_PATH}"))?.body)?;
+            (prefix, status)
+        }
+    };
+    let Status { cluster, version, config } = status;
+    Ok(Api { address, prefix, cluster, version: version.version, configuration: config.original })
+}
+
+fn get(address: SocketAddr, path: &str, timeout: Duration) -> io::Result<Response> {
+    let response = http::get(TimedStream::tcp(address, timeout)?, &address.to_string(), path)?;
     let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
     match response.status {
         401 => denied("requires a password"),

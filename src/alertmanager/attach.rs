@@ -6,13 +6,15 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::api::Api;
 use super::discover::{self, Process};
 use super::flags::{self, LISTEN};
 use super::launcher::shell_line;
+use super::observed::{self, Observed};
 use super::started::{Peers, Started};
 use super::systemd::record::{self, LAUNCH, Mode};
 use super::systemd::{Service, systemctl};
-use super::{api, debian};
+use super::{debian, membership};
 use crate::config::Config;
 use crate::health::status::MIGRATION_PAGE;
 use crate::sys::command::run;
@@ -252,26 +254,38 @@ fn wrapper_advice(service: &Service) -> String {
 
 /// Returns the other members outside the overlay with which a service's Alertmanager forms a cluster now.
 pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String> {
-    let Some(flags) = service.process().map(|process| process.flags()) else { return Vec::new() };
-    let web = flags.value("--web.listen-address").unwrap_or_else(|| ":9093".to_owned());
-    let web = if web.starts_with(':') {
-        format!("0.0.0.0{web}")
-    } else {
-        web.replace("localhost", "127.0.0.1")
+    let Some(process) = service.process().and_then(Process::find_alertmanager) else {
+        return Vec::new();
     };
-    let mut members = match web.parse().ok().and_then(|address| api::ask(address).ok()) {
-        Some(api::Api { cluster, .. }) => cluster
-            .peers
-            .into_iter()
-            .filter(|it| it.name != cluster.name)
-            .map(|it| it.address)
-            .collect(),
-        None if flags.value(LISTEN).is_some_and(|address| address.is_empty()) => Vec::new(),
-        // The API needs a password or TLS, so assume that the configured peers are alive.
-        None => flags.peers(),
+    let flags = process.flags();
+    if flags.value(LISTEN).is_some_and(|address| address.is_empty()) {
+        return Vec::new();
+    }
+    let others = || {
+        let observed = Observed::of(process);
+        let (gossip, mut members) = (observed.gossip?, observed.members(&flags.label())?);
+        // Its own address is listed, perhaps also under a former name.
+        let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
+        let is_own = |address: SocketAddr| {
+            Some(address) == advertised
+                || address.port() == gossip.port() && membership::is_assigned(address)
+        };
+        let is_alone = members.len() == 1;
+        members.retain(|(address, _)| !is_alone && !is_own(*address));
+        Some(members)
     };
-    members.retain(|it| !it.parse().is_ok_and(|it: SocketAddr| config.is_in_overlay(it.ip())));
-    members
+    match process.in_its_netns(others).flatten() {
+        Some(members) => {
+            observed::strays(config, [&members]).iter().map(ToString::to_string).collect()
+        }
+        // It is starting, or TLS and a password hide the members, so assume that the configured peers are alive.
+        None => {
+            let mut peers = flags.peers();
+            peers
+                .retain(|it| !it.parse().is_ok_and(|it: SocketAddr| config.is_in_overlay(it.ip())));
+            peers
+        }
+    }
 }
 
 /// Returns the port on which a service's Alertmanager gossips now.

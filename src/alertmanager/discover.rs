@@ -13,6 +13,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::command;
 use super::flags::{Flags, LISTEN};
 use crate::sys::impersonate::Surroundings;
+use crate::sys::namespace::Namespace;
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
 pub(super) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
@@ -149,6 +150,14 @@ impl Process {
         own.is_some() && own == fs::read_link(self.path("ns/net")).ok()
     }
 
+    /// Runs `work` in its network namespace; `None` if that cannot be entered.
+    pub(crate) fn in_its_netns<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
+        if self.is_in_this_namespace() {
+            return Some(work());
+        }
+        Namespace::open(&self.path("ns/net")).ok()?.inside(work).ok()
+    }
+
     /// Returns the path of its binary, which an upgrade may have replaced since.
     fn binary(&self) -> io::Result<PathBuf> {
         let link = fs::read_link(self.path("exe"))?.into_os_string();
@@ -177,5 +186,29 @@ impl Process {
         let bytes = fs::read(self.path(file)).unwrap_or_default();
         let words = bytes.strip_suffix(b"\0").unwrap_or(&bytes).split(|byte| *byte == 0);
         words.map(|word| OsStr::from_bytes(word).to_owned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flag_has_its_value_in_the_same_or_the_next_argument() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "read line", "--cluster.label=a b", "--cluster.labels", "c", "--last"]);
+        let mut process = command.stdin(std::process::Stdio::piped()).spawn().unwrap();
+        let program = Process { pid: process.id() };
+        // On a busy machine, the kernel sets the arguments after `spawn` has returned.
+        let is_started = || fs::read(format!("/proc/{}/cmdline", program.pid)).unwrap() != b"";
+        let pauses = (0..10_000).take_while(|_| !is_started());
+        pauses.for_each(|_| std::thread::sleep(Duration::from_millis(1)));
+        let flag = |name| program.flags().value(name);
+        assert_eq!(flag("--cluster.label").as_deref(), Some("a b"));
+        assert_eq!(flag("--cluster.labels").as_deref(), Some("c"));
+        assert_eq!(flag("--cluster"), None);
+        assert!(program.age().unwrap() < Duration::from_secs(600));
+        drop(process.stdin.take());
+        process.wait().unwrap();
     }
 }

@@ -15,6 +15,8 @@ use super::membership::Membership;
 pub(crate) use super::membership::{LISTEN, PEER};
 use crate::sys::file;
 
+/// From Alertmanager 0.30 on, a new process notifies nothing for this long, although it reports `ready`.
+pub(crate) const START_DELAY: &str = "--dispatch.start-delay";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
 const PEER_NAME: &str = "--cluster.peer-name";
 /// The flags that decide where gossip goes.
@@ -119,6 +121,16 @@ impl Flags {
         parse_duration(&self.value(name)?)
     }
 
+    /// Returns the cluster label, which is empty if there is none.
+    pub(crate) fn label(&self) -> String {
+        self.value("--cluster.label").unwrap_or_default()
+    }
+
+    /// Returns true if the gossip uses TLS.
+    pub(crate) fn has_tls(&self) -> bool {
+        self.value("--cluster.tls-config").is_some_and(|path| !path.is_empty())
+    }
+
     /// Returns the address flags, each as `--flag=value`.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.addresses.iter().map(|(name, value)| format!("{name}={value}")).collect()
@@ -202,7 +214,7 @@ fn is_specific(address: &impl AsRef<str>) -> bool {
 }
 
 /// Parses a duration as Go does, such as `500ms` or `1m30s`.
-fn parse_duration(mut text: &str) -> Option<Duration> {
+pub(crate) fn parse_duration(mut text: &str) -> Option<Duration> {
     let mut seconds = 0.0;
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);

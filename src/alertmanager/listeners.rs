@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::alertmanager::discover::Process;
+use super::discover::{self, Process};
 
 /// A socket that receives connections or datagrams from any address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,43 +12,27 @@ pub(crate) struct Listener {
     pub(crate) address: SocketAddr,
     pub(crate) is_tcp: bool,
     /// `None` if the owner is not visible to this process.
-    pub(crate) program: Option<Program>,
+    pub(crate) process: Option<Process>,
 }
 
-/// The process that owns a socket.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Program {
-    pub(crate) pid: String,
-    pub(crate) name: String,
-}
-
-impl Program {
-    /// Returns the value of a flag on its command line, such as `--cluster.label`.
-    pub(crate) fn flag(&self, name: &str) -> Option<String> {
-        Process { pid: self.pid.parse().ok()? }.flags().value(name)
-    }
-
-    /// Returns the value of a flag that is a duration, such as `--cluster.probe-timeout`.
-    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
-        Process { pid: self.pid.parse().ok()? }.flags().duration(name)
-    }
-
-    /// Returns the time since its process started.
-    pub(crate) fn age(&self) -> Option<Duration> {
-        Process { pid: self.pid.parse().ok()? }.age()
+impl Listener {
+    /// Returns true if it receives what is sent to this address.
+    pub(crate) fn accepts(&self, address: SocketAddr) -> bool {
+        self.address == address
+            || self.address.ip().is_unspecified() && self.address.port() == address.port()
     }
 }
 
-/// Returns the process that accepts TCP connections to an address, if it is visible.
-pub(crate) fn owner(listeners: &[Listener], address: SocketAddr) -> Option<&Program> {
-    let accepts =
-        |it: SocketAddr| it == address || it.ip().is_unspecified() && it.port() == address.port();
-    listeners.iter().find(|it| it.is_tcp && accepts(it.address))?.program.as_ref()
+/// Returns the address at which a process of the same namespace reaches a listener.
+pub(super) fn local(listener: SocketAddr) -> SocketAddr {
+    // A wildcard listener accepts IPv4 too, and Docker's containers often have no IPv6.
+    let is_wildcard = listener.ip().is_unspecified();
+    if is_wildcard { (Ipv4Addr::LOCALHOST, listener.port()).into() } else { listener }
 }
 
 /// Returns the listening sockets in the namespace of the calling thread.
 pub(crate) fn all() -> Vec<Listener> {
-    let programs = programs();
+    let owners = owners();
     let mut all = Vec::new();
     // The states are `TCP_LISTEN` and, for an unconnected UDP socket, `TCP_CLOSE`.
     for (file, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
@@ -58,7 +41,7 @@ pub(crate) fn all() -> Vec<Listener> {
         all.extend(listening.map(|(address, inode)| Listener {
             address,
             is_tcp: file.starts_with("tcp"),
-            program: programs.get(&format!("socket:[{inode}]")).cloned(),
+            process: owners.get(&format!("socket:[{inode}]")).copied(),
         }));
     }
     all
@@ -83,20 +66,15 @@ fn socket<'a>(line: &'a str, state: &str) -> Option<(SocketAddr, &'a str)> {
 }
 
 /// Returns the owner of each socket, by the target of its link in `/proc`.
-fn programs() -> HashMap<String, Program> {
+fn owners() -> HashMap<String, Process> {
     let mut all = HashMap::new();
-    for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let pid = process.file_name().to_string_lossy().into_owned();
-        // `self` is a process as well.
+    for process in discover::processes() {
+        let pid = process.pid;
         let Ok(files) = fs::read_dir(format!("/proc/{pid}/task/{pid}/fd")) else { continue };
-        let command = fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
-        let path = command.split('\0').next().unwrap_or_default();
-        let name = path.rsplit('/').next().unwrap_or_default().to_owned();
-        let program = Program { pid, name };
         for file in files.flatten().filter_map(|file| fs::read_link(file.path()).ok()) {
             let target = file.to_string_lossy().into_owned();
             if target.starts_with("socket:") {
-                all.insert(target, program.clone());
+                all.insert(target, process);
             }
         }
     }
@@ -108,34 +86,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_listeners_are_found_with_their_program() {
+    fn own_listeners_are_found_with_their_process() {
         let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let udp = std::net::UdpSocket::bind("[::1]:0").unwrap();
-        let pid = std::process::id().to_string();
+        let pid = std::process::id();
         let expected = [(tcp.local_addr().unwrap(), true), (udp.local_addr().unwrap(), false)];
         let all = all();
         for (address, is_tcp) in expected {
             let found = all.iter().find(|it| it.address == address && it.is_tcp == is_tcp);
-            assert_eq!(found.unwrap().program.as_ref().unwrap().pid, pid);
+            assert_eq!(found.unwrap().process, Some(Process { pid }));
         }
-    }
-
-    #[test]
-    fn flag_has_its_value_in_the_same_or_the_next_argument() {
-        let mut command = std::process::Command::new("sh");
-        command.args(["-c", "read line", "--cluster.label=a b", "--cluster.labels", "c", "--last"]);
-        let mut process = command.stdin(std::process::Stdio::piped()).spawn().unwrap();
-        let program = Program { pid: process.id().to_string(), name: "sh".to_owned() };
-        // On a busy machine, the kernel sets the arguments after `spawn` has returned.
-        let is_started = || fs::read(format!("/proc/{}/cmdline", program.pid)).unwrap() != b"";
-        let pauses = (0..10_000).take_while(|_| !is_started());
-        pauses.for_each(|_| std::thread::sleep(Duration::from_millis(1)));
-        let flag = |name| program.flag(name);
-        assert_eq!(flag("--cluster.label").as_deref(), Some("a b"));
-        assert_eq!(flag("--cluster.labels").as_deref(), Some("c"));
-        assert_eq!(flag("--cluster"), None);
-        assert!(program.age().unwrap() < Duration::from_secs(600));
-        drop(process.stdin.take());
-        process.wait().unwrap();
     }
 }

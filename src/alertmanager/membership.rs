@@ -72,16 +72,8 @@ impl Membership {
     }
 
     /// Returns true if an interface has this member's address.
-    ///
-    /// With `ip_nonlocal_bind`, a bind proves nothing, and Alertmanager's unit may forbid netlink. Connecting a UDP socket
-    /// sends no packet, and only for a local address does the kernel choose the same one as the source.
     pub(super) fn is_assigned(&self) -> bool {
-        let source = || {
-            let socket = UdpSocket::bind(if self.own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-            socket.connect(self.own)?;
-            socket.local_addr()
-        };
-        source().is_ok_and(|source| source.ip() == self.own.ip())
+        is_assigned(self.own)
     }
 
     /// Binds the gossip port as Alertmanager will, and releases it.
@@ -89,6 +81,19 @@ impl Membership {
         UdpSocket::bind(self.own)?;
         TcpListener::bind(self.own).map(drop)
     }
+}
+
+/// Returns true if an interface has this address.
+///
+/// With `ip_nonlocal_bind`, a bind proves nothing, and Alertmanager's unit may forbid netlink. Connecting a UDP socket
+/// sends no packet, and only for a local address does the kernel choose the same one as the source.
+pub(super) fn is_assigned(address: SocketAddr) -> bool {
+    let source = || {
+        let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+        socket.connect(address)?;
+        socket.local_addr()
+    };
+    source().is_ok_and(|source| source.ip() == address.ip())
 }
 
 /// The sources from which a launcher reads its membership.

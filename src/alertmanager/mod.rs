@@ -12,6 +12,7 @@
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
 //! - [`strict`]: the users whose gossip must stay in the tunnel, which [`accounts`] looks up
+//! - [`observed`]: what `doctor`, `wait` and `attach` see of the local Alertmanager, through the modules below
 //! - [`discover`], [`listeners`]: the running Alertmanagers and their sockets; [`sockets`]: what the daemon sees of them
 //! - [`api`], [`memberlist`]: clients of its HTTP API and its gossip port
 //! - [`convergence`]: whether the next member may restart
@@ -30,6 +31,7 @@ pub(crate) mod leave;
 pub(crate) mod listeners;
 pub mod memberlist;
 pub(crate) mod membership;
+pub(crate) mod observed;
 pub(crate) mod rehearsal;
 pub(crate) mod sockets;
 pub(crate) mod started;

@@ -276,7 +276,8 @@ Examples:
   hushwire doctor --at 03:12
 
 Exit codes:
-  0  no check has failed; with --at, there was no outage around that time
+  0  no check has failed, though there may be warnings (!); with --at, there
+     was no outage around that time
   1  a check has failed, or this user may not query the running hushwire
   2  --at is not a time in the past"
     )]

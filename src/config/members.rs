@@ -64,7 +64,7 @@ impl Config {
         }
     }
 
-    fn own_addresses(&self) -> Vec<IpAddr> {
+    pub(crate) fn own_addresses(&self) -> Vec<IpAddr> {
         self.interface.address.iter().map(IpNet::addr).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Checks of the Alertmanager on this machine: where its gossip port is open, and what its API says about the cluster.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::thread;
@@ -10,11 +11,13 @@ use super::finding::{Check, THIS_MACHINE};
 use super::members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
-use super::{latency, parallel, stray, timers};
-use crate::alertmanager::api::{self, Api, Cluster};
+use super::{latency, paging, parallel, stray, timers};
+use crate::alertmanager::api::Api;
 use crate::alertmanager::discover::{self, Process};
-use crate::alertmanager::listeners::{self, Listener, Program};
+use crate::alertmanager::flags::Flags;
+use crate::alertmanager::listeners::{self, Listener};
 use crate::alertmanager::memberlist::{self, Alive, Member};
+use crate::alertmanager::observed::Observed;
 use crate::alertmanager::{attach, strict};
 use crate::cause::{Cause, Context};
 use crate::config::Config;
@@ -38,8 +41,11 @@ pub(super) struct LocalAlertmanager<'a> {
     gossip: Vec<Listener>,
     /// The listeners in the namespace of the interface whose address is on no interface.
     outdated: Vec<SocketAddr>,
-    /// The response of its API, or why the request failed.
-    api: Result<Api, String>,
+    observed: Observed,
+    /// Its cluster label, as far as it is known.
+    label: String,
+    /// The members that it lists, if its API or its gossip port tells.
+    listed: Option<Alive>,
     /// The failure if the launcher runs it alone, or in a migration.
     launch: Option<Check>,
 }
@@ -61,30 +67,31 @@ impl<'a> LocalAlertmanager<'a> {
         let overlay: Vec<_> = status.interface.address.iter().map(|it| it.addr()).collect();
         let is_in_overlay = |it: &Listener| overlay.contains(&it.address.ip());
         let inside = netns.inside(|| {
-            let mut all = listeners::all();
-            let mut api = query_api(&all, &overlay, own.port());
-            if api.is_err() && all.iter().any(is_in_overlay) {
+            let mut observed = Observed::at(&overlay, own.port());
+            if observed.api.is_err() && observed.listeners.iter().any(is_in_overlay) {
                 // Alertmanager opens its API last.
                 thread::sleep(START_TIMEOUT);
-                all = listeners::all();
-                api = query_api(&all, &overlay, own.port());
+                observed = Observed::at(&overlay, own.port());
             }
-            let program = listeners::owner(&all, own).cloned();
+            let mut all = observed.listeners.clone();
             if all.iter().any(|it| it.address == own) {
-                remove_other_clusters(&mut all, own, program.as_ref());
+                remove_other_clusters(&mut all, own, observed.process);
             }
             let on_port = all.iter().map(|it| it.address).filter(|it| it.port() == own.port());
             let outdated: Vec<_> =
                 on_port.filter(|address| strict::is_outdated(*address)).collect();
-            (all, outdated, program, api, check_launch())
+            // From another container, its command line is not visible, but its gossip is.
+            let label = observed.label().or_else(|| fetch_label(&facts.interface));
+            let label = label.unwrap_or_default();
+            (all, outdated, observed.members(&label), label, observed, check_launch())
         });
-        Some(inside.map(|(mut gossip, outdated, program, api, launch)| {
+        Some(inside.map(|(mut gossip, outdated, listed, label, observed, launch)| {
             if matches!(netns, OverlayNetns::Other(_)) {
                 // In this namespace, the overlay address is not that of the interface.
                 let mut outside = listeners::all();
                 outside.retain(|it| !is_in_overlay(it));
                 if gossip.iter().any(|it| it.address == own) {
-                    remove_other_clusters(&mut outside, own, program.as_ref());
+                    remove_other_clusters(&mut outside, own, observed.process);
                 }
                 gossip.extend(outside);
             }
@@ -96,14 +103,23 @@ impl<'a> LocalAlertmanager<'a> {
                 let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
                 config.gossip.ports.contains(&it.address.port()) && (is_in_overlay(it) || is_open)
             });
-            Self { config, overlay: overlay.clone(), own, gossip, outdated, api, launch }
+            Self {
+                config,
+                overlay: overlay.clone(),
+                own,
+                gossip,
+                outdated,
+                observed,
+                label,
+                listed,
+                launch,
+            }
         }))
     }
 
-    /// Returns the gossip addresses of the members that its API lists, unless it is the only one.
-    pub(super) fn members(&self) -> Vec<SocketAddr> {
-        let members = self.api.iter().map(|api| &api.cluster.peers).filter(|all| all.len() > 1);
-        members.flatten().filter_map(|member| member.address.parse().ok()).collect()
+    /// Returns the members that it lists.
+    pub(super) fn members(&self) -> Alive {
+        self.listed.clone().unwrap_or_default()
     }
 
     /// Returns all checks. The members of the `healthy` peers must be in the cluster.
@@ -135,8 +151,8 @@ impl<'a> LocalAlertmanager<'a> {
         healthy: &[PeerResult<'_>],
         has_strays: bool,
     ) -> Vec<Check> {
-        let version = self.api.as_ref().ok().map(|api| api.version.version.as_str());
-        let vulnerable = version.filter(|version| is_vulnerable(version));
+        let Observed { api, flags, process, .. } = &self.observed;
+        let vulnerable = api.iter().find(|api| is_vulnerable(api)).map(|api| api.version.as_str());
         let port = self.check_port(vulnerable);
         if !self.is_listening() {
             // The other checks would fail for the same reason.
@@ -144,33 +160,37 @@ impl<'a> LocalAlertmanager<'a> {
         }
         let is_exposed = port.cause == Some(Cause::OpenPort);
         let mut checks = vec![port];
-        checks.extend(latency::check(facts, netns, healthy, self.process()));
-        let process = self.process().filter(Process::is_alertmanager);
-        checks.extend(process.into_iter().flat_map(|it| timers::check(it, self.own, netns)));
-        let api = match &self.api {
-            Ok(api) => api,
-            Err(reason) => {
-                checks.push(Check::skipped(format!(
-                    "members and version not checked: its API {reason}"
-                )));
-                return checks;
-            }
-        };
+        checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
+        let flags = flags.iter().filter(|_| process.is_some_and(|it| it.is_alertmanager()));
+        checks.extend(flags.flat_map(|flags| timers::check(flags, self.own, netns)));
         match self.advertised() {
             Some(address) if !self.overlay.contains(&address.ip()) => {
                 checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
             }
             // A stray member would count as missing, too.
             _ if has_strays => {}
-            _ => checks.extend(self.check_members(facts, netns, &api.cluster, healthy)),
+            _ => checks.extend(self.check_members(facts, netns, healthy)),
         }
         let strict = stray::check_strict(facts, self.config, netns, self.own);
         checks.extend(strict.filter(|it| !has_strays || it.is_failure()));
+        let api = match api {
+            Ok(api) => api,
+            Err(reason) => {
+                let members = if self.listed.is_none() { ", members" } else { "" };
+                checks.push(Check::skipped(format!(
+                    "routes, receivers, alerts{members} and version not checked: its API {reason}"
+                )));
+                return checks;
+            }
+        };
+        checks.extend(
+            netns.inside(|| paging::check(&self.observed, api, self.size())).unwrap_or_default(),
+        );
         // The failure for an open port already names the vulnerability.
         if !is_exposed {
             let note =
                 vulnerable.map(|_| ": only peers can exploit CVE-2026-14362, which 0.34 fixes");
-            let version = &api.version.version;
+            let version = &api.version;
             checks.push(Check::passed(format!("version {version}{}", note.unwrap_or_default())));
         }
         checks
@@ -188,7 +208,7 @@ impl<'a> LocalAlertmanager<'a> {
             return Check::failed_here(Cause::NoAlertmanager, &own.to_string())
                 .with_fix(attach_fix());
         };
-        let program = other.program.as_ref().map_or("a program", |program| &program.name);
+        let program = other.process.map_or("a program".to_owned(), |process| process.name());
         let ip = other.address.ip();
         if let Some(peer) =
             self.config.peers.iter().find(|it| self.config.address_of(it) == Some(ip))
@@ -229,11 +249,18 @@ impl<'a> LocalAlertmanager<'a> {
         &self,
         facts: &Facts,
         netns: &OverlayNetns,
-        cluster: &Cluster,
         healthy: &[PeerResult<'_>],
     ) -> Vec<Check> {
-        let listed = cluster.peers.iter().filter_map(|member| member.address.parse().ok());
-        let listed: Vec<IpAddr> = listed.map(|address: SocketAddr| address.ip()).collect();
+        let Some(listed) = &self.listed else { return Vec::new() };
+        let peer_flags = self.observed.flags.as_ref().map(Flags::peers);
+        let local = LocalMember {
+            address: self.own,
+            label: &self.label,
+            peer_flags: peer_flags.as_deref(),
+            listed,
+        };
+        let mut checks = local.check_listed(self.config);
+        let listed: Vec<_> = listed.iter().map(|(address, _)| address.ip()).collect();
         let (mut present, mut missing) = (Vec::new(), Vec::new());
         for PeerResult { peer, .. } in healthy {
             if peer.allowed_ips.iter().any(|prefix| listed.iter().any(|it| prefix.contains(it))) {
@@ -245,36 +272,28 @@ impl<'a> LocalAlertmanager<'a> {
         }
         if missing.is_empty() {
             let message = format!("its cluster has every healthy peer: {}", present.join(", "));
-            return Vec::from_iter((!present.is_empty()).then(|| Check::passed(message)));
+            checks.extend((!present.is_empty()).then(|| Check::passed(message)));
+            return checks;
         }
-        let flags = self.process().map(|it| it.flags());
-        // From another container, its command line is not visible, but its gossip is.
-        let label = match &flags {
-            Some(flags) => flags.value("--cluster.label"),
-            None => fetch_label(&facts.interface),
-        };
-        let peer_flags = flags.map(|it| it.peers());
-        let local = LocalMember {
-            address: self.own,
-            label: label.as_deref().unwrap_or_default(),
-            peer_flags: peer_flags.as_deref(),
-            cluster,
-        };
         let explain = || parallel::map(&missing, |member| local.explain_missing(member));
         let unchecked = |error| vec![Check::skipped(format!("members not checked: {error}"))];
-        netns.inside(explain).unwrap_or_else(unchecked)
+        checks.extend(netns.inside(explain).unwrap_or_else(unchecked));
+        checks
+    }
+
+    /// Compares the members in the file with those that it lists.
+    fn size(&self) -> paging::Size {
+        let listed: BTreeSet<_> =
+            self.listed.iter().flatten().map(|(address, _)| address.ip()).collect();
+        let peers = self.config.peers.iter().filter(|peer| peer.has_alertmanager);
+        let peers: Vec<_> = peers.filter_map(|peer| self.config.address_of(peer)).collect();
+        let absent = peers.iter().filter(|ip| !listed.contains(ip)).count();
+        paging::Size { members: listed.len().max(peers.len() + 1), absent }
     }
 
     /// Returns the gossip address that it advertises to the other members.
     fn advertised(&self) -> Option<SocketAddr> {
-        let Cluster { name, peers, .. } = &self.api.as_ref().ok()?.cluster;
-        peers.iter().find(|member| member.name == *name)?.address.parse().ok()
-    }
-
-    /// Returns the process that has the gossip port in the overlay, if it is visible.
-    fn process(&self) -> Option<Process> {
-        let listener = self.gossip.iter().find(|it| it.address == self.own)?;
-        Some(Process { pid: listener.program.as_ref()?.pid.parse().ok()? })
+        self.observed.api.as_ref().ok()?.advertised()
     }
 
     /// Returns true if Alertmanager has its port in the overlay.
@@ -299,20 +318,18 @@ pub(super) fn check_launch() -> Option<Check> {
     })
 }
 
-/// Removes the sockets of other clusters that use the port of `own` at another address. `program` listens on `own`.
+/// Removes the sockets of other clusters that use the port of `own` at another address. `process` listens on `own`.
 ///
 /// A socket is removed if another Alertmanager owns it, or if it lists different members. The rest may forward to ours.
-fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, program: Option<&Program>) {
-    let is_other_alertmanager = |other: &Program| {
-        program.is_some_and(|program| program.pid != other.pid)
-            && other.pid.parse().is_ok_and(|pid| Process { pid }.may_gossip())
-    };
+fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, process: Option<Process>) {
+    let is_other_alertmanager =
+        |other: Process| process.is_some_and(|process| process != other) && other.may_gossip();
     let on_same_port = all.iter().filter(|it| {
         let address = it.address;
         it.is_tcp && address.port() == own.port() && address != own && !address.ip().is_loopback()
     });
     let (known, unknown): (Vec<_>, Vec<_>) =
-        on_same_port.partition(|it| it.program.as_ref().is_some_and(is_other_alertmanager));
+        on_same_port.partition(|it| it.process.is_some_and(is_other_alertmanager));
     // A gossip port has both protocols, so no other program gets a request.
     let has_udp = |address: &_| all.iter().any(|it| it.address == *address && !it.is_tcp);
     let unknown: Vec<_> = unknown.iter().map(|it| it.address).filter(has_udp).collect();
@@ -326,8 +343,7 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     if addresses.is_empty() {
         return Vec::new();
     }
-    let member = |&address| Member { name: String::new(), address };
-    let members: Vec<_> = addresses.iter().chain([&own]).map(member).collect();
+    let members: Vec<_> = addresses.iter().copied().chain([own]).map(Member::at).collect();
     let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
     // A port that forwards to ours fails as ours does, or has its members.
     let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
@@ -336,14 +352,6 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     };
     let lists = addresses.iter().zip(lists);
     lists.filter(|(_, list)| list.as_ref().is_ok_and(is_other)).map(|(it, _)| *it).collect()
-}
-
-/// Queries the API of the process that owns the gossip port. The error completes "its API …".
-fn query_api(all: &[Listener], overlay: &[IpAddr], port: u16) -> Result<Api, String> {
-    let gossip =
-        all.iter().find(|it| it.address.port() == port && overlay.contains(&it.address.ip()));
-    let program = gossip.and_then(|it| it.program.as_ref());
-    api::find(all, program, port).map_err(|error| error.to_string())
 }
 
 /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.
@@ -356,12 +364,6 @@ fn attach_fix() -> String {
 /// Returns true for releases in which anybody who reaches the gossip port can exhaust the memory (CVE-2026-14362).
 ///
 /// Release 0.34 has the fixed gossip library, and 0.35 reverted to the vulnerable one.
-fn is_vulnerable(version: &str) -> bool {
-    release(version).is_some_and(|it| it < (0, 34) || it == (0, 35))
-}
-
-/// Returns the first two numbers of a version.
-fn release(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(|number| number.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
+fn is_vulnerable(api: &Api) -> bool {
+    api.release().is_some_and(|it| it < (0, 34) || it == (0, 35))
 }

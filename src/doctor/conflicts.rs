@@ -107,14 +107,14 @@ fn is_taken(conflict: &String, error: &io::Error, port: u16, running: Option<&St
     let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
     let Some(running) = running.filter(|_| is_in_use) else { return is_in_use };
     let mut listeners = listeners::all().into_iter();
-    let owner = listeners.find(|it| it.is_tcp && it.address.port() == port).map(|it| it.program);
+    let owner = listeners.find(|it| it.is_tcp && it.address.port() == port).map(|it| it.process);
     if owner == Some(None) {
         // Without CAP_SYS_PTRACE, as in a container, the owner is hidden. hushwire reports a port that it did not get.
         return running.configuration.as_ref().is_some_and(|it| it.conflicts.contains(conflict));
     }
     // Version 0.2 gives its worker as `pid`.
     let ours = [running.pid, running.worker_pid, running.parent.as_ref().map_or(0, |it| it.pid)];
-    owner.flatten().is_none_or(|owner| ours.iter().all(|pid| owner.pid != pid.to_string()))
+    owner.flatten().is_none_or(|owner| ours.iter().all(|pid| owner.pid != *pid))
 }
 
 fn port(port: u16) -> Option<String> {

@@ -14,9 +14,11 @@ pub(super) enum Subject {
     /// A peer, or two other machines such as `machine2 and machine3`.
     Machines(String),
     Alertmanager,
+    /// The cluster of another program, such as Grafana.
+    GossipPort(u16),
 }
 
-/// The result of one check. Only a failure has a cause.
+/// The result of one check. Only a failure and a warning have a cause.
 #[derive(Clone, Debug)]
 pub(crate) struct Check {
     pub(super) subject: Subject,
@@ -44,6 +46,11 @@ impl Check {
     /// Returns a failure of this machine that concerns no particular peer.
     pub(super) fn failed_here(cause: Cause, detail: &str) -> Self {
         Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
+    }
+
+    /// Returns advice about Alertmanager's own configuration, which does not change the exit code.
+    pub(super) fn warning(cause: Cause, detail: &str) -> Self {
+        Self { outcome: Outcome::Good, ..Self::failed_here(cause, detail) }
     }
 
     pub(super) fn diagnosed(cause: Cause, message: String, fix: String) -> Self {
@@ -79,8 +86,15 @@ pub struct Finding {
     pub found: String,
     /// The fix for a failure, or advice. Lines to copy stand on lines of their own.
     pub cure: Option<String>,
-    /// The paragraph of hushwire(8) that explains a failure.
+    /// The paragraph of hushwire(8) that explains a failure or a warning.
     pub manual: Option<&'static str>,
+}
+
+impl Finding {
+    /// Returns true for a warning. It has the result `good`, because [`Outcome`] cannot gain a variant.
+    pub(crate) fn is_warning(&self) -> bool {
+        self.result == Outcome::Good && self.manual.is_some()
+    }
 }
 
 /// The verdict of a check.
@@ -100,6 +114,7 @@ impl From<Check> for Finding {
                 Subject::ThisMachine => THIS_MACHINE.to_owned(),
                 Subject::Machines(names) => names,
                 Subject::Alertmanager => "Alertmanager".to_owned(),
+                Subject::GossipPort(port) => format!("gossip port {port}"),
             },
             result: check.outcome,
             found: check.message,

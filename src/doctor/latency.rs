@@ -7,7 +7,7 @@ use super::finding::{Check, THIS_MACHINE};
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::ping;
-use crate::alertmanager::discover::Process;
+use crate::alertmanager::flags::Flags;
 use crate::alertmanager::timers;
 use crate::cause::{Cause, Context};
 
@@ -20,10 +20,9 @@ pub(super) fn check(
     facts: &Facts,
     netns: &OverlayNetns,
     members: &[PeerResult<'_>],
-    alertmanager: Option<Process>,
+    flags: Option<&Flags>,
 ) -> Option<Check> {
-    let flags = alertmanager.map(|it| it.flags());
-    let flag = |name| flags.as_ref()?.duration(name);
+    let flag = |name| flags?.duration(name);
     let interval = flag("--cluster.probe-interval").unwrap_or(PROBE_INTERVAL);
     let timeout = flag("--cluster.probe-timeout").unwrap_or(PROBE_TIMEOUT).min(interval);
     let farthest = members.iter().max_by_key(|it| it.round_trip)?;

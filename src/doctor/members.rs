@@ -1,15 +1,17 @@
-//! Finds out why the Alertmanager of a reachable peer is missing from the cluster, by querying both gossip ports.
+//! Compares Alertmanager's members with the file, and finds out why that of a reachable peer is missing.
 //!
 //! Members stay apart if their labels differ, if only one uses TLS, or if they have the same name. The flags of a remote
 //! member are not visible, but each of these shows in how its port responds.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::finding::{Check, THIS_MACHINE};
-use crate::alertmanager::api::Cluster;
-use crate::alertmanager::memberlist::{self, Error, Member};
+use crate::alertmanager::memberlist::{self, Alive, Error, Member};
+use crate::alertmanager::observed;
 use crate::cause::{Cause, Context};
+use crate::config::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -20,7 +22,8 @@ pub(super) struct LocalMember<'a> {
     pub(super) label: &'a str,
     /// Its `--cluster.peer` flags, if its process is visible.
     pub(super) peer_flags: Option<&'a [String]>,
-    pub(super) cluster: &'a Cluster,
+    /// The members that it lists.
+    pub(super) listed: &'a Alive,
 }
 
 /// How a gossip port responds to a state request.
@@ -35,6 +38,23 @@ enum Response {
 }
 
 impl LocalMember<'_> {
+    /// Returns the failures for listed members that no process stands behind, or that the file does not have.
+    pub(super) fn check_listed(&self, config: &Config) -> Vec<Check> {
+        let machine = |address: SocketAddr| {
+            let ip = address.ip();
+            let peer =
+                config.peers.iter().find(|peer| peer.allowed_ips.iter().any(|it| it.contains(&ip)));
+            let name = peer.map(|peer| peer.name.clone().unwrap_or_else(|| ip.to_string()));
+            name.or_else(|| config.own_addresses().contains(&ip).then(|| THIS_MACHINE.to_owned()))
+        };
+        let stale = observed::stale(self.listed).into_iter().filter_map(machine);
+        let stale = stale.map(|name| Check::failed_here(Cause::StaleMember, &name));
+        let addresses = BTreeSet::from_iter(self.listed.iter().map(|(address, _)| *address));
+        let unknown = addresses.into_iter().filter(|address| machine(*address).is_none());
+        let unknown = unknown.map(|it| Check::failed_here(Cause::UnknownMember, &it.to_string()));
+        stale.chain(unknown).collect()
+    }
+
     /// Returns the failure for a member that is missing here. It must run in the namespace of the interface.
     pub(super) fn explain_missing(&self, missing: &Member) -> Check {
         let Member { name: peer, address } = missing;
@@ -85,8 +105,8 @@ impl LocalMember<'_> {
 
     /// Describes the member of the local cluster that has this name.
     fn holder_of(&self, name: &str) -> Option<String> {
-        let holder = self.cluster.peers.iter().find(|member| member.name == name)?;
-        let place = if name == self.cluster.name { THIS_MACHINE } else { &holder.address };
+        let (address, _) = self.listed.iter().find(|(_, listed)| listed == name.as_bytes())?;
+        let place = if *address == self.address { THIS_MACHINE } else { &address.to_string() };
         Some(format!("{place}: {name:?}"))
     }
 
@@ -98,14 +118,13 @@ impl LocalMember<'_> {
 }
 
 fn probe(address: SocketAddr, label: &str) -> Response {
-    let member = Member { name: String::new(), address };
-    match memberlist::fetch_members(&[member], label, TIMEOUT).pop() {
-        Some(Ok(alive)) => {
+    match memberlist::fetch_one(address, label, TIMEOUT) {
+        Ok(alive) => {
             let own = alive.iter().find(|(it, _)| *it == address);
             Response::State(own.map(|(_, name)| String::from_utf8_lossy(name).into_owned()))
         }
-        Some(Err(Error::Tls)) => Response::Tls,
-        Some(Err(Error::Closed)) => Response::Closed,
+        Err(Error::Tls) => Response::Tls,
+        Err(Error::Closed) => Response::Closed,
         _ => Response::Nothing,
     }
 }

@@ -16,6 +16,8 @@ pub(crate) mod kernel;
 mod latency;
 mod members;
 mod netns;
+mod other_ports;
+mod paging;
 mod parallel;
 mod peers;
 mod ping;
@@ -80,7 +82,7 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
         let alertmanager = scope.spawn(|| {
             let local = LocalAlertmanager::inspect(facts, status, &netns);
             let listed = local.iter().flatten().flat_map(LocalAlertmanager::members).collect();
-            (local, stray::find(facts, status, &netns, listed))
+            (local, stray::find(facts, status, &netns, &listed))
         });
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
@@ -110,9 +112,9 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
         checks.append(&mut diagnoses);
 
         // Only a peer without a failure can be expected in the cluster.
-        results.retain(|it| {
-            it.is_healthy() && !view.has_diagnosis(it.peer) && facts.gossips_with(it.peer)
-        });
+        results.retain(|it| it.is_healthy() && !view.has_diagnosis(it.peer));
+        let other_ports = other_ports::check(facts, &netns, &results);
+        results.retain(|it| facts.gossips_with(it.peer));
         let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
             Some(Ok(local)) => local.check(facts, status, &netns, &results, &mut strays),
@@ -121,6 +123,7 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
         };
         of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, status, &netns, *it)));
         checks.extend(of_alertmanager.into_iter().map(|it| it.about(Subject::Alertmanager)));
+        checks.extend(other_ports);
         checks
     })
 }

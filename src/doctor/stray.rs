@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
-use crate::alertmanager::memberlist::{self, Member};
+use crate::alertmanager::memberlist::{self, Alive, Member};
 use crate::alertmanager::sockets::Sockets;
-use crate::alertmanager::{accounts, discover};
+use crate::alertmanager::{accounts, discover, observed};
 use crate::cause::{Cause, Context};
 use crate::config::{Config, DEFAULT_GOSSIP_PORT};
 use crate::control::uapi::fetch_label;
@@ -20,15 +20,17 @@ use crate::process::{LastKnownGood, Removed};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the members outside the overlay. `listed` are the members that the local API reports.
+/// Returns the members outside the overlay. `listed` are the members of the local Alertmanager.
 pub(super) fn find(
     facts: &Facts,
     status: &Status,
     netns: &OverlayNetns,
-    listed: Vec<SocketAddr>,
+    listed: &Alive,
 ) -> Vec<SocketAddr> {
     let Some(config) = &facts.config else { return Vec::new() };
-    let mut all = BTreeSet::from_iter(listed);
+    // A member that is alone sends nothing to anybody.
+    let listed = Some(listed).filter(|listed| listed.len() > 1);
+    let is_listed = |address| listed.into_iter().flatten().any(|(it, _)| *it == address);
     // A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
     let reachable = status.peers.iter().filter(|peer| peer.up && peer.trouble.is_none());
     let unlisted = reachable.filter_map(|peer| {
@@ -36,18 +38,18 @@ pub(super) fn find(
         let address = SocketAddr::new(config.address_of(configured)?, config.gossip_port());
         let is_allowed =
             config.rules_for(configured).is_none_or(|it| config.gossip_refused_by(it).is_empty());
-        (is_allowed && !all.contains(&address))
+        (is_allowed && !is_listed(address))
             .then(|| Member { name: peer.label().to_owned(), address })
     });
     let unlisted: Vec<_> = unlisted.collect();
     let label = fetch_label(&facts.interface).unwrap_or_default();
     let states =
         netns.inside(|| memberlist::fetch_members(&unlisted, &label, TIMEOUT)).unwrap_or_default();
-    all.extend(states.iter().flatten().flatten().map(|(address, _)| *address));
+    let mut all = observed::strays(config, states.iter().flatten().chain(listed));
 
     // The firewall blocks the addresses of removed machines.
     let removed = Removed::listed(&LastKnownGood::of(&config.path, facts.kept.parent()));
-    all.retain(|it| !config.is_in_overlay(it.ip()) && !removed.contains(&it.ip().into()));
+    all.retain(|it| !removed.contains(&it.ip().into()));
     all.into_iter().collect()
 }
 
@@ -68,10 +70,10 @@ pub(super) fn failure(
         ),
         Ok(Some(rules)) => (effect_of_strict(facts, netns, &rules, address), ""),
     };
-    let detail =
-        format!("member {address}{} is outside the overlay: {effect}", machine.unwrap_or_default());
-    let fix = Cause::StrayMember.fix(Context::default()) + prevention;
-    Check::failed_here(Cause::StrayMember, &detail).with_fix(fix)
+    let detail = format!("{address}{}", machine.unwrap_or_default());
+    let mut failure = Check::failed_here(Cause::StrayMember, &detail);
+    failure.message += &format!(": {effect}");
+    failure.with_fix(Cause::StrayMember.fix(Context::default()) + prevention)
 }
 
 /// Returns what the installed rules do to the gossip between this machine's Alertmanager and a member outside.

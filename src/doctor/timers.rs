@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::finding::Check;
 use super::netns::OverlayNetns;
-use crate::alertmanager::discover::Process;
+use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist;
 
 const PUSH_PULL: &str = "--cluster.pushpull-interval";
@@ -15,8 +15,7 @@ const TRAFFIC_THRESHOLD: f64 = 100e3;
 const STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns notes about the Alertmanager that gossips on `own`. Neither is a failure.
-pub(super) fn check(process: Process, own: SocketAddr, netns: &OverlayNetns) -> Vec<Check> {
-    let flags = process.flags();
+pub(super) fn check(flags: &Flags, own: SocketAddr, netns: &OverlayNetns) -> Vec<Check> {
     let mut notes = Vec::new();
     if flags.value("--cluster.probe-interval").is_none() {
         notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(
@@ -24,9 +23,9 @@ pub(super) fn check(process: Process, own: SocketAddr, netns: &OverlayNetns) -> 
         ));
     }
     let interval = flags.duration(PUSH_PULL).unwrap_or(DEFAULT_PUSH_PULL_INTERVAL).as_secs_f64();
-    let label = flags.value("--cluster.label").unwrap_or_default();
-    let has_tls = flags.value("--cluster.tls-config").is_some_and(|path| !path.is_empty());
-    let measure = || if has_tls { 0 } else { memberlist::state_size(own, &label, STATE_TIMEOUT) };
+    let measure = || {
+        if flags.has_tls() { 0 } else { memberlist::state_size(own, &flags.label(), STATE_TIMEOUT) }
+    };
     let size = netns.inside(measure).unwrap_or_default();
     // In each interval, a member starts one exchange and on average answers one. Each carries its whole state.
     let traffic = 2.0 * size as f64 / interval;

@@ -29,7 +29,7 @@ const FAST_RECONNECT: [&str; 2] =
 #[track_caller]
 pub(crate) fn failures(output: &Output) -> Vec<String> {
     let text = String::from_utf8_lossy(&output.stdout);
-    let (mut failures, mut subject) = (Vec::new(), "");
+    let (mut failures, mut subject, mut is_failure) = (Vec::new(), "", false);
     for line in text.lines() {
         assert!(line.chars().count() <= 80 || line.contains("/hushwire.toml"), "{text}");
         if !line.starts_with(' ') && !line.is_empty() {
@@ -39,12 +39,20 @@ pub(crate) fn failures(output: &Output) -> Vec<String> {
         } else if let Some(cause) = line.strip_prefix("      see hushwire(8), ") {
             let cause = cause.trim_matches('"');
             assert!(MANUAL.contains(&format!("\n.TP\n.B {cause}\n")), "no paragraph for {cause}");
-            failures.push(format!("{subject}: {cause}"));
+            failures.extend(is_failure.then(|| format!("{subject}: {cause}")));
+        } else if !line.starts_with("    ") {
+            is_failure = line.starts_with("  ✗ ");
         }
     }
     let code = i32::from(text.contains(" ✗ "));
     assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
     failures
+}
+
+/// Panics unless a text has these words, wherever its lines end.
+#[track_caller]
+pub(crate) fn assert_says(text: &str, expected: &str) {
+    assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected), "{text}");
 }
 
 /// Waits until `hushwire doctor` names exactly these causes, and returns its text.

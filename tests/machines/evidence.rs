@@ -2,7 +2,7 @@
 
 use hushwire::tunnel::PresharedKey;
 
-use crate::doctor::{alertmanager, all_healthy, diagnosed, failures, filter};
+use crate::doctor::{alertmanager, all_healthy, assert_says, diagnosed, failures, filter};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
@@ -15,11 +15,6 @@ fn connected(lab: &Lab, count: usize) -> (Vec<Identity>, Vec<Tunnel<'_>>) {
     let tunnels = Tunnel::start_all(lab, &identities);
     all_healthy(&tunnels);
     (identities, tunnels)
-}
-
-#[track_caller]
-fn assert_says(text: &str, expected: &str) {
-    assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected), "{text}");
 }
 
 #[test]

@@ -9,6 +9,7 @@
 //! - [`wrappers`]: other programs in front of Alertmanager; [`restart`]: the launcher's own restart
 //! - [`leave`]: the peers learn at once that an Alertmanager has died; [`removal`]: or soon, that its machine was removed
 //! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
+//! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
 //! - [`start`]: both ends start and send at the same moment
@@ -82,6 +83,7 @@ mod offload;
 mod older;
 mod outage;
 mod outsider;
+mod paging;
 mod pair;
 mod privileges;
 mod proxy;

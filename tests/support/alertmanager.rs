@@ -145,6 +145,14 @@ impl<'lab> Alertmanager<'lab> {
         samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
     }
 
+    /// Fires an alert with these labels.
+    #[track_caller]
+    pub(crate) fn alert(&self, labels: &Value) {
+        let alerts = json!([{"labels": labels, "endsAt": "2100-01-01T00:00:00Z"}]);
+        let (code, answer) = self.request("POST", "/api/v2/alerts", &alerts.to_string());
+        assert_eq!(code, 200, "{answer}");
+    }
+
     /// Creates a silence and returns its id.
     #[track_caller]
     pub(crate) fn silence(&self, comment: &str) -> String {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::alertmanager::memberlist::{Alive, Member};
+use crate::alertmanager::observed;
 use crate::health::cluster::Machine;
 
 /// Returns how the member lists differ.
@@ -21,9 +22,7 @@ pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
     for (Member { name, address }, alive) in lists {
         let others = all.iter().filter(|(it, _)| it != address);
         let missing = others.filter(|it| !alive.contains(it)).map(|(it, _)| label(*it));
-        // A killed Alertmanager stays listed under its old name for some seconds.
-        let neighbours = alive.iter().zip(alive.iter().skip(1));
-        let former = neighbours.filter(|(a, b)| a.0 == b.0).map(|((it, _), _)| label(*it));
+        let former = observed::stale(alive).into_iter().map(label);
         for (others, what) in [
             (missing.collect::<BTreeSet<_>>(), "does not list"),
             (former.collect(), "still lists the previous instance of"),

@@ -7,17 +7,17 @@ pub(crate) mod connectivity;
 mod replication;
 mod warmup;
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use replication::Replication;
-use warmup::{Api, Local, Warmup};
+use warmup::{Api, Local, Timers, Warmup};
 
-use super::api;
-use super::listeners::{self, Listener, Program};
+use super::flags::{Flags, START_DELAY};
 use super::memberlist::{self, Alive, Error, Member};
+use super::observed::{self, Observed};
+use crate::cause::{Cause, Context};
 use crate::config::Config;
 use crate::control::uapi::{fetch_cluster, fetch_label};
 use crate::health::cluster::Machine;
@@ -48,6 +48,8 @@ pub(crate) struct Progress {
     pub(crate) is_complete: bool,
     /// The time until the next poll.
     pub(crate) pause: Duration,
+    /// The time for which a new member is configured not to notify.
+    pub(crate) start_delay: Duration,
 }
 
 /// The state of the checks, across polls.
@@ -94,11 +96,11 @@ impl Convergence {
                 self.config.path.display()
             ));
         }
-        let listeners = listeners::all();
         let own = self.own_address();
-        let program = own.and_then(|own| listeners::owner(&listeners, own));
-        let label = self.label(program, &status.interface.name)?;
-        let local = own.map(|own| local(&listeners, own));
+        let observed = own.map(|own| Observed::at(&[own.ip()], own.port()));
+        let observed = observed.as_ref();
+        let label = self.label(observed, &status.interface.name)?;
+        let local = own.zip(observed).map(|(own, observed)| local(own, observed));
 
         if !missing.is_empty() {
             self.replication = Replication::default();
@@ -119,7 +121,7 @@ impl Convergence {
                 Err(error) => missing.push(describe(member, error, label.as_deref(), timeout)),
             }
         }
-        missing.extend(self.strays(&lists, &listeners));
+        missing.extend(self.strays(&lists, observed));
         let mut differences = connectivity::list_differences(&lists);
         differences.extend(lacking.into_iter().flatten());
         // Each line begins with the name of its member.
@@ -134,13 +136,23 @@ impl Convergence {
         if local.as_ref().is_some_and(|it| !matches!(it.api, Api::Ready | Api::Settling)) {
             unchecked.push("Alertmanager's `ready`: its API is not readable".to_owned());
         }
+        if observed.is_some_and(may_hide_start_delay) {
+            unchecked.push(format!("{START_DELAY}: Alertmanager's flags are not visible"));
+        }
 
-        let pending =
-            self.warmup.pending(status.time, &lists, local.as_ref(), settle_time(program));
+        let timers = timers(observed);
+        let pending = self.warmup.pending(status.time, &lists, local.as_ref(), timers);
         let idle = pending.iter().map(|it| it.left).min().filter(|_| missing.is_empty());
         let pause = idle.unwrap_or_default().clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
         missing.extend(pending.into_iter().map(|it| it.text));
-        Ok(Progress { missing, unchecked, is_cut_short, is_complete, pause })
+        Ok(Progress {
+            missing,
+            unchecked,
+            is_cut_short,
+            is_complete,
+            pause,
+            start_delay: timers.start_delay,
+        })
     }
 
     /// Returns the gossip address of the Alertmanager on this machine.
@@ -178,29 +190,30 @@ impl Convergence {
     }
 
     /// Returns the cluster label: the user's, that on the local Alertmanager's command line, or that in its gossip.
-    fn label(&self, program: Option<&Program>, interface: &str) -> Result<Option<String>, String> {
-        let flag = |name| program.map(|it| it.flag(name).unwrap_or_default());
-        if flag("--cluster.tls-config").is_some_and(|file| !file.is_empty()) {
+    fn label(
+        &self,
+        observed: Option<&Observed>,
+        interface: &str,
+    ) -> Result<Option<String>, String> {
+        if observed.and_then(|it| it.flags.as_ref()).is_some_and(Flags::has_tls) {
             let text = "Alertmanager has --cluster.tls-config, so only members with a certificate can query it";
             return Err(text.to_owned());
         }
-        Ok(self
-            .label
-            .clone()
-            .or_else(|| flag("--cluster.label"))
-            .or_else(|| fetch_label(interface)))
+        Ok(self.label.clone().or_else(|| observed?.label()).or_else(|| fetch_label(interface)))
     }
 
     /// Names the members outside the overlay, unless the local Alertmanager listens on all addresses, as in a migration.
-    fn strays(&self, lists: &[(&Member, &Alive)], listeners: &[Listener]) -> Vec<String> {
-        let is_wildcard =
-            |it: SocketAddr| it.ip().is_unspecified() && it.port() == self.config.gossip_port();
-        if !self.is_strict && listeners.iter().any(|it| is_wildcard(it.address)) {
+    fn strays(&self, lists: &[(&Member, &Alive)], observed: Option<&Observed>) -> Vec<String> {
+        let gossip = observed.and_then(|it| it.gossip);
+        if !self.is_strict && gossip.is_some_and(|address| address.ip().is_unspecified()) {
             return Vec::new();
         }
-        let all = lists.iter().flat_map(|(_, alive)| *alive).map(|(address, _)| address);
-        let strays: BTreeSet<_> = all.filter(|it| !self.config.is_in_overlay(it.ip())).collect();
-        strays.iter().map(|address| format!("member {address} is outside the overlay")).collect()
+        let describe = |address: SocketAddr| {
+            Cause::StrayMember
+                .message(Context { detail: &address.to_string(), ..Context::default() })
+        };
+        let strays = observed::strays(&self.config, lists.iter().map(|(_, alive)| *alive));
+        strays.into_iter().map(describe).collect()
     }
 
     /// Queries the machines of these members for the state of their tunnels.
@@ -225,23 +238,32 @@ impl Convergence {
     }
 }
 
-fn local(listeners: &[Listener], address: SocketAddr) -> Local {
-    let program = listeners::owner(listeners, address);
-    let api = match api::find(listeners, program, address.port()) {
-        Ok(api) if api.cluster.status == "settling" => Api::Settling,
-        Ok(api) if api.cluster.status == "ready" => Api::Ready,
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => Api::Protected,
-        _ if program.is_some() => Api::Silent,
+fn local(address: SocketAddr, observed: &Observed) -> Local {
+    let api = match observed.api.as_ref().map(|api| api.cluster_status()) {
+        Ok("settling") => Api::Settling,
+        Ok("ready") => Api::Ready,
+        _ if observed.is_protected() => Api::Protected,
+        _ if observed.process.is_some() => Api::Silent,
         _ => Api::NotFound,
     };
-    Local { address, api, age: program.and_then(Program::age) }
+    Local { address, api, age: observed.process.and_then(|process| process.age()) }
 }
 
-/// Returns the time that an Alertmanager with the flags of the local one takes to settle.
-fn settle_time(program: Option<&Program>) -> Duration {
-    let flag = |name, default| program.and_then(|it| it.duration(name)).unwrap_or(default);
+/// Returns the timers of the local Alertmanager, which the others are assumed to share.
+fn timers(observed: Option<&Observed>) -> Timers {
+    let flag = |name, default| observed.and_then(|it| it.duration(name)).unwrap_or(default);
     let interval = flag("--cluster.gossip-interval", GOSSIP_INTERVAL);
-    interval.saturating_mul(SETTLE_INTERVALS).min(flag("--cluster.settle-timeout", SETTLE_TIMEOUT))
+    let timeout = flag("--cluster.settle-timeout", SETTLE_TIMEOUT);
+    Timers {
+        settle: interval.saturating_mul(SETTLE_INTERVALS).min(timeout),
+        start_delay: flag(START_DELAY, Duration::ZERO),
+    }
+}
+
+/// Returns true if the flags are hidden, as from a sidecar, and the version has a start delay.
+fn may_hide_start_delay(observed: &Observed) -> bool {
+    observed.flags.is_none()
+        && observed.api.as_ref().is_ok_and(|api| api.release() >= Some((0, 30)))
 }
 
 fn is_timeout(result: &Result<Alive, Error>) -> bool {

@@ -1,4 +1,4 @@
-//! Checks that each member can notify: it has settled, and Prometheus has had time to resend its alerts.
+//! Checks that each member can notify: it has settled, its start delay is over, and Prometheus has resent its alerts.
 //!
 //! A new Alertmanager notifies nothing while it settles, and holds no alerts, which are neither stored nor gossiped. Only
 //! the local API reports `ready`. For other members, the start time in their generated name stands in for it.
@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::alertmanager::flags::START_DELAY;
 use crate::alertmanager::memberlist::{Alive, Member};
 
 /// Seconds between generating the name and starting to settle, for a member that finds its peers at once.
@@ -37,6 +38,13 @@ pub(super) struct Local {
     pub(super) age: Option<Duration>,
 }
 
+/// The times for which a new Alertmanager does not notify.
+#[derive(Clone, Copy)]
+pub(super) struct Timers {
+    pub(super) settle: Duration,
+    pub(super) start_delay: Duration,
+}
+
 /// A condition that is met by waiting.
 #[derive(Debug, PartialEq)]
 pub(super) struct Pending {
@@ -59,13 +67,13 @@ impl Warmup {
         Self { resend, first_seen: HashMap::new(), api_closed_at: None }
     }
 
-    /// Returns what the members that have responded still wait for. `settle` is the time that settling takes.
+    /// Returns what the members that have responded still wait for.
     pub(super) fn pending(
         &mut self,
         now: f64,
         lists: &[(&Member, &Alive)],
         local: Option<&Local>,
-        settle: Duration,
+        timers: Timers,
     ) -> Vec<Pending> {
         if local.is_some_and(|it| matches!(it.api, Api::Silent | Api::NotFound)) {
             self.api_closed_at = Some(now);
@@ -75,7 +83,8 @@ impl Warmup {
         let pending = |(member, alive): &(&Member, &Alive)| {
             let local = local.filter(|it| it.address == member.address);
             let (age, is_age_known) = self.age(now, member, alive, local);
-            let (name, settle) = (&member.name, settle.as_secs_f64() + STARTUP_MARGIN);
+            let (name, settle) = (&member.name, timers.settle.as_secs_f64() + STARTUP_MARGIN);
+            let delay = timers.start_delay.as_secs_f64() + STARTUP_MARGIN;
             let (text, left) = match local.map(|it| it.api) {
                 Some(Api::Settling) => ("is still settling".to_owned(), 0.0),
                 Some(Api::Silent) if age < API_OPEN_TIMEOUT => {
@@ -84,6 +93,10 @@ impl Warmup {
                 api if age < settle && api.map_or(is_age_known, |api| api != Api::Ready) => {
                     let left = settle - age;
                     (format!("may be settling for another {} s", left.ceil()), left)
+                }
+                _ if age < delay && !timers.start_delay.is_zero() => {
+                    let left = delay - age;
+                    (format!("may not notify for another {} s ({START_DELAY})", left.ceil()), left)
                 }
                 _ => {
                     let left = Some(self.resend.as_secs_f64() - age).filter(|left| *left > 0.0)?;
@@ -140,8 +153,8 @@ mod tests {
         let member = &members(1)[0];
         let alive = Alive::from([(member.address, name.into())]);
         let local = api.map(|api| Local { address: member.address, api, age: None });
-        let settle = Duration::from_secs(10);
-        let pending = warmup.pending(START + seconds, &[(member, &alive)], local.as_ref(), settle);
+        let timers = Timers { settle: Duration::from_secs(10), start_delay: Duration::ZERO };
+        let pending = warmup.pending(START + seconds, &[(member, &alive)], local.as_ref(), timers);
         pending.iter().map(|it| it.text.replace("machine1's Alertmanager ", "")).collect()
     }
 

@@ -34,6 +34,13 @@ pub struct Member {
     pub address: SocketAddr,
 }
 
+impl Member {
+    /// Returns a member whose machine needs no name.
+    pub(crate) fn at(address: SocketAddr) -> Self {
+        Self { name: String::new(), address }
+    }
+}
+
 /// What was observed instead of a member's state.
 #[derive(Debug)]
 pub(crate) enum Error {
@@ -49,6 +56,15 @@ pub(crate) enum Error {
     Truncated(io::Error),
     /// The response is not memberlist's.
     Malformed,
+}
+
+/// Requests the member list of one member.
+pub(crate) fn fetch_one(
+    address: SocketAddr,
+    label: &str,
+    timeout: Duration,
+) -> Result<Alive, Error> {
+    fetch_members(&[Member::at(address)], label, timeout).remove(0)
 }
 
 /// Requests the member list of each member.

@@ -1,7 +1,10 @@
 //! `hushwire doctor`: prints each check with its result, and the fix for each failure.
 
 use std::io::Write;
+use std::ops::Not;
 use std::path::Path;
+
+use serde::Serialize;
 
 use super::{Environment, Failure, check, history, interface_name, start_command, unit_sandbox};
 use crate::cli;
@@ -27,7 +30,7 @@ pub(super) fn run(
     }
     let findings: Vec<_> = checks.into_iter().map(Finding::from).collect();
     let text = match arguments.json {
-        true => serde_json::to_string_pretty(&findings).map_err(Failure::failed)? + "\n",
+        true => to_json(&findings).map_err(Failure::failed)? + "\n",
         false => render(&findings),
     };
     out.write_all(text.as_bytes())?;
@@ -95,6 +98,18 @@ fn unreadable_for_service(path: &Path) -> Vec<String> {
     unit_sandbox::obstacles(path, &key_files).into_iter().map(|it| it.text).collect()
 }
 
+fn to_json(findings: &[Finding]) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct Marked<'a> {
+        #[serde(flatten)]
+        finding: &'a Finding,
+        #[serde(skip_serializing_if = "Not::not")]
+        warning: bool,
+    }
+    let marked = findings.iter().map(|finding| Marked { finding, warning: finding.is_warning() });
+    serde_json::to_string_pretty(&Vec::from_iter(marked))
+}
+
 /// Returns the findings as text, with a heading for each subject.
 fn render(findings: &[Finding]) -> String {
     let (mut text, mut subject) = (String::new(), "");
@@ -105,6 +120,7 @@ fn render(findings: &[Finding]) -> String {
             text += &wrap::words(String::new(), 2, subject);
         }
         let mark = match finding.result {
+            Outcome::Good if finding.is_warning() => "!",
             Outcome::Good => "✓",
             Outcome::Failed => "✗",
             Outcome::NotChecked => "-",

@@ -29,11 +29,12 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
     let resend = options.alert_resend.unwrap_or_default();
-    let timeout = arguments.timeout.unwrap_or(DEFAULT_TIMEOUT.saturating_add(resend));
     let started = Instant::now();
-    let left = || timeout.saturating_sub(started.elapsed());
     let (mut cluster, mut progress) = (None, Progress::default());
     loop {
+        let default = DEFAULT_TIMEOUT.saturating_add(resend.max(progress.start_delay));
+        let timeout = arguments.timeout.unwrap_or(default);
+        let left = || timeout.saturating_sub(started.elapsed());
         // The last request is sent at the deadline, and still needs a nonzero timeout.
         let reply = fetch_status_within(&interface, left().max(INTERVAL));
         let status = match reply {
@@ -59,7 +60,12 @@ pub(super) fn run(
                 progress = next;
             }
         } else {
-            progress = Progress { missing, pause: INTERVAL, ..Progress::default() };
+            progress = Progress {
+                missing,
+                pause: INTERVAL,
+                start_delay: progress.start_delay,
+                ..Progress::default()
+            };
         }
         if progress.missing.is_empty() {
             progress.unchecked.iter().for_each(|what| remark(format!("not checked: {what}")));

@@ -1,0 +1,119 @@
+//! The one observation of a local Alertmanager, which `doctor`, `wait` and `attach` share: sockets, flags and API.
+//!
+//! It changes nothing. Each function must run in Alertmanager's network namespace.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::api::{self, Api};
+use super::discover::Process;
+use super::flags::{Flags, LISTEN};
+use super::listeners::{self, Listener};
+use super::memberlist::{self, Alive};
+use crate::config::{Config, DEFAULT_GOSSIP_PORT};
+
+/// The API port to try if the process is in another container.
+const DEFAULT_API_PORT: u16 = 9093;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What this process can see of an Alertmanager.
+pub(crate) struct Observed {
+    /// All listening sockets of the namespace.
+    pub(crate) listeners: Vec<Listener>,
+    /// `None` if nothing listens, or if the process is hidden, as in another container.
+    pub(crate) process: Option<Process>,
+    pub(crate) flags: Option<Flags>,
+    /// The address of its gossip port; `None` if that is closed.
+    pub(crate) gossip: Option<SocketAddr>,
+    /// The error completes "its API …". It is `PermissionDenied` if the API requires a password or TLS.
+    pub(crate) api: io::Result<Api>,
+}
+
+impl Observed {
+    /// Observes the Alertmanager that accepts gossip on one of these addresses.
+    pub(crate) fn at(addresses: &[IpAddr], port: u16) -> Self {
+        let listeners = listeners::all();
+        let is_member = |listener: &&Listener| {
+            let ip = listener.address.ip();
+            // A proxy or Kafka may have the port on all addresses.
+            let is_wildcard =
+                ip.is_unspecified() && listener.process.is_none_or(|it| it.may_gossip());
+            listener.is_tcp
+                && listener.address.port() == port
+                && (addresses.contains(&ip) || is_wildcard)
+        };
+        let member = listeners.iter().find(is_member);
+        let (process, gossip) = (member.and_then(|it| it.process), member.map(|it| it.address));
+        Self::new(listeners, process, gossip)
+    }
+
+    /// Observes the Alertmanager of this process.
+    pub(crate) fn of(process: Process) -> Self {
+        let (listeners, flags) = (listeners::all(), process.flags());
+        let port = flags
+            .value(LISTEN)
+            .map_or(Some(DEFAULT_GOSSIP_PORT), |address| address.rsplit_once(':')?.1.parse().ok());
+        let own = || listeners.iter().filter(|listener| listener.process == Some(process));
+        // With TLS, it has no UDP socket.
+        let is_gossip = |tcp: &&Listener| {
+            own().any(|udp| !udp.is_tcp && udp.address == tcp.address)
+                || flags.has_tls() && Some(tcp.address.port()) == port
+        };
+        let gossip = own().filter(|it| it.is_tcp).find(is_gossip).map(|it| it.address);
+        Self::new(listeners, Some(process), gossip)
+    }
+
+    fn new(listeners: Vec<Listener>, process: Option<Process>, gossip: Option<SocketAddr>) -> Self {
+        let may_be_api = |listener: &&Listener| {
+            let is_its = match process {
+                Some(_) => listener.process == process,
+                None => listener.address.port() == DEFAULT_API_PORT,
+            };
+            listener.is_tcp && is_its && Some(listener.address) != gossip
+        };
+        let api = api::find(listeners.iter().filter(may_be_api).map(|it| it.address));
+        Self { listeners, process, flags: process.map(|it| it.flags()), gossip, api }
+    }
+
+    /// Returns true if its API requires a password or TLS.
+    pub(crate) fn is_protected(&self) -> bool {
+        self.api.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    }
+
+    /// Returns its cluster label, which is empty if it has none; `None` if its flags are hidden.
+    pub(crate) fn label(&self) -> Option<String> {
+        self.flags.as_ref().map(Flags::label)
+    }
+
+    /// Returns the value of a flag that is a duration; `None` if it is not set, or hidden.
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        self.flags.as_ref()?.duration(name)
+    }
+
+    /// Returns the members that it lists, from its API or else from its gossip port; `None` if neither tells.
+    pub(crate) fn members(&self, label: &str) -> Option<Alive> {
+        match (&self.api, self.gossip) {
+            (Ok(api), _) => Some(api.members()),
+            (Err(_), gossip) => {
+                memberlist::fetch_one(listeners::local(gossip?), label, QUERY_TIMEOUT).ok()
+            }
+        }
+    }
+}
+
+/// Returns the members outside the overlay, to which the others send plaintext unless `strict` blocks it.
+pub(crate) fn strays<'a>(
+    config: &Config,
+    lists: impl IntoIterator<Item = &'a Alive>,
+) -> BTreeSet<SocketAddr> {
+    let addresses = lists.into_iter().flatten().map(|(address, _)| *address);
+    addresses.filter(|address| !config.is_in_overlay(address.ip())).collect()
+}
+
+/// Returns the addresses that are listed under several names, because a killed member has restarted with a new one.
+pub(crate) fn stale(alive: &Alive) -> BTreeSet<SocketAddr> {
+    let neighbours = alive.iter().zip(alive.iter().skip(1));
+    neighbours.filter(|(a, b)| a.0 == b.0).map(|((address, _), _)| *address).collect()
+}

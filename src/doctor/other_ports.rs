@@ -1,0 +1,68 @@
+//! Checks the clusters on the further gossip ports, such as Grafana's. Not every machine needs a member there.
+
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use super::facts::Facts;
+use super::finding::{Check, Subject, THIS_MACHINE};
+use super::netns::OverlayNetns;
+use super::parallel;
+use super::peers::PeerResult;
+use crate::alertmanager::listeners;
+use crate::alertmanager::memberlist::{self, Error};
+use crate::cause::{Cause, Context};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns a check for each further port that has a member on this machine.
+pub(super) fn check(facts: &Facts, netns: &OverlayNetns, healthy: &[PeerResult<'_>]) -> Vec<Check> {
+    let Some(config) = &facts.config else { return Vec::new() };
+    let (Some(ip), [_, ports @ ..]) = (config.own_address(), &config.gossip.ports[..]) else {
+        return Vec::new();
+    };
+    let check = |&port: &u16| {
+        let peers = healthy.iter().filter_map(|PeerResult { peer, .. }| {
+            Some((peer.label(), SocketAddr::new(facts.overlay_address(peer)?, port)))
+        });
+        let peers: Vec<_> = peers.collect();
+        let check = netns.inside(|| check_port(SocketAddr::new(ip, port), &peers));
+        Some(check.ok()??.about(Subject::GossipPort(port)))
+    };
+    ports.iter().filter_map(check).collect()
+}
+
+fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
+    // A gossip port has both protocols, so no other program gets a request.
+    let member = listeners::all().into_iter().find(|it| !it.is_tcp && it.accepts(own))?;
+    let label = member.process.map(|process| process.flags().label()).unwrap_or_default();
+    let listed = match memberlist::fetch_one(own, &label, TIMEOUT) {
+        Ok(listed) => listed,
+        Err(error) => {
+            let reason = match error {
+                Error::Closed => "refuses a request without its cluster label",
+                _ => "does not list them",
+            };
+            return Some(Check::skipped(format!("members not checked: {own} {reason}")));
+        }
+    };
+    let (joined, others): (Vec<_>, Vec<_>) =
+        peers.iter().partition(|(_, peer)| listed.iter().any(|(address, _)| address == peer));
+    let listening = parallel::map(&others, |(name, address)| {
+        TcpStream::connect_timeout(address, TIMEOUT).is_ok().then_some(*name)
+    });
+    let apart: Vec<_> = listening.into_iter().flatten().collect();
+    if !apart.is_empty() {
+        let (peer, detail) = (&apart.join(" and "), &own.to_string());
+        return Some(Check::failed(
+            Cause::PortNotJoined,
+            Context { machine: THIS_MACHINE, peer, detail },
+        ));
+    }
+    let joined: Vec<_> = joined.iter().map(|(name, _)| *name).collect();
+    Some(Check::passed(match &joined[..] {
+        [] => "no healthy peer listens on this port".to_owned(),
+        _ => {
+            format!("its cluster has every healthy peer that listens there: {}", joined.join(", "))
+        }
+    }))
+}

@@ -1,0 +1,178 @@
+//! Finds what makes a complete cluster page twice or late: Alertmanager's configuration, its receivers and its alerts.
+//!
+//! hushwire cannot prevent any of these, and the operator may intend them. So they are warnings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::finding::Check;
+use crate::alertmanager::api::{Api, Labels, Metrics};
+use crate::alertmanager::flags::{START_DELAY, parse_duration};
+use crate::alertmanager::observed::Observed;
+use crate::cause::Cause;
+use crate::text::wrap::duration;
+
+const PEER_TIMEOUT: &str = "--cluster.peer-timeout";
+/// Alertmanager's defaults.
+const DEFAULT_PEER_TIMEOUT: Duration = Duration::from_secs(15);
+const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The size of a cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Size {
+    /// The members that the file expects, or that Alertmanager lists if those are more.
+    pub(super) members: usize,
+    /// The expected members that it does not list. It rightly counts these as failed.
+    pub(super) absent: usize,
+}
+
+/// Returns the warnings, or one line for all that has passed. It must run in Alertmanager's namespace.
+pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
+    let unchecked = |what, error| vec![Check::skipped(format!("{what} not checked: {error}"))];
+    let mut checks = Vec::from_iter(start_delay(observed));
+    checks.extend(group_interval(observed, api, size.members));
+    checks.extend(match api.metrics() {
+        Ok(metrics) => {
+            let warnings =
+                [failed_peers(&metrics, size.absent), failed_requests(observed, &metrics)];
+            warnings.into_iter().flatten().collect()
+        }
+        Err(error) => unchecked("failed peers and notifications", error),
+    });
+    checks.extend(match api.alerts() {
+        Ok(alerts) => Vec::from_iter(replica_label(&alerts)),
+        Err(error) => unchecked("alerts", error),
+    });
+    if checks.is_empty() {
+        checks.push(Check::passed("its routes, receivers and alerts show no cause of duplicates"));
+    }
+    checks
+}
+
+fn start_delay(observed: &Observed) -> Option<Check> {
+    let left = observed.duration(START_DELAY)?.checked_sub(observed.process?.age()?)?;
+    Some(Check::warning(Cause::StartDelay, &duration(left.as_secs_f64())))
+}
+
+/// Warns if the last member still waits for its turn when a group is flushed again. It then sends an outdated state.
+fn group_interval(observed: &Observed, api: &Api, members: usize) -> Option<Check> {
+    let Some(interval) = shortest_group_interval(&api.configuration) else {
+        return Some(Check::skipped("group_interval not checked: its API shows no route"));
+    };
+    let timeout = observed.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT);
+    let wait = timeout.saturating_mul(u32::try_from(members).ok()?.checked_sub(1)?);
+    let assumption = match observed.flags {
+        Some(_) => String::new(),
+        None => format!(", unless it has another {PEER_TIMEOUT}, which is not visible here"),
+    };
+    let detail = format!(
+        "{} s, and the last of {members} members waits {} s for its turn{assumption}",
+        interval.as_secs_f64(),
+        wait.as_secs_f64()
+    );
+    (members > 1 && interval <= wait).then(|| Check::warning(Cause::ShortGroupInterval, &detail))
+}
+
+/// Returns the shortest `group_interval` of all routes; `None` if there is no route.
+///
+/// The API does not return the operator's file, but writes the loaded configuration anew, always with one key to a line.
+fn shortest_group_interval(configuration: &str) -> Option<Duration> {
+    let mut lines = configuration.lines().skip_while(|line| *line != "route:");
+    lines.next()?;
+    let (mut root, mut children) = (DEFAULT_GROUP_INTERVAL, Duration::MAX);
+    for line in lines.take_while(|line| line.is_empty() || line.starts_with(' ')) {
+        let Some((indent, value)) = line.split_once("group_interval: ") else { continue };
+        // Go's durations have no days.
+        let interval = parse_duration(value).unwrap_or(Duration::MAX);
+        if indent == "  " {
+            root = interval;
+        } else if indent.chars().all(|c| c == ' ' || c == '-') {
+            children = children.min(interval);
+        }
+    }
+    Some(root.min(children))
+}
+
+fn failed_peers(metrics: &Metrics, absent: usize) -> Option<Check> {
+    let (_, failed) = metrics.samples("alertmanager_cluster_failed_peers").next()?;
+    let detail = match (failed as usize).checked_sub(absent)? {
+        0 => return None,
+        1 => "1 address".to_owned(),
+        count => format!("{count} addresses"),
+    };
+    Some(Check::warning(Cause::FailedPeers, &detail))
+}
+
+fn failed_requests(observed: &Observed, metrics: &Metrics) -> Option<Check> {
+    let mut counts = BTreeMap::<_, f64>::new();
+    for (labels, count) in metrics.samples("alertmanager_notification_requests_failed_total") {
+        let integration = labels.split("integration=\"").nth(1).and_then(|it| it.split('"').next());
+        *counts.entry(integration.unwrap_or("a receiver")).or_default() += count;
+    }
+    counts.retain(|_, count| *count > 0.0);
+    let counts: Vec<_> =
+        counts.iter().map(|(name, count)| format!("{count} to {}", name.escape_debug())).collect();
+    let age = observed.process.and_then(|process| process.age());
+    let ago = age.map(|age| format!(" {} ago", duration(age.as_secs_f64()))).unwrap_or_default();
+    let detail = format!("since its start{ago}: {}", counts.join(", "));
+    (!counts.is_empty()).then(|| Check::warning(Cause::FailingReceiver, &detail))
+}
+
+/// Warns of two alerts that are equal but for labels such as `replica` and `prometheus_replica`.
+fn replica_label(alerts: &[Labels]) -> Option<Check> {
+    let is_replica = |name: &str| name.trim_end_matches('_').rsplit('_').next() == Some("replica");
+    let mut seen = BTreeMap::new();
+    alerts.iter().find_map(|labels| {
+        let (replica, rest): (BTreeSet<_>, BTreeSet<_>) =
+            labels.iter().partition(|(name, _)| is_replica(name));
+        let other = seen.insert(rest, replica.clone())?;
+        let (label, _) = replica.symmetric_difference(&other).next()?;
+        let name = labels.get("alertname").map_or("", String::as_str);
+        let detail = format!("{name:?} differ only in the label {}", label.escape_debug());
+        Some(Check::warning(Cause::ReplicaLabel, &detail))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shortest_group_interval_is_that_of_any_route() {
+        for (route, seconds) in [
+            ("  receiver: a", 300),
+            ("  group_interval: 1h30m", 5400),
+            ("  group_interval: 1d\n  routes:\n  - group_interval: 10m", 600),
+            (
+                "  routes:\n  - receiver: a\n    routes:\n    - continue: false\n      group_interval: 10s",
+                10,
+            ),
+            ("  matchers:\n  - 'note=\"group_interval: 1s\"'", 300),
+        ] {
+            let text =
+                format!("global:\n  a: b\nroute:\n{route}\nreceivers:\n  group_interval: 1s\n");
+            assert_eq!(
+                shortest_group_interval(&text),
+                Some(Duration::from_secs(seconds)),
+                "{route}"
+            );
+        }
+        assert_eq!(shortest_group_interval(""), None);
+    }
+
+    #[test]
+    fn only_a_replica_label_makes_two_alerts_the_same() {
+        let warns = |alerts: [&[(&str, &str)]; 2]| {
+            let own = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
+            replica_label(&alerts.map(|labels| labels.iter().map(own).collect())).is_some()
+        };
+        for name in ["replica", "prometheus_replica", "__replica__"] {
+            assert!(warns([&[(name, "a")], &[(name, "b")]]), "{name}");
+            assert!(warns([&[(name, "a")], &[]]), "{name}");
+            assert!(!warns([&[(name, "a"), ("job", "a")], &[(name, "b"), ("job", "b")]]), "{name}");
+        }
+        for name in ["replicaset", "replica_name", "instance", "site"] {
+            assert!(!warns([&[(name, "a")], &[(name, "b")]]), "{name}");
+        }
+    }
+}
