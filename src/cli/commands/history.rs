@@ -17,6 +17,11 @@ const GROUP_INTERVAL: u64 = 300;
 /// A time can stand for a whole minute, and each further member notifies 15 s later (`--cluster.peer-timeout`).
 const MARGIN: u64 = 60;
 
+const OTHER_CAUSES: &str = "\
+Most duplicates have other causes. Run `hushwire doctor`, and see \"I was paged
+twice\" in /usr/share/doc/hushwire/troubleshooting/README.md
+";
+
 pub(super) fn run(arguments: &cli::Doctor, out: &mut dyn Write) -> Result<(), Failure> {
     let given = arguments.at.join(" ");
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
@@ -35,6 +40,7 @@ pub(super) fn run(arguments: &cli::Doctor, out: &mut dyn Write) -> Result<(), Fa
     let report = OutageReport::collect(window, fetch).map_err(unanswered)?;
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&report).map_err(Failure::failed)? + "\n",
+        false if report.is_healthy => render(&report, window, &zone) + OTHER_CAUSES,
         false => render(&report, window, &zone),
     };
     out.write_all(text.as_bytes())?;
