@@ -136,7 +136,8 @@ fn identify(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
 /// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the peer refutes it.
 fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis> {
     let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
-    let observation = Observation::from(here.view_of(there)?.trouble?);
+    let observation =
+        Observation::from(crate::tunnel::Symptom::from(here.view_of(there)?.trouble?));
     let Observation { cause, side, detail } = observation.clone();
     let (at, other) = match side {
         Side::Observer => (observer, peer),

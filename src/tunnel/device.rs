@@ -17,7 +17,7 @@ use super::allowed_ips::AllowedIps;
 use super::clock::Clock;
 use super::drops::{DropReason, Drops};
 use super::handshake_limiter::{HandshakeLimiter, Verdict};
-use super::health::{Health, Trouble};
+use super::health::{Condition, Health, Trouble};
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
 use super::leave::{LocalMember, Observed};
 use super::message::{self, COOKIE_REPLY_LEN, Message, PADDING};
@@ -31,7 +31,9 @@ use super::resend::{Gossip, PendingGossip};
 use super::session::Opened;
 use super::sessions::Identity;
 use super::snapshot::Snapshot;
+use super::symptom::Symptom;
 use super::{Event, PeerId};
+use crate::cause::Cause;
 use crate::net::datagram::{Endpoint, Stream, Transmit};
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::{Joined, Joiner, Offload, Segments, VnetHeader};
@@ -935,7 +937,7 @@ impl Device {
     /// Returns the current state of the device.
     pub fn snapshot(&self, now: Instant) -> Snapshot {
         let peers = self.peers.iter().map(|(id, peer)| {
-            peer.snapshot(now, self.health_of(now, id, peer), self.allowed_ips.of(id))
+            peer.snapshot(now, self.health_of(now, id, peer).into(), self.allowed_ips.of(id))
         });
         Snapshot {
             private_key: self.private_key.clone(),
@@ -953,19 +955,24 @@ impl Device {
 
     /// Returns the health of each peer.
     pub fn health(&self, now: Instant) -> Vec<(PublicKey, Health)> {
+        self.conditions(now).into_iter().map(|(key, condition)| (key, condition.into())).collect()
+    }
+
+    /// Returns the condition of each peer.
+    pub(crate) fn conditions(&self, now: Instant) -> Vec<(PublicKey, Condition)> {
         let peers = self.peers.iter();
         peers.map(|(id, peer)| (peer.public_key(), self.health_of(now, id, peer))).collect()
     }
 
-    fn health_of(&self, now: Instant, id: PeerId, peer: &Peer) -> Health {
+    fn health_of(&self, now: Instant, id: PeerId, peer: &Peer) -> Condition {
         let health = peer.health(now);
         let observed = match health.down_since {
             None => self.probes.trouble(now, id, peer.last_heard()),
             // The peer's initiations arrive, so this host has a network.
-            Some(_) if health.trouble == Some(Trouble::Deaf) => None,
-            Some(_) => (!self.is_online).then_some(Trouble::NoRoute),
+            Some(_) if health.has(Cause::OneDirection) => None,
+            Some(_) => (!self.is_online).then_some(Trouble::NoRoute.into()),
         };
-        Health { trouble: Trouble::foremost([health.trouble, observed]), ..health }
+        Condition { symptom: Symptom::foremost([health.symptom, observed]), ..health }
     }
 
     /// Returns the best result of the ingress probes: a firewall may admit only some peers.

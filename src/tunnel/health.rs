@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::keys::PublicKey;
+use super::symptom::{Detail, Symptom};
 use super::timers::SILENCE_TIMEOUT;
-use crate::cause::{Cause, Observation, Side};
-use crate::text::wrap::duration;
+use crate::cause::{Cause, Side};
 
 /// Observations that count as evidence. A single handshake message may be lost, and a single datagram forged.
 const EVIDENCE_THRESHOLD: u32 = 3;
@@ -21,8 +21,10 @@ const EVIDENCE_TTL: Duration = Duration::from_secs(10);
 
 /// Defines [`Trouble`] from rows of `Variant = cause, side`. A row does not compile unless its cause has a label for that side.
 macro_rules! troubles {
-    ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty))? = $cause:ident, $side:ident;)+) => {
-        /// The reason why packets of a peer are lost.
+    ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty, $kind:ident))? = $cause:ident, $side:ident;)+) => {
+        /// The reason why packets of a peer are lost: a view of the symptoms that version 0.3 knew.
+        ///
+        /// It cannot gain a variant. A new cause is a [`Symptom`] alone.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         pub enum Trouble {
@@ -40,11 +42,30 @@ macro_rules! troubles {
                 }
             }
 
-            /// Returns the row of the table, and the end of the tunnel that has this cause.
-            pub(crate) fn cause(self) -> (Cause, Side) {
-                match self {
-                    $(Self::$name { .. } => (Cause::$cause, Side::$side),)+
+            /// Returns the view of a symptom; `None` if version 0.3 did not know it.
+            pub(crate) fn of(symptom: Symptom) -> Option<Self> {
+                match symptom {
+                    $(Symptom {
+                        cause: Cause::$cause,
+                        side: Side::$side,
+                        $(detail: Some(Detail::$kind(detail)),)?
+                        ..
+                    } => Some(Self::$name $((<$detail>::from(detail)))?),)+
+                    _ => None,
                 }
+            }
+        }
+
+        impl From<Trouble> for Symptom {
+            fn from(trouble: Trouble) -> Self {
+                let symptom = match trouble {
+                    $(Trouble::$name { .. } => Self::new(Cause::$cause, Side::$side),)+
+                };
+                let detail = match trouble {
+                    $($(Trouble::$name(detail) => Some(Detail::$kind(detail)),)?)+
+                    _ => None,
+                };
+                Self { detail, ..symptom }
             }
         }
     };
@@ -67,15 +88,15 @@ troubles! {
     /// The peer has an old public key of this machine.
     OurKeyChanged = UnknownKey, Observer;
     /// The peer uses this key, and not the one in our configuration.
-    TheirKeyChanged(PublicKey) = UnknownKey, Peer;
+    TheirKeyChanged(PublicKey, Key) = UnknownKey, Peer;
     /// The peer's clock was set back by this many seconds, so its handshakes count as replayed.
-    ClockSetBack(u64) = ClockSetBack, Peer;
+    ClockSetBack(u64, Seconds) = ClockSetBack, Peer;
     /// Another machine at this address has the peer's key.
-    KeyInUseAt(SocketAddr) = CopiedKey, Peer;
+    KeyInUseAt(SocketAddr, Endpoint) = CopiedKey, Peer;
     /// Another machine has our key: the peer responds in sessions that we do not have.
     OurKeyInUse = CopiedKey, Observer;
     /// The peer sends packets from this overlay address, which is not in its `allowed_ips`.
-    DisallowedSource(IpAddr) = DisallowedSource, Peer;
+    DisallowedSource(IpAddr, Address) = DisallowedSource, Peer;
     /// Our datagrams to the peer come back to us.
     LeadsHere = EndpointLoops, Observer;
     /// Neither this machine nor the peer has an endpoint.
@@ -93,46 +114,42 @@ impl Trouble {
     pub fn is_host_firewall(self) -> bool {
         matches!(self, Self::FirewallOut | Self::FirewallIn | Self::FirewallThere)
     }
-
-    /// Returns the observation that takes precedence in the table of causes.
-    pub(super) fn foremost(observed: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        observed.into_iter().flatten().max_by_key(|it| it.cause().0.precedence())
-    }
-}
-
-impl From<Trouble> for Observation {
-    fn from(trouble: Trouble) -> Self {
-        let (cause, side) = trouble.cause();
-        let detail = match trouble {
-            Trouble::TheirKeyChanged(key) => Some(key.to_string()),
-            Trouble::ClockSetBack(seconds) => Some(duration(seconds as f64)),
-            Trouble::KeyInUseAt(address) => Some(address.to_string()),
-            Trouble::DisallowedSource(address) => Some(address.to_string()),
-            _ => None,
-        };
-        Self { cause, side, detail }
-    }
 }
 
 impl fmt::Display for Trouble {
-    /// Completes a sentence about the peer: "machine2 is down: it does not answer".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const PEER: &str = "the peer";
-        let message = Observation::from(*self).message("this machine", PEER);
-        match message.strip_prefix(PEER) {
-            Some(predicate) => write!(f, "it{predicate}"),
-            None => f.write_str(&message),
-        }
+        Symptom::from(*self).fmt(f)
     }
 }
 
 /// The state of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Condition {
+    /// The time since which packets do not pass in both directions; `None` if they do.
+    pub(crate) down_since: Option<Instant>,
+    /// The cause, or another problem of a peer that is up.
+    pub(crate) symptom: Option<Symptom>,
+}
+
+impl Condition {
+    pub(crate) fn has(&self, cause: Cause) -> bool {
+        self.symptom.is_some_and(|symptom| symptom.cause == cause)
+    }
+}
+
+/// The state of a peer: the public view of a [`Condition`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// The time since which packets do not pass in both directions; `None` if they do.
     pub down_since: Option<Instant>,
     /// The cause, or another problem of a peer that is up.
     pub trouble: Option<Trouble>,
+}
+
+impl From<Condition> for Health {
+    fn from(Condition { down_since, symptom }: Condition) -> Self {
+        Self { down_since, trouble: symptom.and_then(Trouble::of) }
+    }
 }
 
 /// A repeated observation.
@@ -154,13 +171,10 @@ impl<T> Streak<T> {
     }
 }
 
-/// Counts an observation. The count restarts after a pause, or with another kind.
+/// Counts an observation. The count restarts after a pause.
 fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, of: T) {
-    let is_same = |it: &Streak<T>| {
-        it.is_recent(now) && std::mem::discriminant(&it.of) == std::mem::discriminant(&of)
-    };
     let (since, count) = match slot {
-        Some(streak) if is_same(streak) => (streak.since, streak.count + 1),
+        Some(streak) if streak.is_recent(now) => (streak.since, streak.count + 1),
         _ => (now, 1),
     };
     *slot = Some(Streak { of, since, last: now, count });
@@ -170,14 +184,17 @@ fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, of: T) {
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     /// Observations that point to one cause.
-    cause: Option<Streak<Trouble>>,
+    cause: Option<Streak<Symptom>>,
     /// Initiations of the peer that we responded to, without it using the session.
     unconfirmed: Option<Streak<()>>,
 }
 
 impl Evidence {
-    pub(super) fn note(&mut self, now: Instant, trouble: Trouble) {
-        note(&mut self.cause, now, trouble);
+    /// Counts an observation. The count restarts with another kind.
+    pub(super) fn note(&mut self, now: Instant, symptom: impl Into<Symptom>) {
+        let symptom = symptom.into();
+        self.cause.take_if(|streak| streak.of.label() != symptom.label());
+        note(&mut self.cause, now, symptom);
     }
 
     /// Records a handshake response that we have sent.
@@ -203,45 +220,45 @@ impl Evidence {
         heard: Instant,
         unanswered: u32,
         has_session: bool,
-    ) -> Health {
+    ) -> Condition {
         let deaf = self.unconfirmed.filter(|streak| streak.is_conclusive(now));
         let is_silent = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT;
         let down_since = match deaf {
             Some(streak) => Some(streak.since),
             None => (is_silent || !has_session).then_some(heard),
         };
-        let is_certain = |trouble: &Trouble| match trouble {
-            Trouble::KeyInUseAt(_) | Trouble::OurKeyInUse | Trouble::DisallowedSource(_) => true,
+        let is_certain = |symptom: &Symptom| match symptom.cause {
+            Cause::CopiedKey | Cause::DisallowedSource => true,
             // Anyone can send such datagrams, and they explain nothing while packets pass.
             _ => down_since.is_some(),
         };
         let cause = self.cause.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.of);
-        let trouble = Trouble::foremost([
+        let symptom = Symptom::foremost([
             cause.filter(is_certain),
-            deaf.map(|_| Trouble::Deaf),
-            is_silent.then_some(Trouble::Silent),
+            deaf.map(|_| Trouble::Deaf.into()),
+            is_silent.then_some(Trouble::Silent.into()),
         ]);
-        Health { down_since, trouble }
+        Condition { down_since, symptom }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
-    /// `status --json` and the reports of peers use serde's names, and the metrics those of the table.
+    /// Earlier versions read a symptom as a trouble, and write a trouble that is read as a symptom.
     #[test]
-    fn serialized_names_are_the_labels_of_the_table() {
-        let labels: BTreeSet<_> = Cause::TROUBLES.iter().map(|(.., label)| *label).collect();
-        assert_eq!(labels, Trouble::LABELS.iter().copied().collect());
+    fn every_trouble_has_the_label_and_the_json_of_its_symptom() {
         let key = format!("\"{}\"", PublicKey::from_bytes([9; 32]));
-        for label in labels {
+        for label in Trouble::LABELS {
             let details = ["null", "1", "\"192.0.2.1\"", "\"192.0.2.1:1\"", &key];
             let parse = |detail| serde_json::from_str(&format!("{{\"{label}\": {detail}}}")).ok();
-            let trouble: Option<Trouble> = details.into_iter().find_map(parse);
-            assert_eq!(trouble.map(|it| it.label()), Some(label));
+            let trouble: Trouble = details.into_iter().find_map(parse).unwrap();
+            let (symptom, json) = (Symptom::from(trouble), serde_json::json!(trouble));
+            assert_eq!([trouble.label(), symptom.label()], [*label; 2]);
+            assert_eq!(Trouble::of(symptom), Some(trouble));
+            assert_eq!(serde_json::json!(symptom), json);
+            assert_eq!(Symptom::deserialize(json).unwrap(), symptom);
         }
     }
 

@@ -46,17 +46,20 @@ mod resend;
 mod session;
 mod sessions;
 mod snapshot;
+mod symptom;
 mod timers;
 mod timestamp;
 
 pub use device::Device;
 pub use drops::{DropReason, Drops};
+pub(crate) use health::Condition;
 pub use health::{Health, Trouble};
 pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, PublicKey};
 pub use path::{Candidate, Origin};
 pub use probe::GossipPort;
 pub use resend::{Gossip, PendingGossip};
 pub use snapshot::{Counters, PeerSnapshot, SessionState, Snapshot, Tcp};
+pub(crate) use symptom::Symptom;
 
 pub use crate::net::datagram::{Endpoint, Source, Stream, Transmit};
 

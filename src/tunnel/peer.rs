@@ -11,7 +11,7 @@ use tracing::debug;
 
 use super::allowed_ips::AllowedIps;
 use super::drops::{DropReason, Drops};
-use super::health::{Evidence, Health, Trouble};
+use super::health::{Condition, Evidence, Health, Trouble};
 use super::join::Join;
 use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
@@ -23,8 +23,10 @@ use super::resend::{Gossip, ResendBuffer};
 use super::session::{Opened, Received, RoundTrip};
 use super::sessions::{Identity, Sessions};
 use super::snapshot::{Counters, PeerSnapshot, SessionState};
+use super::symptom::Symptom;
 use super::timers::{Pause, REKEY_AFTER_TIME, REKEY_AFTER_TIME_RECEIVING, Timer, Timers};
 use super::{Event, PeerId};
+use crate::cause::Cause;
 use crate::net::datagram::Endpoint;
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::Joiner;
@@ -810,19 +812,19 @@ impl Peer {
     }
 
     /// Returns the state of the tunnel to the peer. Host firewalls are the matter of [`Probes`].
-    pub(super) fn health(&self, now: Instant) -> Health {
+    pub(super) fn health(&self, now: Instant) -> Condition {
         let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
         let health = self.evidence.health(now, heard, unanswered, self.has_session(now));
         // The peer's initiations arrive, so one of the two has an endpoint.
-        let is_heard = health.trouble == Some(Trouble::Deaf);
-        let is_silent = is_heard || health.trouble == Some(Trouble::Silent);
+        let is_heard = health.has(Cause::OneDirection);
+        let is_silent = is_heard || health.has(Cause::Silent);
         let is_isolated = health.down_since.is_some() && !is_heard && self.path.has_no_endpoint();
-        let trouble = Trouble::foremost([
-            health.trouble,
-            (is_silent && !self.path.has_route()).then_some(Trouble::NoRoute),
-            is_isolated.then_some(Trouble::NoEndpoint),
+        let symptom = Symptom::foremost([
+            health.symptom,
+            (is_silent && !self.path.has_route()).then_some(Trouble::NoRoute.into()),
+            is_isolated.then_some(Trouble::NoEndpoint.into()),
         ]);
-        Health { trouble, ..health }
+        Condition { symptom, ..health }
     }
 
     pub(super) fn snapshot(&self, now: Instant, health: Health, ips: &[IpNet]) -> PeerSnapshot {

@@ -8,7 +8,7 @@ use std::fmt::{Debug, Write};
 use crate::cause::Cause;
 use crate::health::fallback::Fallback;
 use crate::health::status::{PeerStatus, Status};
-use crate::tunnel::Trouble;
+use crate::tunnel::Symptom;
 
 /// A format that Prometheus reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,7 +228,7 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
         "hushwire_peer_trouble",
         "Whether this is the known reason why packets of the peer are lost.",
         peers.iter().flat_map(|peer| {
-            let present = peer.trouble.map(Trouble::cause);
+            let present = peer.trouble.map(Symptom::from).map(|it| (it.cause, it.side));
             Cause::TROUBLES.iter().map(move |&(cause, side, label)| {
                 let value = f64::from(present == Some((cause, side)));
                 ([("peer", peer.label()), ("trouble", label)], value)

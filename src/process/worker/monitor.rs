@@ -3,7 +3,6 @@
 //! It only observes. Nothing here changes where a packet goes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
@@ -12,7 +11,7 @@ use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
-use crate::cause::Cause;
+use crate::cause::{Cause, Side};
 use crate::config::Config;
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
@@ -21,7 +20,7 @@ use crate::health::wire::{self, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
-use crate::tunnel::{Device, Health, PublicKey, Trouble};
+use crate::tunnel::{Condition, Device, PublicKey, Symptom};
 
 /// The maximum number of unknown keys to warn about: anyone can generate keys.
 const MAX_UNKNOWN_KEYS: usize = 100;
@@ -31,7 +30,7 @@ const MAX_OUTAGES_LEN: usize = 1000;
 pub(super) struct Monitor {
     packets: Arc<Handle>,
     /// The health of each peer at the last poll.
-    health: BTreeMap<PublicKey, Health>,
+    health: BTreeMap<PublicKey, Condition>,
     /// False while the machine has no route to any peer.
     has_route: bool,
     /// `None` while the interface is up, with its address.
@@ -74,10 +73,10 @@ impl Monitor {
                     && missing.iter().all(|missing| missing.addr() != own)
                     && !misrouted.contains(&peer)
             });
-            device.health(now)
+            device.conditions(now)
         };
         let health = self.packets.with(poll).await?;
-        let has_no_route = |(_, health): &(_, Health)| health.trouble == Some(Trouble::NoRoute);
+        let has_no_route = |(_, health): &(_, Condition)| health.has(Cause::NoRoute);
         let has_route = health.is_empty() || !health.iter().all(has_no_route);
         if std::mem::replace(&mut self.has_route, has_route) && !has_route {
             warn!("this machine has no route to any peer: waiting for its network");
@@ -91,19 +90,19 @@ impl Monitor {
     }
 
     /// Logs that a peer has come up, gone down, or has another problem than before.
-    fn log_change(&self, peer: &str, before: Option<&Health>, now: Health) {
+    fn log_change(&self, peer: &str, before: Option<&Condition>, now: Condition) {
         let is_up = now.down_since.is_none();
         if is_up && before.is_none_or(|before| before.down_since.is_some()) {
             info!(peer, "peer up");
         }
-        let kind = |health: &Health| health.trouble.as_ref().map(discriminant);
-        if let Some(trouble) = now.trouble
+        let kind = |health: &Condition| health.symptom.map(Symptom::label);
+        if let Some(symptom) = now.symptom
             && self.has_route
             && before.and_then(kind) != kind(&now)
         {
             let state = if is_up { "up" } else { "down" };
-            let cause = trouble.cause().0.label();
-            warn!(peer, cause, "peer {state}: {trouble}; `hushwire doctor` finds the cause");
+            let cause = symptom.cause.label();
+            warn!(peer, cause, "peer {state}: {symptom}; `hushwire doctor` finds the cause");
         }
     }
 
@@ -116,17 +115,19 @@ impl Monitor {
         let since = self.interface_down_since.unwrap_or(now);
         self.interface_down_since = (!has_interface).then_some(since);
         let faults = config.peers.iter().filter_map(|peer| {
-            let Health { down_since, trouble } = *self.health.get(&peer.public_key)?;
+            let Condition { down_since, symptom } = *self.health.get(&peer.public_key)?;
             let is_misrouted = !state.misrouted.is_empty()
                 && config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
-            let of_tunnel = match trouble {
-                _ if down_since.is_some() => trouble.or(Some(Trouble::Silent)),
+            let of_tunnel = match symptom {
+                _ if down_since.is_some() => {
+                    symptom.or(Some(Symptom::new(Cause::Silent, Side::Peer)))
+                }
                 // With a copied key, gossip still passes while the tunnel is up.
-                _ => trouble.filter(|it| it.cause().0 != Cause::CopiedKey),
+                _ => symptom.filter(|it| it.cause != Cause::CopiedKey),
             };
             let here = |cause: Cause, since| (cause, cause.label(), since);
             let observed = [
-                of_tunnel.map(|it| (it.cause().0, it.label(), down_since)),
+                of_tunnel.map(|it| (it.cause, it.label(), down_since)),
                 (!has_interface).then(|| here(Cause::NoInterface, self.interface_down_since)),
                 // A route in the overlay cannot explain why the tunnel itself is down.
                 (is_misrouted && down_since.is_none()).then(|| here(Cause::Misrouted, None)),

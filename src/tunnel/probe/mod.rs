@@ -17,6 +17,7 @@ pub(super) use self::syn_tracker::Step;
 use self::syn_tracker::SynTracker;
 use super::PeerId;
 use super::health::Trouble;
+use super::symptom::Symptom;
 use crate::net::ip::Headers;
 use crate::net::offload::Joiner;
 use crate::net::tcp::{ACK, RST, SYN, Segment};
@@ -207,14 +208,14 @@ impl Probes {
     // Results.
 
     /// Returns the firewall that drops gossip with a peer, which was last heard at `heard`.
-    pub(super) fn trouble(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Trouble> {
+    pub(super) fn trouble(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Symptom> {
         let peer = self.peers.get(&id).filter(|peer| !peer.is_ignored)?;
         let drops_incoming =
             peer.syns.are_incoming_lost(now) || peer.gossip_port() == GossipPort::Dropped;
-        Trouble::foremost([
-            (peer.lost_egress >= EGRESS_LOSS_THRESHOLD).then_some(Trouble::FirewallOut),
-            drops_incoming.then_some(Trouble::FirewallIn),
-            peer.syns.are_outgoing_lost(now, heard).then_some(Trouble::FirewallThere),
+        Symptom::foremost([
+            (peer.lost_egress >= EGRESS_LOSS_THRESHOLD).then_some(Trouble::FirewallOut.into()),
+            drops_incoming.then_some(Trouble::FirewallIn.into()),
+            peer.syns.are_outgoing_lost(now, heard).then_some(Trouble::FirewallThere.into()),
         ])
     }
 
@@ -260,7 +261,8 @@ mod tests {
                 true => probes.step_sent(now, PEER, now, step, &[]),
                 false => probes.step_received(now, PEER, step),
             };
-            let trouble = |probes: &Probes, now| probes.trouble(now, PEER, now);
+            let trouble =
+                |probes: &Probes, now| probes.trouble(now, PEER, now).and_then(Trouble::of);
             // Simultaneous connections count as one, because the same delay affects all.
             for second in [0, 1, 3] {
                 assert_eq!(trouble(&probes, at(second)), None);
