@@ -81,8 +81,12 @@ macro_rules! causes {
             const ALL: &[Self] = &[$(Self::$name,)+];
 
             /// The causes that the tunnel observes, each with its side and its trouble label.
-            pub(crate) const TROUBLES: &[(Self, Side, &str)] =
-                &[$($($((Self::$name, Side::$side, $trouble),)+)?)+];
+            pub(crate) const TROUBLES: &[(Self, Side, &str)] = &[
+                $($($((Self::$name, Side::$side, $trouble),)+)?)+
+                // Stands for a row that the public `Trouble` lacks.
+                #[cfg(test)]
+                (Self::PacketLoss, Side::Observer, "packet_loss"),
+            ];
 
             /// Returns the identifier in the log and in the outage history.
             pub(crate) const fn label(self) -> &'static str {

@@ -21,7 +21,7 @@
 //! - [`container`]: Docker's network driver, and the client of the engine API
 //! - [`overlay`]: reconciles interface, routes and firewall with the configuration
 //! - [`control`]: the control socket and the Prometheus endpoint
-//! - [`health`]: status, cluster view, diagnoses and outage history, as plain data
+//! - [`health`]: the typed state and its public views, diagnoses and outage history, as plain data
 //! - [`packets`]: the packet loop
 //! - [`config`]: parses the TOML file into a `Config`, or reports every error with its position
 //! - [`tunnel`]: the WireGuard protocol as pure state
@@ -31,7 +31,8 @@
 //! - [`text`]: line wrapping and timestamps
 //!
 //! The library exists for the binary and its tests. The public items of versions 0.3 and 0.4 keep compiling, though the
-//! enums that 0.4 added may gain variants; `compat/` keeps the old paths. Everything new is `pub(crate)`.
+//! enums that 0.4 added may gain variants; `compat/` keeps the old paths. Everything new is `pub(crate)`. A public type that
+//! cannot grow is a view of a private one: see `health/state.rs` and `tunnel/symptom.rs`.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!

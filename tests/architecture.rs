@@ -9,7 +9,7 @@ use std::path::Path;
 /// An entry that ends in `::` allows a whole module. Before you add one, check what its code reads.
 const PARENT_MAY_USE: &str = "
     process::parent:: process::channel:: process::clock:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
-    process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status::
+    process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
     config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
     config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::netns:: config::strict::
     alertmanager::leave::is_turned_off alertmanager::membership:: alertmanager::sockets:: alertmanager::strict:: health::history::slots::{Heartbeat, RunState}

@@ -13,14 +13,14 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use hushwire::control::uapi::{Call, Listener, Reply, Request, listen_for};
+use hushwire::control::uapi::{Call, Errno, Listener, Reply, Request, listen_for};
 use hushwire::health::cluster::GossipPort;
 use hushwire::health::status::{
     ConfigurationStatus, InterfaceStatus, ParentStatus, PeerStatus, Refused, Status,
 };
 use hushwire::sys::sandbox::{Landlock, Rights};
 use hushwire::tunnel::{Counters, DropReason, SessionState, Tcp, Trouble};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
 #[expect(dead_code, reason = "other suites use the rest")]
@@ -28,6 +28,8 @@ use tokio::sync::{mpsc, oneshot};
 mod stopwatch;
 
 use stopwatch::Stopwatch;
+
+const OTHER_KEY: &str = "CQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk=";
 
 /// Answers requests for the status, until dropped.
 struct Server {
@@ -38,7 +40,13 @@ struct Server {
 }
 
 impl Server {
+    /// Starts a server that sends only the public status, as versions 0.3 and 0.4 do.
     fn start(suffix: &str, status: Status) -> Self {
+        Self::start_with(suffix, status, json!({}))
+    }
+
+    /// Starts a server that also sends the fields of `typed`.
+    fn start_with(suffix: &str, status: Status, typed: Value) -> Self {
         let interface = format!("hwr{}{suffix}", std::process::id());
         let (ready, bound) = std::sync::mpsc::channel();
         let (stop, stopped) = oneshot::channel();
@@ -54,9 +62,12 @@ impl Server {
                 let (sender, mut calls) = mpsc::channel(1);
                 let answers = async {
                     while let Some(Call { request, reply, .. }) = calls.recv().await {
-                        assert_eq!(request, Request::Status);
-                        let status = answer.lock().unwrap().clone();
-                        let _ = reply.send(Reply::Status(Box::new(status)));
+                        let mut status = json!(*answer.lock().unwrap());
+                        status.as_object_mut().unwrap().extend(typed.as_object().unwrap().clone());
+                        let _ = reply.send(match request {
+                            Request::Status => Reply::Get(format!("status={status}\n").into()),
+                            _ => Reply::Refused(Errno::Protocol),
+                        });
                     }
                 };
                 tokio::select! {
@@ -107,7 +118,7 @@ fn status(peers: &[(&str, bool)]) -> Status {
     let session = |up| if up { SessionState::Established } else { SessionState::Handshaking };
     let peer = |&(name, up): &(&str, bool)| PeerStatus {
         name: Some(name.into()),
-        public_key: key.into(),
+        public_key: if name == "machine2" { key } else { OTHER_KEY }.into(),
         configured_endpoint: Some("machine2.example.org:51820".into()),
         configured_endpoints: vec!["machine2.example.org:51820".into()],
         endpoint: "192.0.2.2:51820".parse().ok(),
@@ -199,6 +210,75 @@ fn status_json_has_the_fields_that_scripts_read() {
     let (code, out, err) = server.run(&["status", "--json"]);
     assert_eq!((code, err.as_str()), (Some(0), ""));
     assert_eq!(out, include_str!("running/status.json"), "{out}");
+}
+
+/// Sentences that versions 0.3 and 0.4 compare.
+const STRAY: &str = "in the last minute, Alertmanager has gossiped to a member outside the overlay; `hushwire doctor` names it";
+const CONNECTING: &str = "the TCP fallback to machine2 is connecting";
+
+/// Returns a status with these conflicts, and a peer that is up and has a TCP endpoint.
+fn with_conflicts(conflicts: &[&str]) -> Status {
+    let mut status = full_status();
+    status.peers.truncate(1);
+    status.peers[0].configured_endpoints = vec!["tcp:192.0.2.2:443".into()];
+    let configuration = status.configuration.as_mut().unwrap();
+    configuration.path = "/nonexistent/hushwire.toml".into();
+    configuration.conflicts = conflicts.iter().map(ToString::to_string).collect();
+    status
+}
+
+impl Server {
+    fn json(&self, command: &str) -> Value {
+        let (_, out, err) = self.run(&[command, "--json"]);
+        serde_json::from_str(&out).expect(&err)
+    }
+
+    /// Returns the texts among `texts` that `doctor` reports.
+    fn findings<'a>(&self, texts: &[&'a str]) -> Vec<&'a str> {
+        let findings = self.json("doctor");
+        let is_found =
+            |text: &&str| findings.as_array().unwrap().iter().any(|it| it["found"] == *text);
+        texts.iter().copied().filter(is_found).collect()
+    }
+}
+
+#[test]
+fn rewording_a_warning_changes_no_decision() {
+    for (index, texts @ [of_member, conflict]) in
+        [[STRAY, "a conflict"], ["reworded", STRAY], ["reworded", CONNECTING]]
+            .into_iter()
+            .enumerate()
+    {
+        let status = with_conflicts(&texts);
+        let typed = json!({
+            "warnings": [
+                { "kind": { "outside": "stray_member" }, "text": of_member },
+                { "kind": "other", "text": conflict },
+            ],
+            "symptoms": {},
+            "fallbacks": { &status.peers[0].public_key: "up" },
+        });
+        let server = Server::start_with(&format!("k{index}"), status, typed);
+        assert_eq!(server.findings(&texts), [conflict]);
+        let status = server.json("status");
+        assert_eq!(status["configuration"]["conflicts"], json!(texts));
+        assert_eq!(status["peers"][0]["tcp_fallback"], "up");
+    }
+}
+
+#[test]
+fn sentences_count_if_the_daemon_is_of_another_version() {
+    let texts = [STRAY, "a conflict"];
+    let later =
+        json!({ "warnings": [{ "kind": "new", "text": "" }], "symptoms": {}, "fallbacks": {} });
+    for (suffix, typed) in [("e", json!({})), ("l", later)] {
+        let server = Server::start_with(&format!("v{suffix}"), with_conflicts(&texts), typed);
+        assert_eq!(server.findings(&texts), ["a conflict"]);
+        *server.status.lock().unwrap() = with_conflicts(&[STRAY, CONNECTING]);
+        let status = server.json("status");
+        assert_eq!(status["configuration"]["conflicts"], json!([STRAY]));
+        assert_eq!(status["peers"][0]["tcp_fallback"], "connecting");
+    }
 }
 
 /// The file is the example in the manual of version 0.1.

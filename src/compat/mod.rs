@@ -1,6 +1,7 @@
 //! The module paths and method names of version 0.3, so that code written against it keeps compiling.
 //!
-//! Nothing in hushwire uses them. An old path below a module that still exists is re-exported in that module.
+//! Nothing in hushwire uses them, except for `state.rs`, which lets it talk to an earlier version. An old path below a
+//! module that still exists is re-exported in that module.
 
 #[doc(hidden)]
 pub mod members;
@@ -17,7 +18,10 @@ pub use crate::{
     text::wrap,
 };
 
+pub(crate) mod control;
+pub(crate) mod doctor;
 pub(crate) mod history;
+mod state;
 #[doc(hidden)]
 pub use history::moment;
 

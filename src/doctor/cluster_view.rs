@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use super::facts::Facts;
 use super::finding::{Check, Subject};
 use super::host_firewall::{self, Direction};
+use super::settle::Running;
 use crate::cause::{Cause, Rank};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::correlate::{self, Diagnosis, witness};
+use crate::health::state::ClusterState;
 use crate::health::status::{PeerStatus, Status};
 
 pub(super) struct ClusterView {
-    cluster: Cluster,
+    cluster: ClusterState,
     /// The index of this machine in the cluster.
     own: usize,
     /// The indices of its peers, by their keys in the status.
@@ -20,9 +22,9 @@ pub(super) struct ClusterView {
 }
 
 impl ClusterView {
-    pub(super) fn new(facts: &Facts, status: &Status) -> Self {
-        let (cluster, own, peers) = with_own_report(facts, status);
-        let diagnoses = correlate::diagnose(&cluster);
+    pub(super) fn new(facts: &Facts, running: &Running) -> Self {
+        let (cluster, own, peers) = with_own_report(facts, running);
+        let diagnoses = correlate::diagnoses(&cluster);
         Self { cluster, own, peers, diagnoses }
     }
 
@@ -120,7 +122,11 @@ impl ClusterView {
 /// Returns the cluster with this machine's report taken from its status, and the indices of this machine and its peers.
 ///
 /// An earlier version that still runs reports nothing about the others.
-fn with_own_report(facts: &Facts, status: &Status) -> (Cluster, usize, BTreeMap<String, usize>) {
+fn with_own_report(
+    facts: &Facts,
+    running: &Running,
+) -> (ClusterState, usize, BTreeMap<String, usize>) {
+    let status = &running.state;
     let machine = |name: &Option<String>, public_key: &String| Machine {
         name: name.clone(),
         public_key: public_key.clone(),
@@ -128,12 +134,10 @@ fn with_own_report(facts: &Facts, status: &Status) -> (Cluster, usize, BTreeMap<
         report: None,
     };
     let peers = || status.peers.iter().map(|peer| machine(&peer.name, &peer.public_key));
-    let mut cluster = match &facts.cluster {
-        Some(cluster) => cluster.clone(),
-        None => Cluster { machines: peers().collect() },
-    };
+    let only_peers = || Cluster { machines: peers().collect() }.into();
+    let mut cluster = running.cluster.clone().unwrap_or_else(only_peers);
     let interface = &status.interface;
-    let machines = &mut cluster.machines;
+    let machines = &mut cluster.cluster.machines;
     // During a key rotation, others know this machine by the first one.
     let first = facts.config.as_ref().and_then(|config| config.interface.public_key);
     let keys = [first.map(|key| key.to_string()), Some(interface.public_key.clone())];
@@ -154,16 +158,20 @@ fn with_own_report(facts: &Facts, status: &Status) -> (Cluster, usize, BTreeMap<
         Some((peer.public_key.clone(), machines.iter().position(is_it)?))
     };
     let indices: BTreeMap<_, _> = status.peers.iter().filter_map(index).collect();
-    let view = |peer: &PeerStatus| {
+    let key = |peer: &PeerStatus| {
         let machine = indices.get(&peer.public_key).and_then(|index| machines.get(*index));
-        PeerReport {
-            public_key: machine.map_or(&peer.public_key, |it| &it.public_key).clone(),
-            down_for: peer.down_since.map(|since| status.time - since),
-            trouble: peer.trouble,
-        }
+        machine.map_or(&peer.public_key, |it| &it.public_key).clone()
+    };
+    let view = |peer: &PeerStatus| PeerReport {
+        public_key: key(peer),
+        down_for: peer.down_since.map(|since| status.time - since),
+        trouble: peer.trouble,
     };
     let peers = status.peers.iter().map(view).collect();
+    let symptom = |peer: &PeerStatus| Some((key(peer), status.symptom(peer)?));
+    let symptoms = status.peers.iter().filter_map(symptom).collect();
     if let Some(machine) = machines.get_mut(own) {
+        cluster.symptoms.insert(machine.public_key.clone(), symptoms);
         machine.report = Some(Report {
             version: status.version.clone(),
             configuration: status.configuration.as_ref().map_or(0, |running| running.hash),

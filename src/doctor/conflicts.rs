@@ -11,15 +11,23 @@ use crate::alertmanager::listeners;
 use crate::config::{Config, Netns};
 use crate::container::engine::{self, Absent};
 use crate::control::metrics;
+use crate::health::state::DaemonState;
 use crate::health::status::Status;
+use crate::health::warning::{Kind, Warning};
 use crate::overlay::{self, Error};
-use crate::process::{open_networks, without_metrics, without_tcp};
+use crate::process::{open_network_warnings, without_metrics, without_tcp};
 use crate::sys::namespace::{Namespace, Process};
 use crate::sys::tcp;
 use crate::sys::udp::Udp;
 
 /// Returns the conflicts, each with its fix. `running` is the hushwire that runs with this file.
 pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
+    let running = running.cloned().map(DaemonState::from);
+    find_conflicts(config, running.as_ref()).into_iter().map(|warning| warning.text).collect()
+}
+
+/// Like [`conflicts`], with the kind of each.
+pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     let (metrics, tcp) = (metrics(config, running), tcp(config, running));
     let running = running.map(|status| &status.interface);
     let name = &config.interface.name;
@@ -33,10 +41,11 @@ pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
     if running.is_none_or(|running| running.listen_port != config.interface.listen_port) {
         found.extend(port(config.interface.listen_port));
     }
+    let mut found: Vec<_> = found.into_iter().map(Warning::other).collect();
     found.extend(metrics);
     found.extend(tcp);
     let names = [Some(&config.interface.name), running.map(|running| &running.name)];
-    found.extend(open_networks(
+    found.extend(open_network_warnings(
         config,
         &names.iter().flatten().copied().cloned().collect::<Vec<_>>(),
     ));
@@ -45,7 +54,9 @@ pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
         let is_ours = |name: &&String| overlay::is_hushwires(name, group) || **name == *other;
         names.iter().flatten().any(is_ours)
     });
-    found.extend(others.iter().filter_map(|(address, other)| config.overlap(*address, other)));
+    found.extend(
+        others.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other)),
+    );
     found
 }
 
@@ -86,31 +97,34 @@ fn ipv6(config: &Config) -> Option<Error> {
 }
 
 /// Returns the conflict if a process other than the running hushwire holds the metrics port.
-fn metrics(config: &Config, running: Option<&Status>) -> Option<String> {
+fn metrics(config: &Config, running: Option<&DaemonState>) -> Option<Warning> {
     let address = config.metrics?;
     // The socket closes at once.
     let error = metrics::listen(address, None).err()?;
-    Some(without_metrics(&error)).filter(|it| is_taken(it, &error, address.port(), running))
+    let port = address.port();
+    is_taken(&error, port, running)
+        .then(|| Warning::new(Kind::TcpPort(port), without_metrics(&error)))
 }
 
 /// Returns a conflict for each TCP fallback port that another process holds.
-fn tcp(config: &Config, running: Option<&Status>) -> Vec<String> {
+fn tcp(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     let conflict = |port: &u16| {
         let error = tcp::listen(*port, 0).err()?;
-        Some(without_tcp(&error)).filter(|it| is_taken(it, &error, *port, running))
+        is_taken(&error, *port, running)
+            .then(|| Warning::new(Kind::TcpPort(*port), without_tcp(&error)))
     };
     config.interface.tcp_ports.iter().filter_map(conflict).collect()
 }
 
 /// Returns true if a bind failed because a process other than the running hushwire holds the TCP port.
-fn is_taken(conflict: &String, error: &io::Error, port: u16, running: Option<&Status>) -> bool {
+fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool {
     let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
     let Some(running) = running.filter(|_| is_in_use) else { return is_in_use };
     let mut listeners = listeners::all().into_iter();
     let owner = listeners.find(|it| it.is_tcp && it.address.port() == port).map(|it| it.program);
     if owner == Some(None) {
         // Without CAP_SYS_PTRACE, as in a container, the owner is hidden. hushwire reports a port that it did not get.
-        return running.configuration.as_ref().is_some_and(|it| it.conflicts.contains(conflict));
+        return running.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
     }
     // Version 0.2 gives its worker as `pid`.
     let ours = [running.pid, running.worker_pid, running.parent.as_ref().map_or(0, |it| it.pid)];

@@ -11,11 +11,9 @@ use super::finding::{Check, THIS_MACHINE};
 use crate::cause::{Cause, Context};
 use crate::config::{AllKeys, Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
-use crate::health::fallback::{self, Fallback};
-use crate::health::status::{
-    CUT_OFF_WARNING, ConfigurationStatus, InterfaceStatus, PLAINTEXT_WARNING, RESTART_WARNING,
-    STRAY_WARNING, Status,
-};
+use crate::health::state::DaemonState;
+use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
+use crate::health::warning::Kind;
 use crate::overlay;
 use crate::sys::platform::Platform;
 use crate::text::wrap::duration;
@@ -63,7 +61,11 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
 }
 
 /// Checks the machine of a running hushwire.
-pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&AllKeys>) -> Vec<Check> {
+pub(super) fn check_running(
+    facts: &Facts,
+    status: &DaemonState,
+    keys: Option<&AllKeys>,
+) -> Vec<Check> {
     let interface = &status.interface;
     let mut checks = vec![check_version(status)];
     let has_new_key = facts.public_key.as_ref().is_some_and(|key| *key != interface.public_key);
@@ -71,12 +73,9 @@ pub(super) fn check_running(facts: &Facts, status: &Status, keys: Option<&AllKey
         // A new key comes with a changed file, and one reload fixes both.
         let file = check_file(facts, status, running);
         checks.extend((!has_new_key || file.cause != Some(Cause::NotReloaded)).then_some(file));
-        let others = fallback::warnings(status).filter(|it| !facts.conflicts.contains(it));
-        // `peers.rs` checks the fallback, and the checks of Alertmanager name a member outside the overlay.
-        let others = others.filter(|it| !fallback::is_note(status, Fallback::Down, it));
-        let of_members = [CUT_OFF_WARNING, PLAINTEXT_WARNING, RESTART_WARNING, STRAY_WARNING];
-        let others = others.filter(|warning| !of_members.contains(&warning.as_str()));
-        let conflicts = facts.conflicts.iter().chain(others);
+        // The checks of Alertmanager say more about a member outside the overlay.
+        let warnings = status.warnings.iter().filter(|it| !matches!(it.kind, Kind::Outside(_)));
+        let conflicts = facts.conflicts.iter().chain(warnings.map(|it| &it.text));
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
         checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));
         checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));

@@ -27,17 +27,19 @@ mod timers;
 use std::thread;
 
 pub use conflicts::conflicts;
+pub(crate) use conflicts::find_conflicts;
 pub use facts::Facts;
 pub(crate) use finding::Check;
 pub use finding::{Finding, Outcome};
 pub use host::missing_forwarding;
 pub(crate) use netns::OverlayNetns;
 pub use pod::Pod;
-pub(crate) use settle::fetch_settled;
+pub(crate) use settle::{Running, fetch_settled};
 
 // Paths of version 0.3.
 #[doc(hidden)]
 pub use crate::{
+    compat::doctor::examine,
     compat::history::{Past, PastOutage},
     health::correlate::diagnose as causes,
 };
@@ -61,19 +63,18 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
     diagnosis.message(cluster)
 }
 
-#[doc(hidden)]
-pub fn examine(facts: &Facts) -> Vec<Finding> {
-    run_checks(facts, None).into_iter().map(Finding::from).collect()
-}
-
 /// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.
-pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
-    let status = match &facts.status {
-        Ok(status) => status,
-        Err(error) => {
-            let launch = alertmanager::check_launch().map(|it| it.about(Subject::Alertmanager));
-            return host::check_stopped(facts, error).into_iter().chain(launch).collect();
-        }
+///
+/// `running` is the state of which `facts.status` and `facts.cluster` are views.
+pub(crate) fn run_checks(
+    facts: &Facts,
+    running: Option<&Running>,
+    keys: Option<&AllKeys>,
+) -> Vec<Check> {
+    let Some(running @ Running { state: status, .. }) = running else {
+        let launch = alertmanager::check_launch().map(|it| it.about(Subject::Alertmanager));
+        let stopped = facts.status.as_ref().err().map(|error| host::check_stopped(facts, error));
+        return stopped.into_iter().flatten().chain(launch).collect();
     };
     let netns = OverlayNetns::of(&status.interface, facts.config.as_ref());
     thread::scope(|scope| {
@@ -84,7 +85,7 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
         });
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
-        let mut view = ClusterView::new(facts, status);
+        let mut view = ClusterView::new(facts, running);
         let mut results = peers::check_all(facts, status, &netns, &view);
         for result in &results {
             result.report_to(&mut view);

@@ -18,11 +18,10 @@ use super::{endpoints, parallel};
 use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
 use crate::health::cluster::GossipPort;
-use crate::health::fallback::Fallback;
-use crate::health::status::{PeerStatus, Status};
+use crate::health::state::{DaemonState, Fallback};
+use crate::health::status::PeerStatus;
 use crate::overlay::foreign;
 use crate::text::wrap::duration;
-use crate::tunnel::Trouble;
 
 /// Long enough for the kernel to retransmit a lost SYN once.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2200);
@@ -86,7 +85,7 @@ impl<'a> PeerResult<'a> {
 /// Checks all peers concurrently, and returns the results in the order of the status.
 pub(super) fn check_all<'a>(
     facts: &Facts,
-    status: &'a Status,
+    status: &'a DaemonState,
     netns: &OverlayNetns,
     view: &ClusterView,
 ) -> Vec<PeerResult<'a>> {
@@ -98,13 +97,12 @@ pub(super) fn check_all<'a>(
                 let check = Check::skipped("not checked: the first handshake is in progress");
                 return PeerResult::new(peer, vec![check]);
             }
-            let is_silent =
-                !peer.up && matches!(peer.trouble, None | Some(Trouble::Silent | Trouble::Deaf));
+            let is_silent = !peer.up && prober.cause(peer).is_none_or(Cause::is_silence);
             let tcp = is_silent.then(|| scope.spawn(|| endpoints::check_tcp(peer)));
             let mut result = prober.check(peer);
             let tcp = tcp.map(parallel::join).filter(|_| !result.overrides_symptoms);
             result.tcp_fallback = tcp.unwrap_or_default();
-            result.tcp_fallback.extend(match Fallback::of(status, peer).filter(|_| peer.up) {
+            result.tcp_fallback.extend(match status.fallback(peer).filter(|_| peer.up) {
                 Some(Fallback::Down) => Some(endpoints::check_fallback(peer)),
                 Some(Fallback::Connecting) => {
                     Some(Check::skipped("TCP fallback not checked: it is connecting"))
@@ -118,7 +116,7 @@ pub(super) fn check_all<'a>(
 
 struct Prober<'a> {
     facts: &'a Facts,
-    status: &'a Status,
+    status: &'a DaemonState,
     netns: &'a OverlayNetns,
     view: &'a ClusterView,
     /// One ping series for all peers, which runs concurrently with the TCP probes.
@@ -127,9 +125,20 @@ struct Prober<'a> {
 
 impl Prober<'_> {
     fn ping_all(&self) -> io::Result<BTreeMap<IpAddr, Replies>> {
-        let peers = self.status.peers.iter().filter(|it| carries_packets(it) && self.may_ping(it));
+        let peers =
+            self.status.peers.iter().filter(|it| self.carries_packets(it) && self.may_ping(it));
         let addresses: Vec<_> = peers.filter_map(|peer| self.facts.overlay_address(peer)).collect();
         self.netns.inside(|| ping::series(&addresses))?
+    }
+
+    /// Returns the cause that the running hushwire observes.
+    fn cause(&self, peer: &PeerStatus) -> Option<Cause> {
+        self.status.symptom(peer).map(|symptom| symptom.cause)
+    }
+
+    /// Returns true if the tunnel to a peer is up, and nothing is known to drop all that it carries.
+    fn carries_packets(&self, peer: &PeerStatus) -> bool {
+        peer.up && matches!(self.cause(peer), None | Some(Cause::ConnectionsUnanswered))
     }
 
     /// Returns true if the filter allows echo requests to a peer.
@@ -149,10 +158,10 @@ impl Prober<'_> {
             let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail };
             return PeerResult::silent(peer, vec![Some(Check::failed(Cause::Misrouted, context))]);
         }
-        match peer.trouble {
-            _ if carries_packets(peer) => self.check_up(peer, address),
-            None | Some(Trouble::Silent) => self.check_silent(peer),
-            Some(Trouble::Deaf) => {
+        match self.cause(peer) {
+            _ if self.carries_packets(peer) => self.check_up(peer, address),
+            None | Some(Cause::Silent) => self.check_silent(peer),
+            Some(Cause::OneDirection) => {
                 let firewall =
                     peer.endpoint.and_then(|it| endpoints::check_local_firewall(peer, it));
                 PeerResult::silent(peer, vec![firewall])
@@ -316,11 +325,6 @@ impl Prober<'_> {
         let peers = fetch_status(&self.facts.interface).ok()?.peers;
         peers.into_iter().find(|it| it.public_key == peer.public_key)
     }
-}
-
-/// Returns true if the tunnel to a peer is up, and nothing is known to drop all that it carries.
-fn carries_packets(peer: &PeerStatus) -> bool {
-    peer.up && matches!(peer.trouble, None | Some(Trouble::FirewallThere))
 }
 
 fn is_lossy(replies: &Replies) -> bool {

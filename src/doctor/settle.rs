@@ -3,10 +3,10 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::control::uapi::{ClientError, fetch_cluster, fetch_status};
+use crate::control::uapi::{ClientError, fetch_cluster_state, fetch_state};
 use crate::health::cluster::Cluster;
-use crate::health::fallback::Fallback;
-use crate::health::status::{PeerStatus, Status};
+use crate::health::state::{ClusterState, DaemonState, Fallback};
+use crate::health::status::PeerStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After this many seconds, a tunnel that has just started is up or has a cause.
@@ -14,26 +14,33 @@ const TIMEOUT: f64 = 6.0;
 /// Ends the wait if the clock is set back meanwhile.
 const MAX_POLLS: usize = 24;
 
+/// What the running hushwire knows.
+pub(crate) struct Running {
+    pub(crate) state: DaemonState,
+    /// `None` if it cannot query the other machines.
+    pub(crate) cluster: Option<ClusterState>,
+}
+
 /// Returns the status and the reports of all machines, once they describe the same, settled state.
 ///
 /// # Errors
 /// hushwire does not respond.
-pub(crate) fn fetch_settled(interface: &str) -> Result<(Status, Option<Cluster>), ClientError> {
+pub(crate) fn fetch_settled(interface: &str) -> Result<Running, ClientError> {
     let (mut deadline, mut polls) = (None, 0);
     loop {
-        let status = fetch_status(interface)?;
+        let status = fetch_state(interface)?;
         // An earlier version that still runs has no reports.
-        let cluster = fetch_cluster(interface).ok();
+        let cluster = fetch_cluster_state(interface).ok();
         let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
-        if is_late || polls == MAX_POLLS || is_settled(&status, cluster.as_ref()) {
-            return Ok((status, cluster));
+        if is_late || polls == MAX_POLLS || is_settled(&status, cluster.as_deref()) {
+            return Ok(Running { state: status, cluster });
         }
         polls += 1;
         sleep(POLL_INTERVAL);
     }
 }
 
-fn is_settled(status: &Status, cluster: Option<&Cluster>) -> bool {
+fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
     // The reports are cached for a moment, and a tunnel may have come up between the two requests.
     let mut machines = cluster.iter().flat_map(|it| &it.machines);
     let own = machines.find(|it| it.public_key == status.interface.public_key);
@@ -42,7 +49,7 @@ fn is_settled(status: &Status, cluster: Option<&Cluster>) -> bool {
         reported.eq(status.peers.iter().map(|peer| peer.up))
     });
     let is_connecting = |peer: &PeerStatus| {
-        peer.is_connecting(status.time) || Fallback::of(status, peer) == Some(Fallback::Connecting)
+        peer.is_connecting(status.time) || status.fallback(peer) == Some(Fallback::Connecting)
     };
     is_current && cluster.is_none_or(Cluster::is_settled) && !status.peers.iter().any(is_connecting)
 }

@@ -3,7 +3,9 @@
 //! A running hushwire queries its peers through the tunnel, and forwards their reports over the control socket. A report is
 //! shown, and changes nothing else.
 
-use serde::{Deserialize, Serialize};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 
 pub use crate::tunnel::GossipPort;
 use crate::tunnel::Trouble;
@@ -49,7 +51,15 @@ pub struct PeerReport {
     pub public_key: String,
     /// How long the peer has been down, in seconds. None if the peer is up.
     pub down_for: Option<f64>,
+    #[serde(default, deserialize_with = "known")]
     pub trouble: Option<Trouble>,
+}
+
+/// Reads a value; `None` if it was added to its type later than the reader knows.
+pub(super) fn known<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    Ok(T::deserialize(Value::deserialize(deserializer)?).ok())
 }
 
 /// Returns true if a tunnel is down only because its first handshake has had no time to complete or fail.

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::cluster::{Cluster, GossipPort, Machine};
+use super::state::ClusterState;
 use crate::cause::{Cause, Context, Observation, Side};
 
 /// A cause, and the machines that it affects. Machines are indices into the cluster.
@@ -68,6 +69,11 @@ impl Diagnosis {
 
 /// Returns each diagnosis once, in the order of the machines.
 pub fn diagnose(cluster: &Cluster) -> Vec<Diagnosis> {
+    diagnoses(&cluster.clone().into())
+}
+
+/// Like [`diagnose`], with the symptoms of which the public reports have no view.
+pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
     let machines = &cluster.machines;
     let mut all = Vec::new();
     for (index, machine) in machines.iter().enumerate() {
@@ -125,7 +131,7 @@ pub(crate) fn witness<'a>(
 }
 
 /// Returns the cause of the highest rank that either end of a tunnel has observed, other than silence.
-fn identify(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
+fn identify(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosis> {
     let both = [observed(cluster, other, one), observed(cluster, one, other)];
     both.into_iter().flatten().max_by_key(|it| it.kind.rank()).or_else(|| {
         let (first, second) = (cluster.machines.get(one)?, cluster.machines.get(other)?);
@@ -134,10 +140,9 @@ fn identify(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
 }
 
 /// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the peer refutes it.
-fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis> {
+fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diagnosis> {
     let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
-    let observation =
-        Observation::from(crate::tunnel::Symptom::from(here.view_of(there)?.trouble?));
+    let observation = Observation::from(cluster.symptom(here, there)?);
     let Observation { cause, side, detail } = observation.clone();
     let (at, other) = match side {
         Side::Observer => (observer, peer),
@@ -146,7 +151,7 @@ fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis
     let hashes = config_hash(cluster, at).zip(config_hash(cluster, other));
     Some(match cause {
         _ if cause.is_silence() => return None,
-        Cause::ConnectionsUnanswered if accepts_connections(there, here) => return None,
+        Cause::ConnectionsUnanswered if accepts_connections(cluster, there, here) => return None,
         Cause::NoEndpoint | Cause::PresharedKey => Diagnosis::mutual(cause, at, other),
         Cause::DisallowedSource if hashes.is_some_and(|(one, other)| one != other) => {
             let evidence = observation.message(here.label(), there.label());
@@ -160,10 +165,11 @@ fn observed(cluster: &Cluster, observer: usize, peer: usize) -> Option<Diagnosis
 }
 
 /// Returns true if a machine's own probe shows that connections from a peer reach its gossip port.
-fn accepts_connections(machine: &Machine, peer: &Machine) -> bool {
+fn accepts_connections(cluster: &ClusterState, machine: &Machine, peer: &Machine) -> bool {
     let port = machine.report.as_ref().map(|report| report.gossip_port);
     matches!(port, Some(GossipPort::Open | GossipPort::Closed))
-        && machine.view_of(peer).is_some_and(|view| view.trouble.is_none())
+        && machine.view_of(peer).is_some()
+        && cluster.symptom(machine, peer).is_none()
 }
 
 /// Returns the directions in which nothing passes between two machines, as far as the reports tell.

@@ -2,7 +2,8 @@
 
 pub mod cluster;
 pub mod correlate;
-pub(crate) mod fallback;
 pub mod history;
+pub(crate) mod state;
 pub mod status;
+pub(crate) mod warning;
 pub mod wire;

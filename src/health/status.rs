@@ -1,7 +1,7 @@
 //! The status of a running hushwire, as JSON on the control socket.
 //!
 //! `status`, `wait`, `doctor` and the metrics all show it. Scripts read `status --json`: the names of the fields are an
-//! interface. Times are Unix times, in seconds.
+//! interface. Times are Unix times, in seconds. These types cannot grow: [`super::state`] has the rest.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,24 +10,14 @@ use std::path::PathBuf;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{GossipPort, is_connecting};
+use super::cluster::{GossipPort, is_connecting, known};
 use crate::config::{PeerEndpoint, Protocol};
 use crate::sys::sandbox::Rights;
 use crate::text::wrap::duration;
-use crate::tunnel::{Counters, SessionState, Tcp, Trouble};
+use crate::tunnel::{Counters, SessionState, Symptom, Tcp, Trouble};
 
 /// The reason in [`Status::drops`] for packets that Alertmanager has addressed to a member outside the overlay.
 pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
-/// The warning in [`ConfigurationStatus::conflicts`] while their number rises.
-pub(crate) const STRAY_WARNING: &str = "in the last minute, Alertmanager has gossiped to a member outside the overlay; \
-    `hushwire doctor` names it";
-/// The warnings there while the gossip port is open outside the overlay instead of on it, with and without `strict`.
-pub(crate) const CUT_OFF_WARNING: &str = "Alertmanager is outside the overlay, and strict refuses its connections, which \
-    causes duplicate notifications; `hushwire doctor` has the fix. If it is in a live cluster, remove strict, reload, \
-    and follow /usr/share/doc/hushwire/migration/README.md";
-pub(crate) const PLAINTEXT_WARNING: &str = "Alertmanager's gossip port is open outside the overlay, in plaintext; `hushwire doctor` has the fix";
-/// The warning there while Alertmanager listens on a former overlay address.
-pub(crate) const RESTART_WARNING: &str = "Alertmanager listens on an address that this machine no longer has; restart it to join the overlay";
 pub(crate) const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
 /// The state of a running hushwire at one moment.
@@ -117,7 +107,7 @@ pub struct ConfigurationStatus {
     pub refusal: Option<String>,
     /// The reason why a start with an invalid file would not find the configuration in use. None if it would.
     pub unsaved: Option<String>,
-    /// Addresses, names and ports of the configuration that other processes on this machine use.
+    /// The warnings in words, such as addresses, names and ports of the configuration that other processes use.
     #[serde(default)]
     pub conflicts: Vec<String>,
     /// The time at which the configuration in use was loaded.
@@ -161,6 +151,7 @@ pub struct PeerStatus {
     /// The time since which they do not. None if the peer is up.
     pub down_since: Option<f64>,
     /// The reason, as far as it is known.
+    #[serde(default, deserialize_with = "known")]
     pub trouble: Option<Trouble>,
     #[serde(default)]
     pub session: SessionState,
@@ -207,10 +198,14 @@ impl PeerStatus {
 
     /// Returns the state of the peer in words, such as `down for 12 s: it does not answer`.
     pub fn describe(&self, time: f64) -> String {
+        self.describe_with(time, self.trouble.map(Symptom::from))
+    }
+
+    pub(super) fn describe_with(&self, time: f64, symptom: Option<Symptom>) -> String {
         let state = match self.down_since {
             None => "up".to_owned(),
             Some(since) => format!("down for {}", duration(time - since)),
         };
-        self.trouble.map_or(state.clone(), |trouble| format!("{state}: {trouble}"))
+        symptom.map_or(state.clone(), |symptom| format!("{state}: {symptom}"))
     }
 }

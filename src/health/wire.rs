@@ -10,11 +10,12 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::cluster::{PeerReport, Report};
+use super::cluster::{GossipPort, PeerReport, Report, known};
+use super::state::Symptoms;
+use crate::tunnel::{Symptom, Trouble};
 
 /// Characters of a key that tell the machines of a cluster apart.
 pub const SHORT: usize = 6;
@@ -53,7 +54,8 @@ struct WireReport {
     version: String,
     configuration: u64,
     attached: bool,
-    gossip_port: Value,
+    #[serde(deserialize_with = "known")]
+    gossip_port: Option<GossipPort>,
     /// The peers that are up and have no trouble.
     up: Vec<String>,
     /// Other peers, with the seconds since which they are down, and their trouble.
@@ -67,19 +69,29 @@ pub fn max_report_len(machines: usize) -> usize {
 
 /// Returns a report of at most `max_len` bytes. Peers that do not fit are left out, those that are up first.
 pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
+    encode_report(report, &report.symptoms(), max_len)
+}
+
+/// Like [`write_report`], with symptoms in place of the troubles.
+pub(crate) fn encode_report(
+    report: &Report,
+    symptoms: &Symptoms,
+    max_len: usize,
+) -> Option<Vec<u8>> {
+    let symptom = |peer: &PeerReport| symptoms.get(&peer.public_key);
     let short = |peer: &PeerReport| peer.public_key.chars().take(SHORT).collect::<String>();
-    let is_healthy = |peer: &&PeerReport| peer.down_for.is_none() && peer.trouble.is_none();
+    let is_healthy = |peer: &&PeerReport| peer.down_for.is_none() && symptom(peer).is_none();
     let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
     let (up, others): (Vec<_>, Vec<_>) = report.peers.iter().partition(is_healthy);
     let others = others.into_iter().map(|peer| {
-        let trouble = serde_json::to_value(peer.trouble).unwrap_or_default();
-        (short(peer), peer.down_for.map(tenths), trouble)
+        let symptom = serde_json::to_value(symptom(peer)).unwrap_or_default();
+        (short(peer), peer.down_for.map(tenths), symptom)
     });
     let mut wire = WireReport {
         version: report.version.clone(),
         configuration: report.configuration,
         attached: report.attached,
-        gossip_port: serde_json::to_value(report.gossip_port).ok()?,
+        gossip_port: Some(report.gossip_port),
         up: up.into_iter().map(short).collect(),
         others: others.collect(),
     };
@@ -96,6 +108,11 @@ pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
 
 /// Reads a report. `machines` are all public keys in base64: its peers have their order, and others are left out.
 pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
+    decode_report(text, machines).map(|(report, _)| report)
+}
+
+/// Like [`read_report`], with the symptoms. It leaves out those that a later version has added.
+pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<(Report, Symptoms)> {
     let wire: WireReport = serde_json::from_slice(text).ok()?;
     // The text is shown on a terminal.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
@@ -108,33 +125,34 @@ pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
     {
         return None;
     }
+    let mut symptoms = Symptoms::new();
     let peer = |key: &String| {
         let is_it = |short: &String| Some(short.as_str()) == key.get(..SHORT);
-        let (down_for, trouble) = match wire.others.iter().find(|(short, ..)| is_it(short)) {
-            Some((_, down_for, trouble)) => (*down_for, known(trouble)),
+        let (down_for, symptom) = match wire.others.iter().find(|(short, ..)| is_it(short)) {
+            Some((_, down_for, symptom)) => (*down_for, Symptom::deserialize(symptom).ok()),
             None => (None, wire.up.iter().any(is_it).then_some(None)?),
         };
-        Some(PeerReport { public_key: key.clone(), down_for, trouble })
+        symptoms.extend(symptom.map(|symptom| (key.clone(), symptom)));
+        Some(PeerReport {
+            public_key: key.clone(),
+            down_for,
+            trouble: symptom.and_then(Trouble::of),
+        })
     };
-    Some(Report {
+    let report = Report {
         peers: machines.iter().filter_map(peer).collect(),
-        gossip_port: known(&wire.gossip_port).unwrap_or_default(),
+        gossip_port: wire.gossip_port.unwrap_or_default(),
         version: wire.version,
         configuration: wire.configuration,
         attached: wire.attached,
-    })
-}
-
-/// Returns a value, or none if a later version has added it.
-fn known<T: DeserializeOwned>(value: &Value) -> Option<T> {
-    T::deserialize(value).ok()
+    };
+    Some((report, symptoms))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::cluster::GossipPort;
-    use crate::tunnel::{PublicKey, Trouble};
+    use crate::tunnel::PublicKey;
 
     fn key(number: u8) -> String {
         PublicKey::from_bytes([number; 32]).to_string()

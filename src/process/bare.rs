@@ -20,9 +20,11 @@ use tracing::{debug, error, info};
 use super::clock::Clock;
 use super::error::Error;
 use super::parent::bind_control;
-use super::worker::report;
+use super::worker::report::{self, Reading};
 use super::{PREDECESSOR_TIMEOUT, Signals, block_on, new_device};
-use crate::control::uapi::{Call, Change, Errno, Listener, Reply, Request, SocketFile, render_get};
+use crate::control::uapi::{
+    Change, Errno, Listener, Reply, Request, SocketFile, TypedCall, TypedReply, render_get,
+};
 use crate::overlay::{self, InterfaceState};
 use crate::packets::{self, Handle, Notice};
 use crate::sys::netlink::LinkMonitor;
@@ -115,7 +117,7 @@ struct Bare {
     tun: Tun,
     packets: Handle,
     notices: mpsc::UnboundedReceiver<Notice>,
-    calls: mpsc::Receiver<Call>,
+    calls: mpsc::Receiver<TypedCall>,
     /// The control socket's file, whose removal stops the device. `None` for an adopted socket.
     file: Option<SocketFile>,
     monitor: AsyncFd<LinkMonitor>,
@@ -149,7 +151,7 @@ impl Bare {
         let (call, calls) = mpsc::channel(16);
         let listener = Listener::new(socket);
         let listener = listener.map_err(|error| Error::Start("the control socket", error))?;
-        tokio::spawn(listener.serve(call));
+        tokio::spawn(listener.serve_typed(call));
         info!(interface = name, "device created");
         Ok(Self {
             name,
@@ -220,7 +222,7 @@ impl Bare {
     }
 
     /// Handles a request on the control socket.
-    async fn answer(&mut self, call: Call) {
+    async fn answer(&mut self, call: TypedCall) {
         let reply = match call.request {
             Request::Set(changes) => match self.set(changes).await {
                 Ok(()) => Reply::Done,
@@ -236,17 +238,13 @@ impl Bare {
                 }
                 Err(_) => Reply::Refused(Errno::Io),
             },
-            Request::Status => match self.packets.snapshot().await {
+            Request::Status => match self.packets.with(Reading::of).await {
                 Ok(device) => {
                     let interface = overlay::interface_state(&self.tun).ok().flatten();
-                    Reply::Status(Box::new(report::bare(
-                        &self.name,
-                        interface.as_ref(),
-                        &self.rights,
-                        &device,
-                        self.port,
-                        &self.clock,
-                    )))
+                    let Self { name, rights, port, clock, .. } = self;
+                    let state =
+                        report::bare(name, interface.as_ref(), rights, device, *port, clock);
+                    return drop(call.reply.send(TypedReply::Status(Box::new(state))));
                 }
                 Err(_) => Reply::Refused(Errno::Io),
             },
@@ -258,7 +256,7 @@ impl Bare {
             )),
         };
         // The client may have closed its connection.
-        let _ = call.reply.send(reply);
+        let _ = call.reply.send(reply.into());
     }
 
     /// Applies the changes of `wg set` atomically: none apply if the sockets cannot be opened.

@@ -19,6 +19,7 @@ use tokio::io::unix::AsyncFd;
 use crate::config::Revoked;
 use crate::container::driver::Endpoint;
 use crate::health::status::{ConfigurationStatus, ParentStatus, Refused};
+use crate::health::warning::Warning;
 use crate::sys::{fd_passing, readable};
 
 /// The maximum size of a message, in bytes. The longest ones carry configuration errors.
@@ -136,7 +137,9 @@ pub struct State {
     pub misrouted: Vec<IpAddr>,
     pub mtu: u16,
     pub parent: ParentStatus,
+    /// Its `conflicts` are empty: the worker derives them from the warnings.
     pub configuration: ConfigurationStatus,
+    pub(crate) warnings: Vec<Warning>,
     /// The container that has the interface.
     pub container: Option<Endpoint>,
 }

@@ -32,7 +32,7 @@ pub use parent::{
     LastKnownGood, Options, Removed, Service, ServiceEnvironment, blocked_while_stopped,
     netns_capabilities, open_networks, run, without_metrics, without_tcp,
 };
-pub(crate) use parent::{Mode, run_as};
+pub(crate) use parent::{Mode, open_network_warnings, run_as};
 pub use worker::run as run_worker;
 
 use crate::config::Config;

@@ -16,7 +16,7 @@ use crate::config::{
     self, Additions, AllKeys, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Peer, Rule,
 };
 use crate::doctor::drift::Drift;
-use crate::doctor::{conflicts, missing_forwarding};
+use crate::doctor::{find_conflicts, missing_forwarding};
 use crate::health::status::Status;
 use crate::overlay;
 use crate::process::{LastKnownGood, Removed, netns_capabilities};
@@ -60,8 +60,9 @@ pub(super) fn run(
         false => "valid, but gossip may fail with it",
     };
     let (strict, running) = (additions.strict, running_with(place));
-    let missing_privilege = missing_privilege(&config, place, running.as_ref());
-    let conflicts = conflicts(&config, running.as_ref()).into_iter().chain(missing_privilege);
+    let missing_privilege = missing_privilege(&config, place, running.as_deref());
+    let conflicts = find_conflicts(&config, running.as_ref()).into_iter();
+    let conflicts = conflicts.map(|warning| warning.text).chain(missing_privilege);
     for warning in conflicts.chain(strict::warnings(&strict, &config)).chain(risks) {
         remark(wrap::words("warning: ".to_owned(), 2, &warning).trim_end());
     }

@@ -7,7 +7,9 @@ use super::{Environment, Failure, check, history, interface_name, start_command,
 use crate::cli;
 use crate::config::{self, AllKeys};
 use crate::control::uapi::ClientError;
-use crate::doctor::{Facts, Finding, Outcome, Pod, conflicts, drift, fetch_settled, run_checks};
+use crate::doctor::{
+    Facts, Finding, Outcome, Pod, Running, drift, fetch_settled, find_conflicts, run_checks,
+};
 use crate::process::LastKnownGood;
 use crate::text::wrap;
 
@@ -20,8 +22,8 @@ pub(super) fn run(
     if !arguments.at.is_empty() {
         return history::run(arguments, out);
     }
-    let (facts, keys) = collect(arguments, environment)?;
-    let mut checks = run_checks(&facts, keys.as_ref());
+    let (facts, running, keys) = collect(arguments, environment)?;
+    let mut checks = run_checks(&facts, running.as_ref(), keys.as_ref());
     if let Some(pod) = pod {
         pod.adapt(&mut checks);
     }
@@ -44,13 +46,13 @@ pub(super) fn run(
 fn collect(
     arguments: &cli::Doctor,
     environment: &Environment,
-) -> Result<(Facts, Option<AllKeys>), Failure> {
+) -> Result<(Facts, Option<Running>, Option<AllKeys>), Failure> {
     // A file that cannot be read is one of the failures to show.
     let interface = interface_name(&arguments.running);
     let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
     let start = || start_command(arguments.running.file.path());
-    let (status, cluster) = match fetch_settled(&interface) {
-        Ok((status, cluster)) => (Ok(status), cluster),
+    let (status, mut daemon) = match fetch_settled(&interface) {
+        Ok(daemon) => (Ok(daemon.state.status.clone()), Some(daemon)),
         Err(error @ ClientError::Denied(_)) => return Err(Failure::failed(error)),
         Err(error) => (Err(error.with_start(start)), None),
     };
@@ -66,8 +68,12 @@ fn collect(
     };
     let public_key = file.as_ref().map(|(_, (keys, _))| keys.private.public_key().to_string());
     let next = file.or_else(|| last_good.read().and_then(parse));
-    let conflicts = next.as_ref().map(|(config, _)| conflicts(config, status.as_ref().ok()));
-    let mut conflicts = conflicts.unwrap_or_default();
+    let state = daemon.as_ref().map(|daemon| &daemon.state);
+    let found = next.as_ref().map(|(config, _)| find_conflicts(config, state)).unwrap_or_default();
+    if let Some(Running { state, .. }) = &mut daemon {
+        state.warnings.retain(|warning| !found.iter().any(|it| it.repeats(warning)));
+    }
+    let mut conflicts: Vec<_> = found.into_iter().map(|warning| warning.text).collect();
     if running.is_none_or(|it| !it.reload_successful) {
         conflicts.extend(unreadable_for_service(path));
     }
@@ -83,9 +89,9 @@ fn collect(
         conflicts,
         flags: String::new(),
         status,
-        cluster,
+        cluster: daemon.as_ref().and_then(|daemon| daemon.cluster.as_deref().cloned()),
     };
-    Ok((facts, keys))
+    Ok((facts, daemon, keys))
 }
 
 /// Returns why the systemd service cannot read a configuration or its keys.

@@ -33,9 +33,9 @@ use std::path::{Path, PathBuf};
 use crate::cli::additions::{AddedCommand, InitOptions, ResolveOptions, UpOptions, WaitOptions};
 use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
-use crate::control::uapi::{self, ClientError, fetch_status};
+use crate::control::uapi::{self, ClientError, fetch_state};
 use crate::doctor::Pod;
-use crate::health::status::Status;
+use crate::health::state::DaemonState;
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::text::wrap;
 
@@ -243,8 +243,8 @@ fn read_or_last_known_good<T>(
 }
 
 /// Returns the status of the hushwire that runs with a configuration file.
-fn running_with(path: &Path) -> Option<Status> {
-    let mut all = uapi::interfaces().filter_map(|name| fetch_status(&name).ok());
+fn running_with(path: &Path) -> Option<DaemonState> {
+    let mut all = uapi::interfaces().filter_map(|name| fetch_state(&name).ok());
     all.find(|status| {
         status.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, path))
     })

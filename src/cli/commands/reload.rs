@@ -12,8 +12,9 @@ use super::unit::Unit;
 use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
 use crate::cli::Running;
 use crate::config;
-use crate::control::uapi::{self, ClientError, ReloadOutcome, fetch_status, request_reload};
-use crate::health::fallback;
+use crate::control::uapi::{
+    self, ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload,
+};
 use crate::health::status::Status;
 
 pub(super) fn run(
@@ -63,14 +64,14 @@ pub(super) fn run(
         let _ = uapi::link_service_sockets(Path::new("/"));
     }
     let key = keys.private.public_key().to_string();
-    if let Ok(status) = fetch_status(name) {
+    if let Ok(status) = fetch_state(name) {
         if status.interface.public_key != key {
             remark(
                 "hushwire: this machine has a new key, which requires `systemctl restart hushwire`",
             );
         }
         let unsaved = status.configuration.iter().flat_map(|it| &it.unsaved);
-        for problem in unsaved.chain(fallback::warnings(&status)) {
+        for problem in unsaved.cloned().chain(status.warning_texts()) {
             remark(format_args!("hushwire: {problem}"));
         }
     }
@@ -102,7 +103,7 @@ fn running_interface(arguments: &Running, configured: &str) -> String {
         return given.unwrap_or(configured).to_owned();
     }
     let running = running_with(arguments.file.path());
-    running.map_or_else(|| configured.to_owned(), |running| running.interface.name)
+    running.map_or_else(|| configured.to_owned(), |running| running.status.interface.name)
 }
 
 /// Returns true if a configuration file has errors for every machine, whatever its keys are.

@@ -7,17 +7,18 @@ use std::io::{self, IsTerminal, Write};
 use std::thread::sleep;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
 use crate::alertmanager::attach;
 use crate::cli;
 use crate::cli::render::{legacy_fields, matrix};
-use crate::control::uapi::{fetch_cluster, fetch_status};
+use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
-use crate::health::fallback::{self, Fallback};
-use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING, PeerStatus, Refused, Status};
+use crate::health::state::{ClusterState, DaemonState, Fallback};
+use crate::health::status::{PeerStatus, Refused, Status};
+use crate::health::warning::{Kind, Outside};
 use crate::text::wrap::{self, duration, flow};
 use crate::tunnel::{Counters, DropReason};
 
@@ -32,14 +33,14 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
-    let status = fetch_status(&interface).map_err(|error| unanswered(error, &arguments.running))?;
+    let status = fetch_state(&interface).map_err(|error| unanswered(error, &arguments.running))?;
     let mut text = format_status(&status, arguments, environment)?;
     if !arguments.watch {
         out.write_all(text.as_bytes())?;
         if !arguments.json {
             // Printed last: it takes a moment, and ends up right above the prompt. An earlier version may still run.
             out.flush()?;
-            let cluster = fetch_cluster(&interface).map(|it| matrix::render(&it));
+            let cluster = fetch_cluster_state(&interface).map(|it| matrix::render(&it));
             let cluster = cluster.unwrap_or_default();
             out.write_all(if cluster.is_empty() { b"" } else { b"\n" })?;
             out.write_all(cluster.as_bytes())?;
@@ -59,7 +60,7 @@ pub(super) fn run(
         out.flush()?;
         sleep(Duration::from_secs(1));
         // Continue after an error: hushwire may be restarting.
-        let error = match fetch_status(&interface) {
+        let error = match fetch_state(&interface) {
             Ok(status) => {
                 text = format_status(&status, arguments, environment)?;
                 last_error.clear();
@@ -81,7 +82,7 @@ pub(super) fn run(
 }
 
 fn format_status(
-    status: &Status,
+    status: &DaemonState,
     arguments: &cli::Status,
     environment: &Environment,
 ) -> Result<String, Failure> {
@@ -90,18 +91,19 @@ fn format_status(
     }
     let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
     if status.configuration.is_some() {
-        value["configuration"]["conflicts"] = fallback::warnings(status).cloned().collect();
+        value["configuration"]["conflicts"] = status.warning_texts().collect();
         value["configuration"]["not_loaded"] = json!(drift_warning(status, environment));
     }
     for (index, peer) in status.peers.iter().enumerate() {
-        if let Some(state) = Fallback::of(status, peer) {
+        value["peers"][index]["trouble"] = json!(status.symptom(peer));
+        if let Some(state) = status.fallback(peer) {
             value["peers"][index]["tcp_fallback"] = json!(state);
         }
     }
     if arguments.cluster {
         // An older version that is still running does not support this request.
-        let cluster = fetch_cluster(&status.interface.name).ok();
-        value["cluster"] = serde_json::to_value(cluster).map_err(Failure::failed)?;
+        let cluster = fetch_cluster_state(&status.interface.name).ok();
+        value["cluster"] = cluster.as_ref().map(cluster_json).unwrap_or_default();
     }
     let json = match arguments.watch {
         false => serde_json::to_string_pretty(&value),
@@ -110,11 +112,25 @@ fn format_status(
     json.map(|text| text + "\n").map_err(Failure::failed)
 }
 
+/// Returns the reports of all machines as JSON, with the symptom of each peer as its trouble.
+fn cluster_json(state: &ClusterState) -> Value {
+    let mut value = json!(state.cluster);
+    for (row, machine) in state.machines.iter().enumerate() {
+        let symptoms = state.symptoms.get(&machine.public_key);
+        for (column, peer) in machine.report.iter().flat_map(|it| &it.peers).enumerate() {
+            let symptom = symptoms.and_then(|all| all.get(&peer.public_key));
+            value["machines"][row]["report"]["peers"][column]["trouble"] = json!(symptom);
+        }
+    }
+    value
+}
+
 /// Returns the warnings that the running hushwire cannot give: it watches no file, process or kernel counter.
-fn local_warnings(status: &Status, environment: &Environment) -> Vec<String> {
+fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String> {
+    let mut kinds = status.warnings.iter().map(|warning| warning.kind);
     let is_outside =
-        |warning: &String| [CUT_OFF_WARNING, PLAINTEXT_WARNING].contains(&warning.as_str());
-    let fix = fallback::warnings(status).any(is_outside).then(attach::explain).flatten();
+        kinds.any(|it| matches!(it, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
+    let fix = is_outside.then(attach::explain).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }
@@ -127,7 +143,7 @@ fn drift_warning(status: &Status, environment: &Environment) -> Option<String> {
 }
 
 /// Returns the status as text.
-fn render(status: &Status, warnings: &[String]) -> String {
+fn render(status: &DaemonState, warnings: &[String]) -> String {
     let interface = &status.interface;
     let mut title = vec![interface.name.clone()];
     title.extend(interface.machine.clone());
@@ -152,8 +168,8 @@ fn render(status: &Status, warnings: &[String]) -> String {
         let refusal =
             refusal.map(|reason| format!("the last reload was refused, nothing changed: {reason}"));
         let problems = [&running.problem, &refusal, &running.unsaved].into_iter().flatten();
-        for problem in problems.chain(fallback::warnings(status)) {
-            text += &warning_row(problem);
+        for problem in problems.cloned().chain(status.warning_texts()) {
+            text += &warning_row(&problem);
         }
     }
     for warning in warnings {
@@ -207,14 +223,14 @@ fn render_privileges(status: &Status) -> String {
     row("rights", " ", &items) + &row("landlock", "", &[status.rights.landlock])
 }
 
-fn render_peer(status: &Status, peer: &PeerStatus) -> String {
+fn render_peer(status: &DaemonState, peer: &PeerStatus) -> String {
     let time = status.time;
     let mut title = vec![peer.label().to_owned()];
     title.extend(peer.allowed_ips.iter().take(MAX_ALLOWED_IPS).map(ToString::to_string));
     if let Some(more @ 1..) = peer.allowed_ips.len().checked_sub(MAX_ALLOWED_IPS) {
         title.push(format!("and {more} more"));
     }
-    title.push(peer.describe(time));
+    title.push(status.describe(peer));
     let mut text = flow(String::new(), 2, "  ", &title);
     let endpoint = peer.endpoint.map(|endpoint| endpoint.to_string());
     let configured = peer.configured_endpoint.as_ref();
@@ -229,7 +245,7 @@ fn render_peer(status: &Status, peer: &PeerStatus) -> String {
     if let Some(reason) = peer.tcp.reason() {
         text += &row("transport", "", &[format!("TCP, because {reason}")]);
     }
-    if Fallback::of(status, peer) == Some(Fallback::Connecting) {
+    if status.fallback(peer) == Some(Fallback::Connecting) {
         text += &row("fallback", "", &["no TCP connection yet"]);
     }
     if peer.configured_endpoints.len() > 1 {
@@ -299,10 +315,13 @@ fn format_bytes(count: u64) -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::health::cluster::GossipPort;
+    use crate::cause::{Cause, Observation, Side};
+    use crate::health::cluster::tests::healthy;
+    use crate::health::cluster::{Cluster, GossipPort};
     use crate::health::status::{ConfigurationStatus, InterfaceStatus, ParentStatus};
+    use crate::health::wire::{decode_report, encode_report};
     use crate::sys::sandbox::{Landlock, Rights};
-    use crate::tunnel::{SessionState, Tcp, Trouble};
+    use crate::tunnel::{SessionState, Symptom, Tcp, Trouble};
 
     const TIME: f64 = 1_800_000_000.0;
     const KEY: &str = "gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=";
@@ -363,7 +382,7 @@ pub(super) mod tests {
     pub(in super::super) fn peer(name: &str) -> PeerStatus {
         PeerStatus {
             name: Some(name.into()),
-            public_key: KEY.into(),
+            public_key: format!("key of {name}"),
             configured_endpoint: None,
             configured_endpoints: Vec::new(),
             endpoint: None,
@@ -424,6 +443,7 @@ pub(super) mod tests {
         };
         let unresolved = PeerStatus {
             name: None,
+            public_key: KEY.into(),
             configured_endpoint: Some("machine5.example.org:51820".into()),
             ..down("", Trouble::Silent)
         };
@@ -432,7 +452,7 @@ pub(super) mod tests {
         status.interface.refused.incoming = 12;
         status.drops = all_drops(&[(DropReason::InvalidMac, 12), (DropReason::UnknownPeer, 400)]);
         assert_eq!(
-            render(&status, &[]),
+            render(&status.into(), &[]),
             "\
 hush0  machine1  10.99.0.1/32  mtu 1440  port 51820  up 3 h 12 min
 
@@ -495,7 +515,7 @@ this machine
              is back"
                 .into();
         assert_eq!(
-            render(&status, &[]),
+            render(&status.into(), &[]),
             "\
 hush0  a-machine-name-of-63-bytes-which-is-the-longest-label-of-a-name
   fd00:99:1234:5678::1/128  fd00:99:1234:5678::2/128  mtu 1440
@@ -530,7 +550,7 @@ this machine
         let running = status.configuration.as_mut().unwrap();
         running.refusal = Some("UDP port 51999 on IPv4: Address already in use".into());
         running.unsaved = Some("cannot copy the configuration: No space left on device".into());
-        let text = render(&status, &[]);
+        let text = render(&status.into(), &[]);
         let warnings: Vec<_> = text.lines().skip(1).take_while(|line| !line.is_empty()).collect();
         let expected = [
             "  WARNING     the last reload was refused, nothing changed: UDP port 51999 on",
@@ -538,6 +558,30 @@ this machine
             "  WARNING     cannot copy the configuration: No space left on device",
         ];
         assert_eq!(warnings, expected);
+    }
+
+    /// No code names this cause: it has nothing but its entry in the table.
+    #[test]
+    fn cause_that_the_public_types_lack_is_shown_here_and_on_other_machines() {
+        let symptom = Symptom::new(Cause::PacketLoss, Side::Observer);
+        let mut state = DaemonState::from(status(vec![peer("machine2")]));
+        state.symptoms.insert("key of machine2".into(), symptom);
+        let reply = serde_json::to_string(&state).unwrap();
+        let text = render(&serde_json::from_str(&reply).unwrap(), &[]);
+        assert!(text.contains(&format!("up: {symptom}")), "{text}");
+        assert!(reply.contains(r#""trouble":null"#), "an earlier command refuses others: {reply}");
+
+        let mut cluster = ClusterState::from(healthy(&["first1".into(), "second".into()]));
+        let report = cluster.machines[0].report.as_ref().unwrap();
+        let response = encode_report(report, &[("second".into(), symptom)].into(), 1000).unwrap();
+        let (view, symptoms) = decode_report(&response, &["second".into()]).unwrap();
+        assert_eq!(view, *report);
+        cluster.symptoms.insert("first1".into(), symptoms);
+        let message = Observation::from(symptom).message("first1", "second");
+        assert!(matrix::render(&cluster).contains(message.trim_end()));
+        let json = cluster_json(&cluster);
+        assert_eq!(json["machines"][0]["report"]["peers"][0]["trouble"], "packet_loss");
+        assert_eq!(serde_json::from_value::<Cluster>(json).unwrap(), cluster.cluster);
     }
 
     #[test]

@@ -12,8 +12,9 @@ use crate::cli::Wait;
 use crate::cli::additions::WaitOptions;
 use crate::config;
 use crate::config::strict::Strict;
-use crate::control::uapi::fetch_status_within;
+use crate::control::uapi::fetch_state_within;
 use crate::doctor::OverlayNetns;
+use crate::health::state::DaemonState;
 use crate::health::status::{PeerStatus, Status};
 
 /// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
@@ -35,7 +36,7 @@ pub(super) fn run(
     let (mut cluster, mut progress) = (None, Progress::default());
     loop {
         // The last request is sent at the deadline, and still needs a nonzero timeout.
-        let reply = fetch_status_within(&interface, left().max(INTERVAL));
+        let reply = fetch_state_within(&interface, left().max(INTERVAL));
         let status = match reply {
             Ok(status) => status,
             // Without --timeout this is a health check, which must fail at once. With it, hushwire may still start.
@@ -116,7 +117,7 @@ fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Pr
 }
 
 /// Returns the conditions that are not met yet: the interface is up, and this many peers are up.
-fn missing(status: &Status, peers: usize) -> Vec<String> {
+fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
     let mut missing = Vec::new();
     if !status.interface.attached {
         missing.push(format!("the interface is not up: {}", status.interface.detail));
@@ -127,8 +128,7 @@ fn missing(status: &Status, peers: usize) -> Vec<String> {
         if status.peers.len() < peers {
             missing.push(format!("the configuration has only {}", status.peers.len()));
         }
-        let describe =
-            |peer: &PeerStatus| format!("{} is {}", peer.label(), peer.describe(status.time));
+        let describe = |peer: &PeerStatus| format!("{} is {}", peer.label(), status.describe(peer));
         missing.extend(down.into_iter().map(describe));
     }
     missing
@@ -142,10 +142,10 @@ mod tests {
 
     #[test]
     fn nothing_is_missing_with_interface_up_and_enough_peers() {
-        let ready = status(vec![peer("machine2")]);
+        let ready = status(vec![peer("machine2")]).into();
         assert_eq!(missing(&ready, 0), Vec::<String>::new());
         assert_eq!(missing(&ready, 1), Vec::<String>::new());
-        let down = status(vec![down("machine2", Trouble::Silent)]);
+        let down = status(vec![down("machine2", Trouble::Silent)]).into();
         assert_eq!(missing(&down, 0), Vec::<String>::new());
     }
 
@@ -155,7 +155,7 @@ mod tests {
         status.interface.attached = false;
         status.interface.detail = "waits for the namespace".into();
         assert_eq!(
-            missing(&status, 3),
+            missing(&status.into(), 3),
             [
                 "the interface is not up: waits for the namespace",
                 "1 of 3 peers are up",

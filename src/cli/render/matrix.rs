@@ -3,7 +3,8 @@
 //! A fully connected cluster takes one line. Otherwise there is a row for each receiver, and a column for each sender.
 
 use crate::health::cluster::{Cluster, Machine};
-use crate::health::correlate::diagnose;
+use crate::health::correlate::diagnoses;
+use crate::health::state::ClusterState;
 use crate::text::wrap::{WIDTH, words};
 
 /// The minimum width at which names still tell machines apart.
@@ -12,7 +13,7 @@ const MIN_NAME_WIDTH: usize = 10;
 const MAX_CAUSES: usize = 10;
 
 /// Returns the cluster as text. Returns nothing for a machine without peers.
-pub(crate) fn render(cluster: &Cluster) -> String {
+pub(crate) fn render(cluster: &ClusterState) -> String {
     let machines = &cluster.machines;
     if machines.len() < 2 {
         return String::new();
@@ -33,7 +34,7 @@ pub(crate) fn render(cluster: &Cluster) -> String {
         0 | 1 => "cluster: no other machine has sent its report\n".to_owned(),
         _ => matrix(cluster, &rows),
     };
-    let causes = diagnose(cluster);
+    let causes = diagnoses(cluster);
     for cause in causes.iter().take(MAX_CAUSES) {
         text += &words("  ✗ ".into(), 4, &cause.message(cluster));
     }
@@ -104,6 +105,10 @@ mod tests {
     use crate::health::cluster::GossipPort;
     use crate::health::cluster::tests::{healthy, numbered, say};
     use crate::tunnel::Trouble;
+
+    fn render(cluster: &Cluster) -> String {
+        super::render(&cluster.clone().into())
+    }
 
     #[test]
     fn healthy_cluster_takes_one_line() {

@@ -1,4 +1,4 @@
-//! The metrics, built from the same [`Status`] that `hushwire status` shows.
+//! The metrics, built from the same [`DaemonState`] that `hushwire status` shows.
 //!
 //! Names and types follow <https://prometheus.io/docs/practices/naming/>. The series of a peer have its name as their
 //! label, and `hushwire_peer_info` has the rest.
@@ -6,9 +6,8 @@
 use std::fmt::{Debug, Write};
 
 use crate::cause::Cause;
-use crate::health::fallback::Fallback;
+use crate::health::state::{DaemonState, Fallback};
 use crate::health::status::{PeerStatus, Status};
-use crate::tunnel::Symptom;
 
 /// A format that Prometheus reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,10 +34,10 @@ impl Format {
 }
 
 /// Returns all metrics as text.
-pub fn render(status: &Status, format: Format) -> String {
+pub(super) fn render(status: &DaemonState, format: Format) -> String {
     let mut out = Families { text: String::new(), format };
     add_machine(status, &mut out);
-    add_peers(&status.peers, &mut out);
+    add_peers(status, &mut out);
     add_pairs(status, &mut out);
     add_fallbacks(status, &mut out);
     if format == Format::OpenMetrics {
@@ -205,7 +204,8 @@ const PEER_FAMILIES: &[PeerFamily] = &[
     },
 ];
 
-fn add_peers(peers: &[PeerStatus], out: &mut Families) {
+fn add_peers(status: &DaemonState, out: &mut Families) {
+    let peers = &status.peers;
     let info = |peer: &PeerStatus| {
         let endpoint = peer.endpoint.map(|endpoint| endpoint.to_string()).unwrap_or_default();
         let allowed_ips: Vec<_> = peer.allowed_ips.iter().map(ToString::to_string).collect();
@@ -228,7 +228,7 @@ fn add_peers(peers: &[PeerStatus], out: &mut Families) {
         "hushwire_peer_trouble",
         "Whether this is the known reason why packets of the peer are lost.",
         peers.iter().flat_map(|peer| {
-            let present = peer.trouble.map(Symptom::from).map(|it| (it.cause, it.side));
+            let present = status.symptom(peer).map(|it| (it.cause, it.side));
             Cause::TROUBLES.iter().map(move |&(cause, side, label)| {
                 let value = f64::from(present == Some((cause, side)));
                 ([("peer", peer.label()), ("trouble", label)], value)
@@ -260,8 +260,8 @@ fn add_pairs(status: &Status, out: &mut Families) {
     );
 }
 
-fn add_fallbacks(status: &Status, out: &mut Families) {
-    let states = status.peers.iter().filter_map(|peer| Some((peer, Fallback::of(status, peer)?)));
+fn add_fallbacks(status: &DaemonState, out: &mut Families) {
+    let states = status.peers.iter().filter_map(|peer| Some((peer, status.fallback(peer)?)));
     out.add(
         "hushwire_peer_tcp_fallback_up",
         "Whether a TCP connection with the peer is ready to replace UDP. Only for peers with a tcp: endpoint.",

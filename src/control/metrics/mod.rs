@@ -33,9 +33,13 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::listener;
-use super::uapi::{self, Call, Reply};
-use crate::health::status::Status;
+use super::uapi::{self, TypedCall, TypedReply};
+use crate::health::state::DaemonState;
 use families::{Format, render};
+
+// The path of version 0.3.
+#[doc(hidden)]
+pub use crate::compat::control::serve_metrics as serve;
 
 /// Timeout of a connection, which carries one request. Prometheus waits 10 s by default.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -103,7 +107,7 @@ fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdLis
 }
 
 /// Serves clients until the receiver of the calls is dropped.
-pub async fn serve(listener: TcpListener, calls: mpsc::Sender<Call>) {
+pub(crate) async fn serve_typed(listener: TcpListener, calls: mpsc::Sender<TypedCall>) {
     let serve_client = |stream| serve_client(stream, calls.clone());
     listener::serve(
         |context| listener.poll_accept(context).map_ok(|(stream, _)| stream),
@@ -113,7 +117,7 @@ pub async fn serve(listener: TcpListener, calls: mpsc::Sender<Call>) {
     .await;
 }
 
-async fn serve_client(stream: TcpStream, calls: mpsc::Sender<Call>) {
+async fn serve_client(stream: TcpStream, calls: mpsc::Sender<TypedCall>) {
     let service = service_fn(|request| {
         let calls = calls.clone();
         async move { Ok::<_, Infallible>(answer(&request, &calls).await) }
@@ -126,7 +130,10 @@ async fn serve_client(stream: TcpStream, calls: mpsc::Sender<Call>) {
     let _ = timeout(DEADLINE, connection).await;
 }
 
-async fn answer(request: &Request<Incoming>, calls: &mpsc::Sender<Call>) -> Response<Full<Bytes>> {
+async fn answer(
+    request: &Request<Incoming>,
+    calls: &mpsc::Sender<TypedCall>,
+) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
         refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -150,10 +157,10 @@ async fn answer(request: &Request<Incoming>, calls: &mpsc::Sender<Call>) -> Resp
 }
 
 /// Returns the status that `hushwire status` shows.
-async fn status(calls: &mpsc::Sender<Call>) -> Option<Box<Status>> {
+async fn status(calls: &mpsc::Sender<TypedCall>) -> Option<Box<DaemonState>> {
     let (_sent, sent) = tokio::sync::oneshot::channel();
-    match uapi::ask(calls, uapi::Request::Status, sent).await {
-        Reply::Status(status) => Some(status),
+    match uapi::ask_typed(calls, uapi::Request::Status, sent).await {
+        TypedReply::Status(status) => Some(status),
         _ => None,
     }
 }

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
@@ -16,6 +17,7 @@ use super::reply::{LABEL, SECOND_PRESHARED_KEY};
 use super::{ReloadOutcome, SOCKET_DIRECTORY};
 use crate::health::cluster::Cluster;
 use crate::health::history::outages::MachineRecord;
+use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::Status;
 use crate::tunnel::{PresharedKey, PublicKey};
 
@@ -114,6 +116,44 @@ pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status
 /// There is no valid reply within 2 s. An earlier version and a bare device refuse the request.
 pub fn fetch_cluster(interface: &str) -> Result<Cluster, ClientError> {
     call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_DEADLINE)
+}
+
+/// Like [`fetch_status`], with the typed state.
+pub(crate) fn fetch_state(interface: &str) -> Result<DaemonState, ClientError> {
+    fetch_state_within(interface, STATUS_DEADLINE)
+}
+
+/// Like [`fetch_status_within`], with the typed state.
+pub(crate) fn fetch_state_within(
+    interface: &str,
+    deadline: Duration,
+) -> Result<DaemonState, ClientError> {
+    let reply =
+        call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_DEADLINE));
+    reply.map(AnyVersion::<_, Status>::into_typed)
+}
+
+/// Like [`fetch_cluster`], with the typed state.
+pub(crate) fn fetch_cluster_state(interface: &str) -> Result<ClusterState, ClientError> {
+    let reply = call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_DEADLINE);
+    reply.map(AnyVersion::<_, Cluster>::into_typed)
+}
+
+/// Typed state, or only its public view: an earlier version sends no more, and a later one may send unknown values.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum AnyVersion<T, V> {
+    Typed(T),
+    View(V),
+}
+
+impl<T, V: Into<T>> AnyVersion<T, V> {
+    fn into_typed(self) -> T {
+        match self {
+            Self::Typed(state) => state,
+            Self::View(view) => view.into(),
+        }
+    }
 }
 
 /// Returns the outages between two Unix times that the machines have recorded.

@@ -5,16 +5,16 @@
 //!
 //! hushwire adds four requests to `get=1` and `set=1`:
 //!
-//! - `status=1` returns a [`Status`](crate::health::status::Status) as one line of JSON. The keys of `get=1` are fixed: names
-//!   of peers, counts of dropped packets and the state of the interface have no place there.
-//! - `cluster=1` returns a [`Cluster`](crate::health::cluster::Cluster) as well: what the other machines see. They are
+//! - `status=1` returns a [`DaemonState`](crate::health::state::DaemonState) as one line of JSON. The keys of `get=1` are
+//!   fixed: names of peers, counts of dropped packets and the state of the interface have no place there.
+//! - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as well: what the other machines see. They are
 //!   queried through the tunnel.
 //! - `outages=FROM-TO` returns the [outages](crate::health::history::outages) between two Unix times that were recorded, as JSON.
 //! - `reload=1` makes hushwire reload its configuration.
 //!
 //! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`, which `wg` ignores.
 //!
-//! The socket only forwards each [`Call`]. The worker, or the bare device, replies to it.
+//! The socket only forwards each [`TypedCall`]. The worker, or the bare device, replies to it.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -34,13 +34,20 @@ pub use change::{AllowedIpChange, Change, PeerChange, render_set};
 pub use client::{
     ClientError, fetch_cluster, fetch_outages, fetch_status, fetch_status_within, request_reload,
 };
-pub(crate) use client::{fetch_label, fetch_preshared_keys};
+pub(crate) use client::{
+    fetch_cluster_state, fetch_label, fetch_preshared_keys, fetch_state, fetch_state_within,
+};
 pub(crate) use directory::{SERVICE_DIRECTORY, interfaces, link_service_sockets};
 pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
 pub use reply::{ReloadOutcome, Reply, render_get};
-pub(crate) use reply::{with_label, with_second_keys};
+pub(crate) use reply::{TypedReply, with_label, with_second_keys};
 pub use request::{Errno, Parser, Request, ZoneIndex, parse_request};
-pub use socket::{Call, Listener, ask};
+pub use socket::Listener;
+pub(crate) use socket::{TypedCall, ask_typed};
+
+// Paths of version 0.3.
+#[doc(hidden)]
+pub use crate::compat::control::{Call, ask};
 
 /// The directory in which `wg` looks for control sockets.
 pub const SOCKET_DIRECTORY: &str = "/var/run/wireguard";

@@ -12,8 +12,17 @@ use zeroize::Zeroizing;
 use super::request::Errno;
 use crate::health::cluster::Cluster;
 use crate::health::history::outages::MachineRecord;
+use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::Status;
 use crate::tunnel::{KEY_LEN, PeerSnapshot, PresharedKey, PublicKey, Snapshot};
+
+/// The reply to a request, with the typed state for which [`Reply`] has no place.
+#[derive(Debug)]
+pub(crate) enum TypedReply {
+    Status(Box<DaemonState>),
+    Cluster(ClusterState),
+    Plain(Reply),
+}
 
 /// The reply to a request.
 #[derive(Clone, Debug)]
@@ -40,11 +49,29 @@ pub enum ReloadOutcome {
     Refused(String),
 }
 
-impl Reply {
+impl From<Reply> for TypedReply {
+    fn from(reply: Reply) -> Self {
+        Self::Plain(reply)
+    }
+}
+
+impl TypedReply {
     /// Returns the body, and the end with the errno line and the empty line.
     pub(super) fn into_text(self) -> (Zeroizing<String>, String) {
-        let nothing = || Zeroizing::new(String::new());
         let (body, code) = match self {
+            Self::Status(state) => json_line("status", &state.with_conflicts(), 0),
+            Self::Cluster(cluster) => json_line("cluster", &cluster, 0),
+            Self::Plain(reply) => reply.into_body(),
+        };
+        (body, format!("errno={code}\n\n"))
+    }
+}
+
+impl Reply {
+    /// Returns the body and the errno.
+    fn into_body(self) -> (Zeroizing<String>, i32) {
+        let nothing = || Zeroizing::new(String::new());
+        match self {
             Reply::Done => (nothing(), 0),
             Reply::Get(text) => (text, 0),
             Reply::Status(status) => json_line("status", &status, 0),
@@ -58,8 +85,7 @@ impl Reply {
                 json_line("reload", &outcome, code)
             }
             Reply::Refused(errno) => (nothing(), errno.code()),
-        };
-        (body, format!("errno={code}\n\n"))
+        }
     }
 }
 
@@ -268,7 +294,7 @@ pub(super) mod tests {
     #[test]
     fn every_reply_ends_with_an_errno_and_an_empty_line() {
         let text = |reply: Reply| {
-            let (body, end) = reply.into_text();
+            let (body, end) = TypedReply::from(reply).into_text();
             body.to_string() + &end
         };
         assert_eq!(text(Reply::Done), "errno=0\n\n");

@@ -1,6 +1,6 @@
 //! Serves the clients of the control socket.
 //!
-//! Each request becomes a [`Call`]. A client that sends no complete request, or does not read its reply, delays no
+//! Each request becomes a [`TypedCall`]. A client that sends no complete request, or does not read its reply, delays no
 //! other: each one has a task and a deadline.
 
 use std::io;
@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use super::{Errno, Parser, Reply, Request};
+use super::{Errno, Parser, Reply, Request, TypedReply};
 use crate::control::listener;
 use crate::sys::sandbox;
 
@@ -28,12 +28,12 @@ const LINE_LIMIT: usize = 8 << 10;
 
 /// A request, and the channel for its reply.
 #[derive(Debug)]
-pub struct Call {
-    pub request: Request,
+pub(crate) struct TypedCall {
+    pub(crate) request: Request,
     /// Receives the reply. If it is dropped, the client gets `EIO`.
-    pub reply: oneshot::Sender<Reply>,
+    pub(crate) reply: oneshot::Sender<TypedReply>,
     /// Closes when the reply was sent to the client.
-    pub sent: oneshot::Receiver<()>,
+    pub(crate) sent: oneshot::Receiver<()>,
 }
 
 /// The listening control socket.
@@ -51,7 +51,7 @@ impl Listener {
     }
 
     /// Serves clients until the receiver of the calls is dropped.
-    pub async fn serve(self, calls: mpsc::Sender<Call>) {
+    pub(crate) async fn serve_typed(self, calls: mpsc::Sender<TypedCall>) {
         listener::serve(
             |context| self.0.poll_accept(context).map_ok(|(stream, _)| stream),
             calls.closed(),
@@ -62,7 +62,7 @@ impl Listener {
 }
 
 /// Replies to the requests of one client, in sequence.
-async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<Call>) {
+async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<TypedCall>) {
     if stream.peer_cred().ok().and_then(|peer| peer.pid()).is_some_and(sandbox::is_untrusted) {
         return tracing::debug!("control socket: the resolver is refused");
     }
@@ -79,10 +79,10 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<Call>) {
         // `_sent` is dropped after the reply was sent, which closes `is_sent`.
         let (_sent, is_sent) = oneshot::channel();
         let reply = match request {
-            Ok(request) => ask(&calls, request, is_sent).await,
-            Err(errno) => Reply::Refused(errno),
+            Ok(request) => ask_typed(&calls, request, is_sent).await,
+            Err(errno) => Reply::Refused(errno).into(),
         };
-        if let Reply::Refused(errno) = reply {
+        if let TypedReply::Plain(Reply::Refused(errno)) = reply {
             tracing::debug!(?errno, "control socket: request refused");
         }
         let (body, end) = reply.into_text();
@@ -98,16 +98,16 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<Call>) {
 }
 
 /// Sends a request to the worker, and returns its reply.
-pub async fn ask(
-    calls: &mpsc::Sender<Call>,
+pub(crate) async fn ask_typed(
+    calls: &mpsc::Sender<TypedCall>,
     request: Request,
     sent: oneshot::Receiver<()>,
-) -> Reply {
+) -> TypedReply {
     let (reply, answer) = oneshot::channel();
-    if calls.send(Call { request, reply, sent }).await.is_err() {
-        return Reply::Refused(Errno::Io);
+    if calls.send(TypedCall { request, reply, sent }).await.is_err() {
+        return Reply::Refused(Errno::Io).into();
     }
-    answer.await.unwrap_or(Reply::Refused(Errno::Io))
+    answer.await.unwrap_or(Reply::Refused(Errno::Io).into())
 }
 
 /// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can contain keys.

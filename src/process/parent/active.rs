@@ -22,7 +22,8 @@ use super::sockets::Sockets;
 use crate::alertmanager::sockets;
 use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::health::status::{ConfigurationStatus, ParentStatus, STRAY_WARNING};
+use crate::health::status::{ConfigurationStatus, ParentStatus};
+use crate::health::warning::{Outside, Warning};
 use crate::overlay::{JoinSignal, NetnsTarget, Reconciler};
 use crate::process::channel::{self, Socket, State, ToWorker};
 use crate::process::clock::monotonic;
@@ -285,22 +286,23 @@ impl Active {
     }
 
     /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks are not blocked.
-    pub(super) fn scan_conflicts(&mut self, unblocked: &[String]) {
+    pub(super) fn scan_conflicts(&mut self, unblocked: &[Warning]) {
         let (Generation { config, sockets, .. }, reconciler) =
             (&self.current, self.overlay.reconciler());
         let name = &config.interface.name;
         let foreign = foreign_addresses(self.config(), reconciler.tun(), |_, _| true);
         let overlaps =
-            foreign.iter().filter_map(|(address, other)| config.overlap(*address, other));
+            foreign.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other));
         let mut found: Vec<_> = overlaps.chain(unblocked.iter().cloned()).collect();
         let misrouted =
             if self.overlay.status().is_up { reconciler.misrouted() } else { Vec::new() };
         found.extend(describe_misrouted(&misrouted, name));
-        found.extend(sockets.problems().cloned());
+        found.extend(sockets.problems());
         let has_strays = self.member.has_strays(reconciler.strays());
         let has_refused = has_strays && *self.current.loaded.strict() != Strict::Off;
-        let outside = self.exposure.warning(has_refused).or(has_strays.then_some(STRAY_WARNING));
-        found.extend(outside.map(str::to_owned));
+        let outside =
+            self.exposure.warning(has_refused).or(has_strays.then_some(Outside::StrayMember));
+        found.extend(outside.map(Warning::from));
         self.conflicts.update(found, &misrouted);
     }
 
@@ -358,9 +360,10 @@ impl Active {
                 reload_successful: self.refusal.is_none() && loaded.problem().is_none(),
                 refusal: self.refusal.clone(),
                 unsaved: self.unsaved.clone(),
-                conflicts: self.conflicts.messages().to_vec(),
+                conflicts: Vec::new(),
                 loaded: loaded.loaded_at(),
             },
+            warnings: self.conflicts.warnings().to_vec(),
             container: self.overlay.container().cloned(),
         });
     }

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 use super::state_dir::last_known_good::LastKnownGood;
 use super::state_dir::removed::Removed;
 use crate::config::Config;
+use crate::health::warning::{Kind, Warning};
 use crate::overlay::foreign;
 use crate::process::join;
 use crate::sys::netlink::ChangeMonitor;
@@ -32,7 +33,7 @@ pub(super) struct BlockedPrefixes {
     /// The subnets of the overlay.
     networks: Vec<IpNet>,
     /// The reason for each of those subnets that is not blocked.
-    open: Vec<String>,
+    open: Vec<Warning>,
     /// `None` if the kernel sends no notifications: then each poll counts as a change.
     changes: Option<ChangeMonitor>,
 }
@@ -78,7 +79,7 @@ impl BlockedPrefixes {
     }
 
     /// Returns the reasons why subnets of the overlay are not blocked.
-    pub(super) fn open(&self) -> &[String] {
+    pub(super) fn open(&self) -> &[Warning] {
         &self.open
     }
 
@@ -122,15 +123,15 @@ impl BlockedPrefixes {
 }
 
 /// Returns the subnets that are blocked, and the reasons why the others are not.
-fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<String>) {
+fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>) {
     let (mut closed, mut open) = (Vec::new(), Vec::new());
     for network in networks {
         match foreign::owner(network, interfaces) {
             None => closed.push(*network),
-            Some((address, name)) => open.push(format!(
+            Some((address, name)) => open.push(Warning::new(Kind::OpenNetwork(*network), format!(
                 "{network} is not blocked outside the tunnel, because {name} has {address}; choose a network for the \
                  overlay that no interface has"
-            )),
+            ))),
         }
     }
     (closed, open)
@@ -138,6 +139,11 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<String>)
 
 /// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of the overlay interface.
 pub fn open_networks(config: &Config, interfaces: &[String]) -> Vec<String> {
+    open_network_warnings(config, interfaces).into_iter().map(|warning| warning.text).collect()
+}
+
+/// Like [`open_networks`], with the kind of each warning.
+pub(crate) fn open_network_warnings(config: &Config, interfaces: &[String]) -> Vec<Warning> {
     split(&config.network, interfaces).1
 }
 

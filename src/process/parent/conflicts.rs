@@ -9,6 +9,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
+use crate::health::warning::Warning;
+
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while interfaces or routes change, as they do all the time on a container host.
 const BUSY_SCAN_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,7 +20,7 @@ const MAX_MISROUTED: usize = 500;
 
 #[derive(Default)]
 pub(super) struct Conflicts {
-    messages: Vec<String>,
+    warnings: Vec<Warning>,
     /// Overlay addresses of peers that are routed through another interface.
     misrouted: Vec<IpAddr>,
     last_scan: Option<Instant>,
@@ -42,18 +44,18 @@ impl Conflicts {
     }
 
     /// Stores the result of a scan, and logs the new conflicts.
-    pub(super) fn update(&mut self, mut messages: Vec<String>, misrouted: &[(IpAddr, String)]) {
-        messages.truncate(MAX_CONFLICTS);
-        for new in messages.iter().filter(|it| !self.messages.contains(it)) {
-            warn!("{new}");
+    pub(super) fn update(&mut self, mut warnings: Vec<Warning>, misrouted: &[(IpAddr, String)]) {
+        warnings.truncate(MAX_CONFLICTS);
+        for new in warnings.iter().filter(|it| !self.warnings.contains(it)) {
+            warn!("{}", new.text);
         }
         let misrouted = misrouted.iter().map(|(address, _)| *address).take(MAX_MISROUTED).collect();
         *self =
-            Self { messages, misrouted, last_scan: Some(Instant::now()), has_host_changed: false };
+            Self { warnings, misrouted, last_scan: Some(Instant::now()), has_host_changed: false };
     }
 
-    pub(super) fn messages(&self) -> &[String] {
-        &self.messages
+    pub(super) fn warnings(&self) -> &[Warning] {
+        &self.warnings
     }
 
     pub(super) fn misrouted(&self) -> &[IpAddr] {
@@ -61,8 +63,8 @@ impl Conflicts {
     }
 }
 
-/// Returns one message for each other interface through which peers are routed.
-pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str) -> Vec<String> {
+/// Returns one warning for each other interface through which peers are routed.
+pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str) -> Vec<Warning> {
     let mut by_interface = BTreeMap::new();
     for (address, other) in misrouted {
         by_interface.entry(other).and_modify(|(_, more)| *more += 1).or_insert((address, 0));
@@ -74,7 +76,7 @@ pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str
              the reason: exclude the overlay addresses from that VPN or route"
         )
     };
-    by_interface.into_iter().map(describe).collect()
+    by_interface.into_iter().map(describe).map(Warning::other).collect()
 }
 
 #[cfg(test)]

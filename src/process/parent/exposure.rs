@@ -6,7 +6,7 @@ use crate::alertmanager::sockets::{Socket, Sockets};
 use crate::alertmanager::strict::{self, Confinement};
 use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::health::status::{CUT_OFF_WARNING, PLAINTEXT_WARNING, RESTART_WARNING};
+use crate::health::warning::Outside;
 use crate::overlay::Confined;
 
 /// The sockets of hushwire's own network namespace, and of the interface's if that is another one.
@@ -32,7 +32,7 @@ pub(super) struct Exposure {
     /// True if a member is expected, and nothing listens on its overlay address alone.
     is_member_missing: bool,
     /// The warning, if a gossip port is open outside the overlay instead.
-    warning: Option<&'static str>,
+    warning: Option<Outside>,
 }
 
 impl Exposure {
@@ -63,12 +63,12 @@ impl Exposure {
         let is_outdated =
             |socket: &Socket| observed.there.is_none() && strict::is_outdated(socket.address);
         if self.is_member_missing && sockets.gossiping().any(is_outdated) {
-            self.warning = Some(RESTART_WARNING);
+            self.warning = Some(Outside::OutdatedAddress);
         } else if self.is_member_missing {
             let confined = if observed.there.is_some() { &there } else { &here };
             self.warning = strict::outside_overlays(sockets, config).first().map(|socket| {
                 let is_confined = confined.iter().any(|rules| rules.users.contains(socket.uid));
-                if is_confined { CUT_OFF_WARNING } else { PLAINTEXT_WARNING }
+                if is_confined { Outside::CutOff } else { Outside::Plaintext }
             });
         }
         Some([here, there])
@@ -81,8 +81,8 @@ impl Exposure {
     }
 
     /// Returns the warning for the log and the status. `has_refused` is true if `strict` has lately refused gossip.
-    pub(super) fn warning(&self, has_refused: bool) -> Option<&'static str> {
+    pub(super) fn warning(&self, has_refused: bool) -> Option<Outside> {
         // Alertmanager may have another port, or use TLS.
-        self.warning.or((has_refused && self.is_member_missing).then_some(CUT_OFF_WARNING))
+        self.warning.or((has_refused && self.is_member_missing).then_some(Outside::CutOff))
     }
 }

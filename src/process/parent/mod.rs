@@ -33,6 +33,7 @@ mod tables;
 mod tcp_ports;
 mod watch;
 
+pub(crate) use blocked_prefixes::open_network_warnings;
 pub use blocked_prefixes::{blocked_while_stopped, open_networks};
 pub(super) use declared::declared;
 pub use service::{Service, ServiceEnvironment};

@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::container::driver;
 use crate::control::metrics;
 use crate::control::uapi::{self, BindError, SocketFile};
+use crate::health::warning::{Kind, Warning};
 use crate::process::PREDECESSOR_TIMEOUT;
 use crate::process::channel::{Socket, ToWorker};
 use crate::process::error::Error;
@@ -41,7 +42,7 @@ pub(super) struct Sockets {
     docker: Option<Rc<Listener>>,
     metrics: Option<Rc<TcpListener>>,
     /// Why metrics are not served, although the configuration has an address for them.
-    metrics_problem: Option<String>,
+    metrics_problem: Option<Warning>,
     /// Why a removed socket cannot be recreated.
     problem: Option<String>,
     tcp: TcpPorts,
@@ -203,8 +204,9 @@ impl Sockets {
     }
 
     /// Returns the reasons why configured ports are not open.
-    pub(super) fn problems(&self) -> impl Iterator<Item = &String> {
-        self.metrics_problem.iter().chain(&self.port_problem).chain(self.tcp.problems())
+    pub(super) fn problems(&self) -> impl Iterator<Item = Warning> {
+        let port = self.port_problem.iter().map(Warning::other);
+        self.metrics_problem.iter().cloned().chain(port).chain(self.tcp.problems())
     }
 
     /// Returns the descriptors for a worker.
@@ -293,7 +295,7 @@ async fn bind_metrics(
     config: &Config,
     present: Option<(&Config, &Sockets)>,
     time: Duration,
-) -> Result<(Option<Rc<TcpListener>>, Option<String>), Error> {
+) -> Result<(Option<Rc<TcpListener>>, Option<Warning>), Error> {
     let Some(address) = config.metrics else { return Ok((None, None)) };
     let is_changed = present.is_some_and(|(before, _)| before.metrics != config.metrics);
     let before = present.and_then(|(_, sockets)| sockets.metrics.clone());
@@ -303,7 +305,9 @@ async fn bind_metrics(
     match retry(time, is_in_use, || metrics::listen(address, before.as_deref())).await {
         Ok(listener) => Ok((Some(Rc::new(listener)), None)),
         Err(error) if is_changed && !is_in_use(&error) => Err(Error::Metrics(error)),
-        Err(error) => Ok((None, Some(without_metrics(&error)))),
+        Err(error) => {
+            Ok((None, Some(Warning::new(Kind::TcpPort(address.port()), without_metrics(&error)))))
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use tracing::info;
 
 use super::child::Child;
 use crate::config::Interface;
+use crate::health::warning::{Kind, Warning};
 use crate::process::channel::{Socket, ToWorker};
 use crate::sys::tcp;
 
@@ -58,8 +59,8 @@ impl TcpPorts {
     }
 
     /// Returns the reasons why ports are not open.
-    pub(super) fn problems(&self) -> impl Iterator<Item = &String> {
-        self.closed.iter().map(|(_, problem)| problem)
+    pub(super) fn problems(&self) -> impl Iterator<Item = Warning> {
+        self.closed.iter().map(|(port, problem)| Warning::new(Kind::TcpPort(*port), problem))
     }
 
     /// Returns the descriptors for a worker.

@@ -27,10 +27,9 @@ use tracing::{debug, info, warn};
 
 use crate::config::{self, Config, Environment, Keys, PeerEndpoint, StandbyKeys};
 use crate::control::uapi::{
-    Call, Change, Errno, PeerChange, ReloadOutcome, Reply, Request, render_get, with_label,
-    with_second_keys,
+    Change, Errno, PeerChange, ReloadOutcome, Reply, Request, TypedCall, TypedReply, render_get,
+    with_label, with_second_keys,
 };
-use crate::health::fallback;
 use crate::health::history::outage_log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::packets::{self, Ended, Handle, Notice, egress_probe};
@@ -46,6 +45,7 @@ use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Candidate, Device, Event, Origin, PublicKey};
 use handover::Handover;
 use monitor::Monitor;
+use report::Reading;
 use servers::{Incoming, Servers};
 use settings::Settings;
 use underlay::{EndpointCache, Underlay, read_memfd};
@@ -336,7 +336,7 @@ impl Worker {
     }
 
     /// Handles a request on the control socket.
-    async fn handle_control(&mut self, Call { request, reply: client, sent }: Call) {
+    async fn handle_control(&mut self, TypedCall { request, reply: client, sent }: TypedCall) {
         let reply = match request {
             Request::Get => self.get().await.unwrap_or(Reply::Refused(Errno::Io)),
             Request::Set(changes) => {
@@ -346,15 +346,15 @@ impl Worker {
             Request::Reload => return self.servers.begin_reload(client, sent),
             Request::Cluster => {
                 let query = self.monitor.query_cluster(&self.config, &self.state).await;
-                return reply_later(client, query, Reply::Cluster);
+                return reply_later(client, query, TypedReply::Cluster);
             }
             Request::Outages(from, to) => {
                 let query = self.monitor.query_outages(&self.config, from, to).await;
-                return reply_later(client, query, Reply::Outages);
+                return reply_later(client, query, |records| Reply::Outages(records).into());
             }
         };
         // The client may have closed its connection.
-        let _ = client.send(reply);
+        let _ = client.send(reply.into());
     }
 
     /// Returns the state of the device for `wg show`, plus the fields that `doctor` and `wait` need.
@@ -368,19 +368,15 @@ impl Worker {
     }
 
     /// Returns the status, with the counters of the firewall.
-    async fn status(&self, refused: Refused, strays: u64) -> Reply {
-        let Ok(device) = self.packets.snapshot().await else { return Reply::Refused(Errno::Io) };
+    async fn status(&self, refused: Refused, strays: u64) -> TypedReply {
+        let Ok(device) = self.packets.with(Reading::of).await else {
+            return Reply::Refused(Errno::Io).into();
+        };
         let Self { config, state, underlay, rights, clock, .. } = self;
-        let mut status =
+        let mut state =
             report::status(config, state, refused, underlay.port(), rights, &device, clock);
-        status.drops.insert(STRAY_DROPS.to_owned(), strays);
-        let unconnected = self.packets.with(|device, now| device.unconnected(now)).await;
-        let unconnected = unconnected.unwrap_or_default();
-        fallback::record(&mut status, |peer| {
-            let key = peer.public_key.parse().ok()?;
-            unconnected.iter().find(|(it, _)| *it == key).map(|(_, time)| *time)
-        });
-        Reply::Status(Box::new(status))
+        state.status.drops.insert(STRAY_DROPS.to_owned(), strays);
+        TypedReply::Status(Box::new(state))
     }
 
     /// Applies the changes of `wg set` atomically.
@@ -427,13 +423,13 @@ impl Worker {
 
 /// Replies to a client when a query to the peers has finished. The worker continues meanwhile.
 fn reply_later<T: 'static>(
-    client: oneshot::Sender<Reply>,
+    client: oneshot::Sender<TypedReply>,
     query: Result<impl Future<Output = Result<T, Ended>> + Send + 'static, Ended>,
-    reply: fn(T) -> Reply,
+    reply: fn(T) -> TypedReply,
 ) {
     tokio::spawn(async move {
         let result = async { query?.await }.await;
-        let _ = client.send(result.map_or(Reply::Refused(Errno::Io), reply));
+        let _ = client.send(result.map_or(Reply::Refused(Errno::Io).into(), reply));
     });
 }
 

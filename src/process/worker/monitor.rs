@@ -11,16 +11,18 @@ use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
+use super::report;
 use crate::cause::{Cause, Side};
 use crate::config::Config;
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
+use crate::health::state::{ClusterState, Symptoms};
 use crate::health::wire::{self, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
-use crate::tunnel::{Condition, Device, PublicKey, Symptom};
+use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 
 /// The maximum number of unknown keys to warn about: anyone can generate keys.
 const MAX_UNKNOWN_KEYS: usize = 100;
@@ -41,7 +43,7 @@ pub(super) struct Monitor {
     outage_log: Option<OutageLog>,
     queries: QueryRunner,
     /// The last view of the cluster, and when it expires. `status` and `doctor` often run one after the other.
-    cluster: Arc<Mutex<Option<(Instant, Cluster)>>>,
+    cluster: Arc<Mutex<Option<(Instant, ClusterState)>>>,
 }
 
 impl Monitor {
@@ -182,7 +184,7 @@ impl Monitor {
         &self,
         config: &Config,
         state: &State,
-    ) -> Result<impl Future<Output = Result<Cluster, Ended>> + use<>, Ended> {
+    ) -> Result<impl Future<Output = Result<ClusterState, Ended>> + use<>, Ended> {
         let machine = |name: &Option<String>, key: PublicKey, report| Machine {
             name: name.clone(),
             public_key: key.to_string(),
@@ -191,16 +193,19 @@ impl Monitor {
         };
         let peers = config.peers.iter().map(|peer| machine(&peer.name, peer.public_key, None));
         let mut machines: Vec<_> = peers.collect();
+        let mut symptoms = BTreeMap::new();
         if let Some(key) = self.own_key(config).await? {
-            let own = machine(&config.interface.machine, key, Some(self.report(state).await?));
+            let (report, observed) = self.report(state).await?;
+            symptoms.insert(key.to_string(), observed);
+            let own = machine(&config.interface.machine, key, Some(report));
             machines.insert(config.interface.block.unwrap_or_default().min(machines.len()), own);
         }
         let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
         let query = Query {
             request: Request::Report,
             max_len: wire::max_report_len(machines.len()),
-            decode: Box::new(move |response| wire::read_report(response, &keys)),
-            reaches: |report: &Report, key| {
+            decode: Box::new(move |response| wire::decode_report(response, &keys)),
+            reaches: |(report, _): &(Report, Symptoms), key| {
                 let key = key.to_string();
                 report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
             },
@@ -217,10 +222,12 @@ impl Monitor {
                 let key = machine.public_key.parse().ok();
                 if let Some(response) = key.and_then(|key| responses.remove(&key)) {
                     machine.through = response.relay.map(|relay| relay.to_string());
-                    machine.report = Some(response.value);
+                    let (report, observed) = response.value;
+                    machine.report = Some(report);
+                    symptoms.insert(machine.public_key.clone(), observed);
                 }
             }
-            let cluster = Cluster { machines };
+            let cluster = ClusterState { cluster: Cluster { machines }, symptoms };
             *cache = Some((Clock::now() + RELAY_PAUSE, cluster.clone()));
             Ok(cluster)
         })
@@ -292,7 +299,10 @@ impl Monitor {
         max_len: usize,
     ) -> Option<Vec<u8>> {
         match Request::read(request)? {
-            Request::Report => wire::write_report(&self.report(state).await.ok()?, max_len),
+            Request::Report => {
+                let (report, symptoms) = self.report(state).await.ok()?;
+                wire::encode_report(&report, &symptoms, max_len)
+            }
             Request::Outages(from, to) => {
                 let now = unix_time() as u64;
                 let record =
@@ -322,20 +332,22 @@ impl Monitor {
     }
 
     /// Returns the view of this machine.
-    async fn report(&self, state: &State) -> Result<Report, Ended> {
-        let read = |device: &mut Device, now| (now, device.health(now), device.gossip_port_state());
+    async fn report(&self, state: &State) -> Result<(Report, Symptoms), Ended> {
+        let read =
+            |device: &mut Device, now| (now, device.conditions(now), device.gossip_port_state());
         let (now, health, gossip_port) = self.packets.with(read).await?;
-        let peers = health.into_iter().map(|(key, health)| PeerReport {
+        let peers = health.iter().map(|(key, health)| PeerReport {
             public_key: key.to_string(),
             down_for: health.down_since.map(|since| (now - since).as_secs_f64()),
-            trouble: health.trouble,
+            trouble: health.symptom.and_then(Trouble::of),
         });
-        Ok(Report {
+        let view = Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             configuration: state.configuration.hash,
             attached: state.attached,
             gossip_port,
             peers: peers.collect(),
-        })
+        };
+        Ok((view, report::symptoms(&health)))
     }
 }

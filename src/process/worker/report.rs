@@ -1,15 +1,39 @@
 //! Builds the report of `hushwire status`.
 
 use std::collections::BTreeMap;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use crate::config::{self, Config, Rule};
+use crate::health::state::{DaemonState, Fallback, Symptoms};
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, PeerStatus, Refused, Status};
 use crate::overlay::InterfaceState;
 use crate::process::channel::State;
 use crate::process::clock::Clock;
 use crate::sys::sandbox::Rights;
-use crate::tunnel::{Drops, PeerSnapshot, Snapshot};
+use crate::tunnel::{Condition, Device, Drops, PeerSnapshot, PublicKey, Snapshot};
+
+/// What a report needs from the device, read at one moment.
+pub(in crate::process) struct Reading {
+    snapshot: Snapshot,
+    symptoms: Symptoms,
+    /// For how long peers have had no TCP connection, by their public keys in base64.
+    unconnected: BTreeMap<String, Duration>,
+}
+
+impl Reading {
+    pub(in crate::process) fn of(device: &mut Device, now: Instant) -> Self {
+        let unconnected = device.unconnected(now).into_iter();
+        Self {
+            snapshot: device.snapshot(now),
+            symptoms: symptoms(&device.conditions(now)),
+            unconnected: unconnected.map(|(key, time)| (key.to_string(), time)).collect(),
+        }
+    }
+}
+
+pub(super) fn symptoms(conditions: &[(PublicKey, Condition)]) -> Symptoms {
+    conditions.iter().filter_map(|(key, it)| Some((key.to_string(), it.symptom?))).collect()
+}
 
 /// Returns the report for `hushwire up`. `port` is the underlay port in use.
 pub(in crate::process) fn status(
@@ -18,9 +42,10 @@ pub(in crate::process) fn status(
     refused: Refused,
     port: u16,
     rights: &Rights,
-    device: &Snapshot,
+    reading: &Reading,
     clock: &Clock,
-) -> Status {
+) -> DaemonState {
+    let device = &reading.snapshot;
     let mut address = config.interface.address.clone();
     address.retain(|own| !state.missing.contains(own));
     let interface = InterfaceStatus {
@@ -50,7 +75,12 @@ pub(in crate::process) fn status(
             peer.allow = configured.allow.as_deref().map(texts);
         }
     }
-    Status {
+    let fallback = |peer: &PeerStatus| {
+        let unconnected_for = reading.unconnected.get(&peer.public_key).copied();
+        Some((peer.public_key.clone(), Fallback::of(peer, unconnected_for)?))
+    };
+    let fallbacks = status.peers.iter().filter_map(fallback).collect();
+    let status = Status {
         pid: state.parent.pid,
         configuration: Some(ConfigurationStatus {
             // The parent may have a relative path.
@@ -59,6 +89,12 @@ pub(in crate::process) fn status(
         }),
         parent: Some(state.parent.clone()),
         ..status
+    };
+    DaemonState {
+        status,
+        warnings: state.warnings.clone(),
+        symptoms: reading.symptoms.clone(),
+        fallbacks,
     }
 }
 
@@ -71,10 +107,10 @@ pub(in crate::process) fn bare(
     name: &str,
     state: Option<&InterfaceState>,
     rights: &Rights,
-    device: &Snapshot,
+    Reading { snapshot: device, symptoms, .. }: Reading,
     listen_port: u16,
     clock: &Clock,
-) -> Status {
+) -> DaemonState {
     let up = state.is_some_and(|state| state.up);
     let detail = match state {
         Some(_) if up => "",
@@ -87,9 +123,10 @@ pub(in crate::process) fn bare(
         mtu: state.map_or(0, |state| state.mtu.try_into().unwrap_or(u16::MAX)),
         attached: up,
         detail: detail.to_owned(),
-        ..of_device(device, listen_port)
+        ..of_device(&device, listen_port)
     };
-    assemble(interface, rights, device, clock)
+    let status = assemble(interface, rights, &device, clock);
+    DaemonState { status, warnings: Vec::new(), symptoms, fallbacks: BTreeMap::new() }
 }
 
 /// Returns the fields that come from the device; the others are empty.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::config::Config;
 use crate::container::driver::{self, Driver, Endpoint, Step};
 use crate::control::metrics;
-use crate::control::uapi::{Call, Listener, ReloadOutcome, Reply};
+use crate::control::uapi::{Listener, ReloadOutcome, Reply, TypedCall, TypedReply};
 use crate::process::channel::{FromWorker, Link, Socket};
 
 /// Requests of each kind that may wait for the worker.
@@ -27,8 +27,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(super) struct Servers {
     parent: Arc<Link>,
-    control_sender: mpsc::Sender<Call>,
-    control_requests: mpsc::Receiver<Call>,
+    control_sender: mpsc::Sender<TypedCall>,
+    control_requests: mpsc::Receiver<TypedCall>,
     control_server: Option<AbortHandle>,
     /// `None` once another worker takes over.
     docker_sender: Option<mpsc::Sender<driver::Call>>,
@@ -38,20 +38,20 @@ pub(super) struct Servers {
     driver: Driver,
     pending: Option<Pending>,
     /// Clients that wait for the outcome of a reload, each with the signal that it was sent.
-    reloads: Vec<(oneshot::Sender<Reply>, oneshot::Receiver<()>)>,
+    reloads: Vec<(oneshot::Sender<TypedReply>, oneshot::Receiver<()>)>,
 }
 
 /// The request of a client.
 pub(super) enum Incoming {
     /// From the control socket or Prometheus.
-    Control(Call),
+    Control(TypedCall),
     Docker(driver::Call),
 }
 
 /// A request that waits for the parent.
 enum Pending {
     /// The status includes the counters of the firewall, which only the parent can read.
-    Status(oneshot::Sender<Reply>),
+    Status(oneshot::Sender<TypedReply>),
     /// Docker moves the interface. The JSON is the response if the parent agrees.
     Docker(oneshot::Sender<Result<Value, String>>, Value),
 }
@@ -79,14 +79,14 @@ impl Servers {
         match purpose {
             Socket::Control => {
                 let listener = Listener::new(UnixListener::from(socket))?;
-                let server = tokio::spawn(listener.serve(self.control_sender.clone()));
+                let server = tokio::spawn(listener.serve_typed(self.control_sender.clone()));
                 if let Some(earlier) = self.control_server.replace(server.abort_handle()) {
                     earlier.abort();
                 }
             }
             Socket::Metrics => {
                 let listener = TcpListener::from_std(socket.into())?;
-                tokio::spawn(metrics::serve(listener, self.control_sender.clone()));
+                tokio::spawn(metrics::serve_typed(listener, self.control_sender.clone()));
             }
             Socket::Docker => {
                 let Some(sender) = self.docker_sender.clone() else { return Ok(()) };
@@ -125,12 +125,12 @@ impl Servers {
     }
 
     /// Asks the parent for the counters that a client's status needs.
-    pub(super) fn begin_status(&mut self, client: oneshot::Sender<Reply>) {
+    pub(super) fn begin_status(&mut self, client: oneshot::Sender<TypedReply>) {
         self.ask_parent(&FromWorker::Count, Pending::Status(client));
     }
 
     /// Returns the client that waits for the status.
-    pub(super) fn take_status_client(&mut self) -> Option<oneshot::Sender<Reply>> {
+    pub(super) fn take_status_client(&mut self) -> Option<oneshot::Sender<TypedReply>> {
         match self.pending.take() {
             Some(Pending::Status(client)) => Some(client),
             _ => None,
@@ -140,7 +140,7 @@ impl Servers {
     /// Asks the parent to reload.
     pub(super) fn begin_reload(
         &mut self,
-        client: oneshot::Sender<Reply>,
+        client: oneshot::Sender<TypedReply>,
         sent: oneshot::Receiver<()>,
     ) {
         self.reloads.push((client, sent));
@@ -150,7 +150,7 @@ impl Servers {
     /// Sends the outcome of a reload to the clients that have requested it.
     pub(super) async fn finish_reloads(&mut self, outcome: &ReloadOutcome) {
         let sent = self.reloads.drain(..).filter_map(|(client, sent)| {
-            client.send(Reply::Reload(outcome.clone())).is_ok().then_some(sent)
+            client.send(Reply::Reload(outcome.clone()).into()).is_ok().then_some(sent)
         });
         let sent: Vec<_> = sent.collect();
         let all_sent = async {

@@ -1,0 +1,88 @@
+//! The problems of this machine that hushwire keeps running with.
+//!
+//! Readers decide by the [`Kind`] of a warning. Its text is only shown, and another version may word it differently.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use super::status::MIGRATION_PAGE;
+use crate::config::Config;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    pub(crate) kind: Kind,
+    /// The problem and its fix, in words.
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    /// Another interface has this address of the overlay.
+    Overlap(IpAddr),
+    /// This subnet of the overlay is not blocked outside the tunnel.
+    OpenNetwork(IpNet),
+    /// This port of the metrics or of the TCP fallback cannot be bound.
+    TcpPort(u16),
+    Outside(Outside),
+    /// No reader needs to tell this one from others.
+    Other,
+}
+
+/// How an Alertmanager is outside the overlay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Outside {
+    /// The local one has its gossip port there, and `strict` refuses its connections.
+    CutOff,
+    /// The local one has its gossip port there, without `strict`.
+    Plaintext,
+    /// The local one listens on a former overlay address.
+    OutdatedAddress,
+    /// The local one gossips to a member there.
+    StrayMember,
+}
+
+impl Warning {
+    pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into() }
+    }
+
+    pub(crate) fn other(text: impl Into<String>) -> Self {
+        Self::new(Kind::Other, text)
+    }
+
+    /// Returns a warning if an address of another interface belongs to the overlay.
+    pub(crate) fn overlap(config: &Config, address: IpAddr, interface: &str) -> Option<Self> {
+        Some(Self::new(Kind::Overlap(address), config.overlap(address, interface)?))
+    }
+
+    /// Returns true if both warnings are known to be about the same problem.
+    pub(crate) fn repeats(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.kind != Kind::Other
+    }
+}
+
+impl From<Outside> for Warning {
+    fn from(outside: Outside) -> Self {
+        let text = match outside {
+            Outside::CutOff => &format!(
+                "Alertmanager is outside the overlay, and strict refuses its connections, which causes duplicate \
+                 notifications; `hushwire doctor` has the fix. If it is in a live cluster, remove strict, reload, and \
+                 follow {MIGRATION_PAGE}"
+            ),
+            Outside::Plaintext => {
+                "Alertmanager's gossip port is open outside the overlay, in plaintext; `hushwire doctor` has the fix"
+            }
+            Outside::OutdatedAddress => {
+                "Alertmanager listens on an address that this machine no longer has; restart it to join the overlay"
+            }
+            Outside::StrayMember => {
+                "in the last minute, Alertmanager has gossiped to a member outside the overlay; `hushwire doctor` names it"
+            }
+        };
+        Self::new(Kind::Outside(outside), text)
+    }
+}
