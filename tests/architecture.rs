@@ -80,13 +80,15 @@ fn every_cause_has_a_detector() {
     let table = include_str!("../src/cause.rs");
     let (_, rows) = table.split_once("\ncauses! {").unwrap();
     let (rows, _) = rows.split_once("\n}\n").unwrap();
-    let rows = rows.split("\n    }").filter(|row| !row.contains("trouble:"));
+    // The macro that defines `Trouble` names the causes of its variants without their path.
+    let troubles = include_str!("../src/tunnel/health.rs");
+    let rows = rows.split("\n    }");
     let names: Vec<_> =
         rows.filter_map(|row| row.split_once(" = \"")?.0.split_whitespace().last()).collect();
     assert!(names.len() > 30, "only {} rows found", names.len());
     let modules = modules();
     let others = || modules.iter().filter(|it| it.path != "cause");
-    for name in names {
+    for name in names.into_iter().filter(|name| !troubles.contains(&format!(" = {name}, "))) {
         let path = format!("cause::Cause::{name}");
         assert!(others().flat_map(|it| &it.uses).any(|it| is_within(it, &path)), "{path}");
     }
