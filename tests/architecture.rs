@@ -9,7 +9,7 @@ use std::path::Path;
 /// An entry that ends in `::` allows a whole module. Before you add one, check what its code reads.
 const PARENT_MAY_USE: &str = "
     process::parent:: process::channel:: process::clock:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
-    process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status::
+    process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
     config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
     config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::netns:: config::strict::
     alertmanager::leave::is_turned_off alertmanager::membership:: alertmanager::sockets:: alertmanager::strict:: health::history::slots::{Heartbeat, RunState}
@@ -80,13 +80,15 @@ fn every_cause_has_a_detector() {
     let table = include_str!("../src/cause.rs");
     let (_, rows) = table.split_once("\ncauses! {").unwrap();
     let (rows, _) = rows.split_once("\n}\n").unwrap();
-    let rows = rows.split("\n    }").filter(|row| !row.contains("trouble:"));
+    // The macro that defines `Trouble` names the causes of its variants without their path.
+    let troubles = include_str!("../src/tunnel/health.rs");
+    let rows = rows.split("\n    }");
     let names: Vec<_> =
         rows.filter_map(|row| row.split_once(" = \"")?.0.split_whitespace().last()).collect();
     assert!(names.len() > 30, "only {} rows found", names.len());
     let modules = modules();
     let others = || modules.iter().filter(|it| it.path != "cause");
-    for name in names {
+    for name in names.into_iter().filter(|name| !troubles.contains(&format!(" = {name}, "))) {
         let path = format!("cause::Cause::{name}");
         assert!(others().flat_map(|it| &it.uses).any(|it| is_within(it, &path)), "{path}");
     }

@@ -3,7 +3,6 @@
 //! It only observes. Nothing here changes where a packet goes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
@@ -12,16 +11,18 @@ use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
-use crate::cause::Cause;
+use super::report;
+use crate::cause::{Cause, Side};
 use crate::config::Config;
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
+use crate::health::state::{ClusterState, Symptoms};
 use crate::health::wire::{self, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
-use crate::tunnel::{Device, Health, PublicKey, Trouble};
+use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 
 /// The maximum number of unknown keys to warn about: anyone can generate keys.
 const MAX_UNKNOWN_KEYS: usize = 100;
@@ -31,7 +32,7 @@ const MAX_OUTAGES_LEN: usize = 1000;
 pub(super) struct Monitor {
     packets: Arc<Handle>,
     /// The health of each peer at the last poll.
-    health: BTreeMap<PublicKey, Health>,
+    health: BTreeMap<PublicKey, Condition>,
     /// False while the machine has no route to any peer.
     has_route: bool,
     /// `None` while the interface is up, with its address.
@@ -42,7 +43,7 @@ pub(super) struct Monitor {
     outage_log: Option<OutageLog>,
     queries: QueryRunner,
     /// The last view of the cluster, and when it expires. `status` and `doctor` often run one after the other.
-    cluster: Arc<Mutex<Option<(Instant, Cluster)>>>,
+    cluster: Arc<Mutex<Option<(Instant, ClusterState)>>>,
 }
 
 impl Monitor {
@@ -74,10 +75,10 @@ impl Monitor {
                     && missing.iter().all(|missing| missing.addr() != own)
                     && !misrouted.contains(&peer)
             });
-            device.health(now)
+            device.conditions(now)
         };
         let health = self.packets.with(poll).await?;
-        let has_no_route = |(_, health): &(_, Health)| health.trouble == Some(Trouble::NoRoute);
+        let has_no_route = |(_, health): &(_, Condition)| health.has(Cause::NoRoute);
         let has_route = health.is_empty() || !health.iter().all(has_no_route);
         if std::mem::replace(&mut self.has_route, has_route) && !has_route {
             warn!("this machine has no route to any peer: waiting for its network");
@@ -91,19 +92,19 @@ impl Monitor {
     }
 
     /// Logs that a peer has come up, gone down, or has another problem than before.
-    fn log_change(&self, peer: &str, before: Option<&Health>, now: Health) {
+    fn log_change(&self, peer: &str, before: Option<&Condition>, now: Condition) {
         let is_up = now.down_since.is_none();
         if is_up && before.is_none_or(|before| before.down_since.is_some()) {
             info!(peer, "peer up");
         }
-        let kind = |health: &Health| health.trouble.as_ref().map(discriminant);
-        if let Some(trouble) = now.trouble
+        let kind = |health: &Condition| health.symptom.map(Symptom::label);
+        if let Some(symptom) = now.symptom
             && self.has_route
             && before.and_then(kind) != kind(&now)
         {
             let state = if is_up { "up" } else { "down" };
-            let cause = trouble.cause().0.label();
-            warn!(peer, cause, "peer {state}: {trouble}; `hushwire doctor` finds the cause");
+            let cause = symptom.cause.label();
+            warn!(peer, cause, "peer {state}: {symptom}; `hushwire doctor` finds the cause");
         }
     }
 
@@ -116,17 +117,19 @@ impl Monitor {
         let since = self.interface_down_since.unwrap_or(now);
         self.interface_down_since = (!has_interface).then_some(since);
         let faults = config.peers.iter().filter_map(|peer| {
-            let Health { down_since, trouble } = *self.health.get(&peer.public_key)?;
+            let Condition { down_since, symptom } = *self.health.get(&peer.public_key)?;
             let is_misrouted = !state.misrouted.is_empty()
                 && config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
-            let of_tunnel = match trouble {
-                _ if down_since.is_some() => trouble.or(Some(Trouble::Silent)),
+            let of_tunnel = match symptom {
+                _ if down_since.is_some() => {
+                    symptom.or(Some(Symptom::new(Cause::Silent, Side::Peer)))
+                }
                 // With a copied key, gossip still passes while the tunnel is up.
-                _ => trouble.filter(|it| it.cause().0 != Cause::CopiedKey),
+                _ => symptom.filter(|it| it.cause != Cause::CopiedKey),
             };
             let here = |cause: Cause, since| (cause, cause.label(), since);
             let observed = [
-                of_tunnel.map(|it| (it.cause().0, it.label(), down_since)),
+                of_tunnel.map(|it| (it.cause, it.label(), down_since)),
                 (!has_interface).then(|| here(Cause::NoInterface, self.interface_down_since)),
                 // A route in the overlay cannot explain why the tunnel itself is down.
                 (is_misrouted && down_since.is_none()).then(|| here(Cause::Misrouted, None)),
@@ -181,7 +184,7 @@ impl Monitor {
         &self,
         config: &Config,
         state: &State,
-    ) -> Result<impl Future<Output = Result<Cluster, Ended>> + use<>, Ended> {
+    ) -> Result<impl Future<Output = Result<ClusterState, Ended>> + use<>, Ended> {
         let machine = |name: &Option<String>, key: PublicKey, report| Machine {
             name: name.clone(),
             public_key: key.to_string(),
@@ -190,16 +193,19 @@ impl Monitor {
         };
         let peers = config.peers.iter().map(|peer| machine(&peer.name, peer.public_key, None));
         let mut machines: Vec<_> = peers.collect();
+        let mut symptoms = BTreeMap::new();
         if let Some(key) = self.own_key(config).await? {
-            let own = machine(&config.interface.machine, key, Some(self.report(state).await?));
+            let (report, observed) = self.report(state).await?;
+            symptoms.insert(key.to_string(), observed);
+            let own = machine(&config.interface.machine, key, Some(report));
             machines.insert(config.interface.block.unwrap_or_default().min(machines.len()), own);
         }
         let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
         let query = Query {
             request: Request::Report,
             max_len: wire::max_report_len(machines.len()),
-            decode: Box::new(move |response| wire::read_report(response, &keys)),
-            reaches: |report: &Report, key| {
+            decode: Box::new(move |response| wire::decode_report(response, &keys)),
+            reaches: |(report, _): &(Report, Symptoms), key| {
                 let key = key.to_string();
                 report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
             },
@@ -216,10 +222,12 @@ impl Monitor {
                 let key = machine.public_key.parse().ok();
                 if let Some(response) = key.and_then(|key| responses.remove(&key)) {
                     machine.through = response.relay.map(|relay| relay.to_string());
-                    machine.report = Some(response.value);
+                    let (report, observed) = response.value;
+                    machine.report = Some(report);
+                    symptoms.insert(machine.public_key.clone(), observed);
                 }
             }
-            let cluster = Cluster { machines };
+            let cluster = ClusterState { cluster: Cluster { machines }, symptoms };
             *cache = Some((Clock::now() + RELAY_PAUSE, cluster.clone()));
             Ok(cluster)
         })
@@ -291,7 +299,10 @@ impl Monitor {
         max_len: usize,
     ) -> Option<Vec<u8>> {
         match Request::read(request)? {
-            Request::Report => wire::write_report(&self.report(state).await.ok()?, max_len),
+            Request::Report => {
+                let (report, symptoms) = self.report(state).await.ok()?;
+                wire::encode_report(&report, &symptoms, max_len)
+            }
             Request::Outages(from, to) => {
                 let now = unix_time() as u64;
                 let record =
@@ -321,20 +332,22 @@ impl Monitor {
     }
 
     /// Returns the view of this machine.
-    async fn report(&self, state: &State) -> Result<Report, Ended> {
-        let read = |device: &mut Device, now| (now, device.health(now), device.gossip_port_state());
+    async fn report(&self, state: &State) -> Result<(Report, Symptoms), Ended> {
+        let read =
+            |device: &mut Device, now| (now, device.conditions(now), device.gossip_port_state());
         let (now, health, gossip_port) = self.packets.with(read).await?;
-        let peers = health.into_iter().map(|(key, health)| PeerReport {
+        let peers = health.iter().map(|(key, health)| PeerReport {
             public_key: key.to_string(),
             down_for: health.down_since.map(|since| (now - since).as_secs_f64()),
-            trouble: health.trouble,
+            trouble: health.symptom.and_then(Trouble::of),
         });
-        Ok(Report {
+        let view = Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             configuration: state.configuration.hash,
             attached: state.attached,
             gossip_port,
             peers: peers.collect(),
-        })
+        };
+        Ok((view, report::symptoms(&health)))
     }
 }
