@@ -81,6 +81,24 @@ fn rotation_lists_both_keys_until_the_old_files_are_deleted() {
 }
 
 #[test]
+fn rotation_is_refused_unless_all_keys_in_use_are_there() {
+    let directory = TempDir::new().unwrap();
+    let refuses = |file: &str| {
+        let error = init_site(&directory, &format!("{TWO} --rotate")).unwrap_err();
+        assert!(error.contains(&format!("cannot rotate west/{file}")), "{error}");
+        assert!(error.lines().all(|line| line.len() <= 80), "{error}");
+    };
+    refuses("0.private.key");
+    assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
+
+    init_site(&directory, TWO).unwrap();
+    let first = public_key(&directory, "0.private.key");
+    fs::remove_file(directory.path().join("west/1.private.key")).unwrap();
+    refuses("1.private.key");
+    assert_eq!(public_key(&directory, "0.private.key"), first);
+}
+
+#[test]
 fn invalid_arguments_are_refused_before_a_file_is_written() {
     let directory = TempDir::new().unwrap();
     for (arguments, expected) in [

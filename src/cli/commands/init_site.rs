@@ -27,7 +27,7 @@ pub(super) fn run(site: &InitSite, out: &mut dyn Write) -> Result<(), Failure> {
     })?;
     let mut blocks = Vec::new();
     for replica in &replicas {
-        if site.rotate && replica.key.exists() {
+        if site.rotate {
             fs::rename(&replica.key, &replica.old_key)
                 .map_err(|error| cannot_write(&replica.old_key, &error))?;
         }
@@ -75,6 +75,15 @@ impl Replica {
             return Err(Failure::failed(format_args!(
                 "a key rotation is in progress; finish it, and delete {}",
                 old_key.display()
+            )));
+        }
+        // Blocks without the key in use would lock the running replica out.
+        if site.rotate && !key.exists() {
+            return Err(Failure::failed(format_args!(
+                "cannot rotate {}: it does not exist\n\
+                 Restore the directory from your secret store. For a new replica, or to replace\n\
+                 a lost key, run this without --rotate.",
+                key.display()
             )));
         }
         let fallback = (!site.udp_only).then(|| format!("tcp:{endpoint}"));
