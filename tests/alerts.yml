@@ -209,3 +209,105 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine2", reason="member_outside_overlay"}
             value: 1
+
+  - name: one of three hosts is cut off
+    interval: 15s
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "3x100" }
+      - { series: 'up{job="hushwire", instance="[2001:db8::3]:9586"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="[2001:db8::3]:9586"}', values: "3x100" }
+      # A restart costs a member for a minute. Later the cut lasts, and a failed scrape does not end the alert.
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "3x7 2x3 3x27 2x22 stale 2x8 3x20" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="[2001:db8::3]:9093"}', values: "3x39 1x32 3x20" }
+      - { series: 'alertmanager_cluster_enabled{job="alertmanager", instance="m1:9093"}', values: "1x100" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 7m }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 14m }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMembersMissing", alertstate="firing", severity="critical", job="hushwire", instance="m1:9586"}
+            value: 1
+          - labels: ALERTS{alertname="HushwireMemberAlone", alertstate="firing", severity="critical", job="hushwire", instance="[2001:db8::3]:9586"}
+            value: 1
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m30s }
+
+  - name: Alertmanagers that are meant to be alone
+    interval: 15s
+    input_series:
+      # The only member, one beside a machine with `alertmanager = false`, and one without hushwire.
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "1x100" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "1x100" }
+      - { series: 'up{job="hushwire", instance="m2:9586"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m2:9586"}', values: "0x100" }
+      - { series: 'alertmanager_cluster_enabled{job="alertmanager", instance="m2:9093"}', values: "0x100" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m3:9093"}', values: "1x100" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 20m }
+
+  - name: two sites are apart, and Prometheus scrapes one
+    interval: 15s
+    input_series:
+      - { series: 'up{job="hushwire", namespace="alerting", pod="am-0", container="hushwire", instance="west-0"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", namespace="alerting", pod="am-0", container="hushwire", instance="west-0"}', values: "4x100" }
+      # The pod is replaced during the cut, and gets another address.
+      - { series: 'alertmanager_cluster_members{job="stack", namespace="alerting", pod="am-0", container="alertmanager", instance="10.244.1.5:9093"}', values: "4x19 2x12 stale" }
+      - { series: 'alertmanager_cluster_members{job="stack", namespace="alerting", pod="am-0", container="alertmanager", instance="10.244.1.9:9093"}', values: "_x35 2x60" }
+      # A healthy cluster in another namespace has the same pod names.
+      - { series: 'up{job="hushwire", namespace="team", pod="am-0", container="hushwire", instance="west-0"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", namespace="team", pod="am-0", container="hushwire", instance="west-0"}', values: "5x100" }
+      - { series: 'alertmanager_cluster_members{job="stack", namespace="team", pod="am-0", container="alertmanager", instance="10.244.1.7:9093"}', values: "5x100" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 9m }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMembersMissing", alertstate="firing", severity="critical", job="hushwire", namespace="alerting", pod="am-0", container="hushwire", instance="west-0"}
+            value: 1
+
+  - name: a pod whose sidecar cannot start
+    interval: 15s
+    input_series:
+      - { series: 'up{job="hushwire", namespace="alerting", pod="am-0", container="hushwire", instance="west-0"}', values: "0x100" }
+      - { series: 'alertmanager_cluster_enabled{job="stack", namespace="alerting", pod="am-0", container="alertmanager", instance="10.244.1.5:9093"}', values: "0x100" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 2m }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberAlone", alertstate="firing", severity="critical", job="hushwire", namespace="alerting", pod="am-0", container="hushwire", instance="west-0"}
+            value: 1
+
+  - name: an Alertmanager that is scraped under another name
+    interval: 15s
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "2x100" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="localhost:9093"}', values: "2x100" }
+      - { series: 'up{job="hushwire", instance="m2:9586"}', values: "1x100" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m2:9586"}', values: "2x100" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m2:9093"}', values: "2x100" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 14m }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberNotMonitored", alertstate="firing", severity="warning", job="hushwire", instance="m1:9586"}
+            value: 1
+
+  - name: two clusters in Kubernetes, each with its own file
+    interval: 15s
+    input_series:
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="a", hushwire_config="hushwire", instance="west-0"}', values: "1x100" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="a", hushwire_config="hushwire", instance="west-1"}', values: "1x100" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="a", hushwire_config="second", instance="west-0"}', values: "2x100" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="b", hushwire_config="hushwire", instance="west-0"}', values: "3x100" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="b", hushwire_config="hushwire", instance="west-1"}', values: "4x100" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireConfigInconsistent", alertstate="firing", severity="warning", job="hushwire", namespace="b", hushwire_config="hushwire"}
+            value: 1

@@ -49,7 +49,7 @@ fn every_alert_links_to_its_runbook() {
     let rules = documents.expect("YAML")[0]["groups"][0]["rules"].clone();
     let rules = rules.as_sequence().expect("rules");
     assert!(rules.len() > 5);
-    for rule in rules {
+    for rule in rules.iter().filter(|rule| !rule.contains_mapping_key("record")) {
         let name = rule["alert"].as_str().expect("a name");
         let link = rule["annotations"]["runbook_url"].as_str().expect("a link");
         assert!(

@@ -37,6 +37,20 @@ impl Config {
             && self.rules_for(peer).is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
     }
 
+    /// Returns how many members the Alertmanager of this machine should list, itself included; 0 without one.
+    pub(crate) fn member_count(&self) -> usize {
+        if !self.interface.has_alertmanager {
+            return 0;
+        }
+        // Rules for one peer exclude it on purpose. A `[filter]` that refuses gossip is a mistake, and must not hide itself.
+        let is_member = |peer: &&Peer| {
+            peer.has_alertmanager
+                && self.address_of(peer).is_some()
+                && (peer.allow.is_none() || self.gossips_with(peer))
+        };
+        1 + self.peers.iter().filter(is_member).count()
+    }
+
     /// Returns the first address of the members' family, or else the first of the other one.
     fn choose(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
         // The family depends on all peers, and this runs for each peer in each poll.
@@ -80,13 +94,18 @@ mod tests {
     use crate::config::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};
 
-    /// Returns the addresses of all machines, as each of them sees them. They must agree.
-    fn addresses(machines: &[&str]) -> Vec<String> {
+    /// Returns a file with a block for each value of `allowed_ips`.
+    fn file(machines: &[&str]) -> String {
         let blocks = machines.iter().zip(1..).map(|(lines, number)| {
             let key = PublicKey::from_bytes([number; KEY_LEN]);
             format!("[[peer]]\npublic_key = \"{key}\"\nallowed_ips = {lines}\n")
         });
-        let text = blocks.collect::<String>();
+        blocks.collect()
+    }
+
+    /// Returns the addresses of all machines, as each of them sees them. They must agree.
+    fn addresses(machines: &[&str]) -> Vec<String> {
+        let text = file(machines);
         let seen_by = |own| {
             let config = parse_for_all(&text, Path::new("t.toml")).unwrap().for_block(Some(own));
             let mut all: Vec<_> = config.peers.iter().map(|peer| config.address_of(peer)).collect();
@@ -96,6 +115,21 @@ mod tests {
         let views: Vec<Vec<_>> = (0..machines.len()).map(seen_by).collect();
         assert!(views.iter().all(|view| *view == views[0]), "{views:?}");
         views[0].clone()
+    }
+
+    #[test]
+    fn members_are_the_machines_that_are_meant_to_gossip() {
+        let machines = [
+            "'10.9.0.1'",
+            "'10.9.0.2'",
+            "'10.9.0.3'\nalertmanager = false",
+            "'10.9.0.4'\nallow = ['tcp/9093']",
+            "'10.8.0.0/16'",
+        ];
+        for filter in ["", "[filter]\nallow = ['icmp']\n"] {
+            let all = parse_for_all(&(file(&machines) + filter), Path::new("t.toml")).unwrap();
+            assert_eq!([0, 2].map(|own| all.clone().for_block(Some(own)).member_count()), [2, 0]);
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::support::alertmanager::Alertmanager;
 use crate::support::http;
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
@@ -30,7 +31,7 @@ fn page(machine: &Machine, path: &str) -> (u16, String) {
     http::request(machine, server, "GET", path, "").expect("hushwire answers")
 }
 
-/// A running Prometheus that scrapes three machines twice a second.
+/// A running Prometheus that scrapes three machines, and the Alertmanager of its own, twice a second.
 struct Prometheus<'lab> {
     machine: &'lab Machine,
     _process: Process,
@@ -52,10 +53,12 @@ impl<'lab> Prometheus<'lab> {
         }
         let rules = file("alerts.yml", &rules);
         let targets = "[\"192.0.2.1:9586\", \"192.0.2.2:9586\", \"192.0.2.3:9586\"]";
+        let local = "{targets: [\"127.0.0.1:9093\"], labels: {instance: \"192.0.2.3:9093\"}}";
         let config = format!(
             "global: {{scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}}\n\
              rule_files: [\"{rules}\"]\n\
-             scrape_configs: [{{job_name: hushwire, static_configs: [{{targets: {targets}}}]}}]\n"
+             scrape_configs: [{{job_name: hushwire, static_configs: [{{targets: {targets}}}]}}, \
+             {{job_name: alertmanager, static_configs: [{local}]}}]\n"
         );
         let arguments = [
             format!("--config.file={}", file("prometheus.yml", &config)),
@@ -85,7 +88,9 @@ impl<'lab> Prometheus<'lab> {
         let what = format!("the alerts {wanted:?}");
         let (_, time) = wait_for(&what, seconds(60), || {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let firing = self.query("ALERTS{alertstate=\"firing\"}")?;
+            // The Alertmanagers of the other machines are not scraped.
+            let firing = r#"ALERTS{alertstate="firing", alertname!="HushwireMemberNotMonitored"}"#;
+            let firing = self.query(firing)?;
             let names = ["alertname", "pair"];
             let firing = firing.iter().map(|alert| names.map(|name| text(&alert[name])).join(" "));
             (firing.collect::<BTreeSet<_>>() == wanted).then_some(())
@@ -123,7 +128,8 @@ fn alerts_fire_when_a_tunnel_is_cut_and_resolve_when_it_heals() {
         scrape.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
     for text in [ALERTS, DASHBOARD] {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        for name in words.filter(|word| word.starts_with("hushwire_")) {
+        // `hushwire_config` is a label.
+        for name in words.filter(|it| it.starts_with("hushwire_") && *it != "hushwire_config") {
             assert!(families.contains(name), "there is no metric {name}");
         }
     }
@@ -135,6 +141,24 @@ fn alerts_fire_when_a_tunnel_is_cut_and_resolve_when_it_heals() {
         let query = query.replace("$job", "hushwire").replace("$__rate_interval", "5s");
         prometheus.query(&query).expect("Prometheus accepts the query");
     }
+}
+
+#[test]
+fn critical_alerts_fire_for_a_missing_member_and_for_one_that_runs_alone() {
+    let lab = Lab::new(3);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let tunnels = Tunnel::start_all_with(&lab, &head(":9586"), &identities);
+    let mut alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let prometheus = Prometheus::start(lab.machine(3));
+    wait_for("a complete cluster", seconds(60), || {
+        prometheus.query("hushwire:alertmanager_members == hushwire_configured_members")?.pop()
+    });
+    prometheus.wait_for_alerts(&[]);
+
+    alertmanagers[0].process().terminate(seconds(20));
+    prometheus.wait_for_alerts(&["HushwireMembersMissing "]);
+    alertmanagers[2].restart(&["--cluster.listen-address=".to_owned()]);
+    prometheus.wait_for_alerts(&["HushwireMemberAlone "]);
 }
 
 #[test]

@@ -35,9 +35,14 @@ impl Format {
 }
 
 /// Returns all metrics as text.
-pub fn render(status: &Status, format: Format) -> String {
+pub fn render(status: &Status, members: Option<usize>, format: Format) -> String {
     let mut out = Families { text: String::new(), format };
     add_machine(status, &mut out);
+    out.add::<&str, 0>(
+        "hushwire_configured_members",
+        "Number of Alertmanagers that the cluster of this machine should have; 0 if the machine has none.",
+        members.map(|count| ([], count as f64)),
+    );
     add_peers(&status.peers, &mut out);
     add_pairs(status, &mut out);
     add_fallbacks(status, &mut out);

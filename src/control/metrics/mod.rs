@@ -104,7 +104,16 @@ fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdLis
 
 /// Serves clients until the receiver of the calls is dropped.
 pub async fn serve(listener: TcpListener, calls: mpsc::Sender<Call>) {
-    let serve_client = |stream| serve_client(stream, calls.clone());
+    serve_with_members(listener, calls, None).await;
+}
+
+/// Like [`serve`], with the number of Alertmanagers in the configuration, which the status lacks.
+pub(crate) async fn serve_with_members(
+    listener: TcpListener,
+    calls: mpsc::Sender<Call>,
+    members: Option<usize>,
+) {
+    let serve_client = |stream| serve_client(stream, calls.clone(), members);
     listener::serve(
         |context| listener.poll_accept(context).map_ok(|(stream, _)| stream),
         calls.closed(),
@@ -113,10 +122,10 @@ pub async fn serve(listener: TcpListener, calls: mpsc::Sender<Call>) {
     .await;
 }
 
-async fn serve_client(stream: TcpStream, calls: mpsc::Sender<Call>) {
+async fn serve_client(stream: TcpStream, calls: mpsc::Sender<Call>, members: Option<usize>) {
     let service = service_fn(|request| {
         let calls = calls.clone();
-        async move { Ok::<_, Infallible>(answer(&request, &calls).await) }
+        async move { Ok::<_, Infallible>(answer(&request, &calls, members).await) }
     });
     let connection = http1::Builder::new()
         .keep_alive(false)
@@ -126,7 +135,11 @@ async fn serve_client(stream: TcpStream, calls: mpsc::Sender<Call>) {
     let _ = timeout(DEADLINE, connection).await;
 }
 
-async fn answer(request: &Request<Incoming>, calls: &mpsc::Sender<Call>) -> Response<Full<Bytes>> {
+async fn answer(
+    request: &Request<Incoming>,
+    calls: &mpsc::Sender<Call>,
+    members: Option<usize>,
+) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
         refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -140,7 +153,7 @@ async fn answer(request: &Request<Incoming>, calls: &mpsc::Sender<Call>) -> Resp
             Some(status) if path == "/metrics" => {
                 let accepted = request.headers().get_all(ACCEPT).iter();
                 let format = Format::accepted(accepted.filter_map(|value| value.to_str().ok()));
-                response(StatusCode::OK, format.content_type(), render(&status, format))
+                response(StatusCode::OK, format.content_type(), render(&status, members, format))
             }
             Some(status) if status.interface.attached => text(StatusCode::OK, "hushwire is ready"),
             Some(status) => text(StatusCode::SERVICE_UNAVAILABLE, &status.interface.detail),

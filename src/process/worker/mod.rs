@@ -162,7 +162,7 @@ impl Worker {
                 endpoints,
             ),
             monitor: Monitor::new(packets.clone(), outage_log),
-            servers: Servers::new(parent.clone()),
+            servers: Servers::new(parent.clone(), &config),
             parent,
             state: *state,
             config,

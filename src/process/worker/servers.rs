@@ -36,6 +36,8 @@ pub(super) struct Servers {
     /// Docker's server accepts connections until this is dropped.
     docker_server: Option<oneshot::Sender<()>>,
     driver: Driver,
+    /// The number of Alertmanagers in the configuration, for the metrics.
+    members: usize,
     pending: Option<Pending>,
     /// Clients that wait for the outcome of a reload, each with the signal that it was sent.
     reloads: Vec<(oneshot::Sender<Reply>, oneshot::Receiver<()>)>,
@@ -57,7 +59,7 @@ enum Pending {
 }
 
 impl Servers {
-    pub(super) fn new(parent: Arc<Link>) -> Self {
+    pub(super) fn new(parent: Arc<Link>, config: &Config) -> Self {
         let (control_sender, control_requests) = mpsc::channel(MAX_QUEUED);
         let (docker_sender, docker_requests) = mpsc::channel(MAX_QUEUED);
         Self {
@@ -69,6 +71,7 @@ impl Servers {
             docker_requests,
             docker_server: None,
             driver: Driver::default(),
+            members: config.member_count(),
             pending: None,
             reloads: Vec::new(),
         }
@@ -86,7 +89,8 @@ impl Servers {
             }
             Socket::Metrics => {
                 let listener = TcpListener::from_std(socket.into())?;
-                tokio::spawn(metrics::serve(listener, self.control_sender.clone()));
+                let calls = self.control_sender.clone();
+                tokio::spawn(metrics::serve_with_members(listener, calls, Some(self.members)));
             }
             Socket::Docker => {
                 let Some(sender) = self.docker_sender.clone() else { return Ok(()) };
