@@ -14,8 +14,9 @@ use super::blocks::Block;
 use super::error::ValueError;
 use super::preshared::{self, Preshared};
 use super::section::Section;
+use super::site::own_ordinal;
 use super::{Environment, Keys, StandbyKeys};
-use crate::sys::{self, file};
+use crate::sys::file;
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey};
 
 /// The maximum size of a key file, in bytes. A key and its newline take 45.
@@ -88,10 +89,7 @@ pub(crate) fn key_paths(
 /// can hold the keys of all replicas.
 fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = PathBuf> {
     environment.credentials_directory.iter().flat_map(move |directory| {
-        let host = sys::host_name();
-        let ordinal = host.split('.').next().and_then(|name| name.rsplit_once('-'));
-        let ordinal = ordinal.and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
-        let of_replica = ordinal.map(|ordinal| format!("{ordinal}.{}", file.display()));
+        let of_replica = own_ordinal().map(|ordinal| format!("{ordinal}.{}", file.display()));
         // A name with `..` could escape the credentials directory.
         let paths = [Some(directory.join(file)), of_replica.map(|name| directory.join(name))];
         paths.into_iter().flatten().filter(move |path| path.parent() == Some(directory))

@@ -14,6 +14,7 @@ use super::netns::{DOCKER_SOCKET, Netns};
 use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
+use super::site::{Site, own_ordinal};
 use super::strict::{self, Strict};
 use super::syntax::document;
 use super::{
@@ -154,6 +155,7 @@ fn read_document(
     let read =
         environment.and_then(|environment| files.read(&section, &blocks, report.path, environment));
     let (own, keys) = read.map_or((None, None), |(own, keys)| (own, Some(keys)));
+    let site = own.and_then(|own| read_site(blocks.get(own)?, &section, report));
     let address = section.list("address", values::overlay_address).unwrap_or_default();
     let interface = Interface {
         name: name.unwrap_or_else(|| DEFAULT_NAME.to_owned()),
@@ -210,7 +212,8 @@ fn read_document(
         metrics,
         warnings,
     };
-    let config = if environment.is_some() { config.for_block(own) } else { config };
+    let mut config = if environment.is_some() { config.for_block(own) } else { config };
+    site.inspect(|site| site.add_services(&mut config));
     let first = |files: &Option<Preshared<PathBuf>>| files.as_ref().and_then(|it| it.first.clone());
     let common_key_file = first(&files.preshared);
     let block_key_files = blocks.iter().map(|block| first(&block.preshared)).collect();
@@ -218,6 +221,16 @@ fn read_document(
         blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(&files.preshared);
     let key_files = preshared.flat_map(Preshared::files).cloned().chain([files.private]).collect();
     Some((config, Additions { strict, key_files, common_key_file, block_key_files }, keys))
+}
+
+/// Reads the Kubernetes site of this machine, and reports a private key that belongs to another pod.
+fn read_site(own: &Block<'_>, interface: &Section<'_>, report: &Report<'_>) -> Option<Site> {
+    let site = Site::read(report.path).inspect_err(|warning| report.warn(None, warning)).ok()??;
+    let owner = own.name.clone().unwrap_or_else(|| own.to_string());
+    if let Err(error) = site.check_key(&owner, own_ordinal()) {
+        interface.error("private_key_file", error);
+    }
+    Some(site)
 }
 
 /// Reports an overlay address outside our own `[[peer]]` block: peers would drop its packets.

@@ -14,6 +14,7 @@
 //! - `strict` parses whose gossip is confined to the tunnel
 //! - `revoked` finds keys that an invalid file no longer has
 //! - `service` finds files that the systemd service cannot read
+//! - `site` reads which Kubernetes site a pod belongs to
 //! - `error` formats the errors
 
 mod blocks;
@@ -28,6 +29,7 @@ mod preshared;
 mod revoked;
 mod section;
 mod service;
+mod site;
 pub(crate) mod strict;
 mod syntax;
 #[cfg(test)]
@@ -53,6 +55,7 @@ pub use load::{
 pub use netns::Netns;
 pub use revoked::Revoked;
 pub use service::ServiceUser;
+pub(crate) use site::Site;
 pub(crate) use text::hash;
 pub use text::plain;
 pub use values::Rule;

@@ -1,20 +1,52 @@
 //! `hushwire up --sidecar`, with files that come late, change and break, and its commands as they run in a pod.
 
 use std::fs;
+use std::path::Path;
 
-use crate::support::alertmanager::Alertmanager;
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
+use crate::support::process::Process;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
+
+const WEST: &str = "site = \"west\"\nservice_prefix = \"hushwire-\"\n";
+
+/// Starts a sidecar in the pod with this ordinal. The directory has its ConfigMap and its Secret.
+fn start_sidecar(machine: &Machine, ordinal: usize, directory: &Path) -> Process {
+    let script = "hostname pod-$2; CREDENTIALS_DIRECTORY=$1 exec \"$0\" up --sidecar --config \"$1/hushwire.toml\"";
+    let (directory, ordinal) = (directory.display().to_string(), ordinal.to_string());
+    machine.start("unshare", &["--uts", "sh", "-c", script, HUSHWIRE, &directory, &ordinal])
+}
+
+/// Runs `doctor` as in pod-0 until its output has a text. Returns the output in one line.
+#[track_caller]
+fn doctor_in_pod(machine: &Machine, config: &Path, wanted: &str) -> String {
+    let script = "hostname pod-0; KUBERNETES_SERVICE_HOST=127.0.0.1 POD_NAMESPACE=alerting \
+        CREDENTIALS_DIRECTORY=${1%/*} setpriv --bounding-set=-net_raw,-sys_ptrace \"$0\" doctor --config \"$1\"";
+    let config = config.display().to_string();
+    let (said, _) = wait_for(wanted, seconds(60), || {
+        let output = machine.attempt("unshare", &["--uts", "sh", "-c", script, HUSHWIRE, &config]);
+        let said = String::from_utf8_lossy(&output.stdout);
+        println!("{said}");
+        Some(said.split_whitespace().collect::<Vec<_>>().join(" ")).filter(|it| it.contains(wanted))
+    });
+    said
+}
+
+/// Returns machines 1, 2 and so on with these names.
+fn named(names: &[&str]) -> Vec<Identity> {
+    let identity = |(number, name): (usize, &&str)| Identity {
+        name: (*name).to_owned(),
+        ..Identity::new(number, Family::V4, &[Family::V4])
+    };
+    (1..).zip(names).map(identity).collect()
+}
 
 #[test]
 fn sidecar_waits_for_its_files_and_follows_their_changes() {
     let (machine, scratch) = (Machine::new("pod"), Scratch::new("volume"));
-    let directory = scratch.path().display().to_string();
-    let script = "hostname pod-0; CREDENTIALS_DIRECTORY=$1 exec \"$0\" up --sidecar --config \"$1/hushwire.toml\"";
-    let mut sidecar =
-        machine.start("unshare", &["--uts", "sh", "-c", script, HUSHWIRE, &directory]);
+    let mut sidecar = start_sidecar(&machine, 0, scratch.path());
     let write = |name: &str, text: &str| {
         fs::write(scratch.path().join(name), text).expect("cannot write a file")
     };
@@ -48,6 +80,70 @@ fn sidecar_waits_for_its_files_and_follows_their_changes() {
     write("hushwire.toml", "broken");
     shows("\"reload_successful\":false");
     assert_eq!(sidecar.log().matches("has changed").count(), 3);
+}
+
+#[test]
+fn pod_refuses_the_key_of_another_site_and_joins_when_the_secret_is_repaired() {
+    let (lab, volume) = (Lab::new(2), Scratch::new("volume"));
+    let identities = named(&["west-0", "east-0"]);
+    let (pod, file) = (lab.machine(1), shared_file(GOSSIP_ONLY, &identities));
+    let mut east = Tunnel::start(lab.machine(2), &identities[1], &file);
+    east.wait_until_attached();
+    let peer = Alertmanager::start(lab.machine(2), &east.alertmanager_flags());
+    let write = |name: &str, text: &str| {
+        fs::write(volume.path().join(name), text).expect("cannot write a file")
+    };
+    let use_key = |index: usize| write("0.private.key", &identities[index].private_key.to_base64());
+    write("hushwire.toml", &file);
+    write("hushwire-site.toml", WEST);
+    use_key(1);
+    let sidecar = start_sidecar(pod, 0, volume.path());
+    let logs = |text| wait_for(text, seconds(20), || sidecar.log().contains(text).then_some(()));
+    let refusal = "this is the key of east-0, but this pod is west-0";
+    logs(refusal);
+    assert!(!pod.has_interface("hush0"));
+    let config = volume.path().join("hushwire.toml");
+    doctor_in_pod(pod, &config, refusal);
+    let launcher = [HUSHWIRE, "exec", "--config", &config.display().to_string(), "--"];
+    let own = Alertmanager::start_through(pod, &launcher.map(String::from), CONFIGURATION, &[]);
+    assert_eq!(own.cluster().0, "disabled");
+
+    use_key(0);
+    peer.wait_for_members(&members(2, Family::V4), seconds(60));
+
+    use_key(1);
+    logs("reload refused");
+    assert!(pod.ip("address show hush0").contains("10.99.0.1/"));
+}
+
+#[test]
+fn replicas_reach_each_other_through_their_services() {
+    let (lab, volume) = (Lab::new(2), Scratch::new("volume"));
+    let write = |name: &str, text: &str| {
+        fs::write(volume.path().join(name), text).expect("cannot write a file")
+    };
+    let mut identities = named(&["west-0", "west-1"]);
+    for (ordinal, identity) in identities.iter_mut().enumerate() {
+        // The node of these ports is gone.
+        identity.endpoint = Some(format!("node.test:3182{ordinal}"));
+        write(&format!("{ordinal}.private.key"), &identity.private_key.to_base64());
+    }
+    write("hushwire.toml", &shared_file(GOSSIP_ONLY, &identities));
+    write("hosts", "192.0.2.77 node.test\n192.0.2.1 hushwire-west-0\n192.0.2.2 hushwire-west-1\n");
+    let hosts = volume.path().join("hosts").display().to_string();
+    let _sidecars = [0, 1].map(|ordinal| {
+        let pod = lab.machine(ordinal + 1);
+        pod.run("mount", &["--bind", &hosts, "/etc/hosts"]);
+        start_sidecar(pod, ordinal, volume.path())
+    });
+    let config = volume.path().join("hushwire.toml");
+    doctor_in_pod(lab.machine(1), &config, "west-1 does not answer");
+
+    // The chart is upgraded after the sidecars.
+    write("hushwire-site.toml", WEST);
+    let wait = ["wait", "--interface", "hush0", "--peers", "1", "--timeout", "60"];
+    lab.machine(1).run(HUSHWIRE, &wait);
+    lab.machine(1).wait_for_echo("10.99.0.2");
 }
 
 #[test]

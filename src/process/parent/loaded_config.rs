@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::config::strict::Strict;
-use crate::config::{self, Config, Errors, Revoked};
+use crate::config::{self, Config, Errors, Revoked, Site};
 use crate::process::clock;
 
 /// One load of the configuration. A worker that replaces a crashed one gets the same instance.
@@ -103,6 +103,10 @@ impl LoadedConfig {
     /// Returns the configuration of the machine with this `[[peer]]` block.
     pub(super) fn for_block(&self, block: Option<usize>) -> Config {
         let mut config = self.config.clone().for_block(block);
+        // The worker has just read this file too, and refers to an endpoint by its position.
+        if let (Some(_), Ok(Some(site))) = (block, Site::read(&config.path)) {
+            site.add_services(&mut config);
+        }
         config.revoke(&self.revoked, None);
         config
     }

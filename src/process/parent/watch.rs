@@ -1,11 +1,11 @@
-//! Detects changes to the configuration file and the key files, for `hushwire up --watch`.
+//! Detects changes to the configuration file, the site file and the key files, for `hushwire up --watch`.
 //!
 //! It polls their metadata. That follows the symbolic links which the kubelet swaps, and reads no key.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use crate::config::{self, Environment};
+use crate::config::{self, Environment, Site};
 
 /// The inode, size and change time of each file; `None` for a missing one.
 type Fingerprint = Vec<Option<(u64, u64, i64, i64)>>;
@@ -34,7 +34,7 @@ impl Watch {
         let parsed = config::read(&self.config).and_then(parse);
         let keys = parsed.iter().flat_map(|(_, additions)| &additions.key_files);
         let keys = keys.flat_map(|key| config::key_paths(key, &self.config, &self.environment));
-        self.paths = keys.chain([self.config.clone()]).collect();
+        self.paths = keys.chain([self.config.clone(), Site::path_beside(&self.config)]).collect();
         self.loaded = self.fingerprint();
     }
 
