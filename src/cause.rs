@@ -37,6 +37,9 @@ pub(crate) enum PodFix {
     Launcher,
     RemoteLauncher,
     Services,
+    Network,
+    Mesh,
+    Redirect,
 }
 
 /// The values for the placeholders of a message or fix.
@@ -78,7 +81,7 @@ macro_rules! causes {
         }
 
         impl Cause {
-            const ALL: &[Self] = &[$(Self::$name,)+];
+            pub(crate) const ALL: &[Self] = &[$(Self::$name,)+];
 
             /// The causes that the tunnel observes, each with its side and its trouble label.
             pub(crate) const TROUBLES: &[(Self, Side, &str)] =
@@ -256,11 +259,11 @@ causes! {
         message: "the firewall table is missing",
         fix: "read the log of hushwire, which installs it again",
     }
-    NoForwarding = "no_forwarding", Identified, "Forwarding", Same {
+    NoForwarding = "no_forwarding", Identified, "Forwarding", Network {
         message: "{machine} does not forward packets to the networks behind it",
         fix: "run `sysctl {detail}=1`",
     }
-    Misrouted = "misrouted", Identified, "Overlay address", Same {
+    Misrouted = "misrouted", Identified, "Overlay address", Network {
         message: "{machine} routes the overlay address of {peer} outside the tunnel" + ": {detail}",
         fix: "`ip rule` and `ip route get` on {machine} show the matching route",
     }
@@ -296,7 +299,7 @@ causes! {
         fix: "give one of the two an endpoint on all machines: a port that its router forwards, or an IPv6 address",
         trouble: Observer "no_endpoint";
     }
-    NoRoute = "no_route", Identified, "No route", Same {
+    NoRoute = "no_route", Identified, "No route", Network {
         message: "{machine} has no route to {peer}",
         fix: "connect {machine} to its network, or add the route; `ip route` there lists its routes",
         trouble: Observer "no_route";
@@ -349,20 +352,25 @@ causes! {
 
     // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.
     // An egress firewall precedes an ingress firewall, because it also drops the responses to incoming SYNs.
-    EgressFirewall = "firewall_out", Located, "Host firewall", Same {
+    EgressFirewall = "firewall_out", Located, "Host firewall", Mesh {
         message: "a firewall on {machine} drops outbound packets to the tunnel",
         fix: "allow the overlay interface on {machine}",
         trouble: Observer "firewall_out";
     }
-    IngressFirewall = "firewall_in", Located, "Host firewall", Same {
+    IngressFirewall = "firewall_in", Located, "Host firewall", Mesh {
         message: "a firewall on {machine} drops inbound packets from the tunnel",
         fix: "allow the overlay interface on {machine}",
         trouble: Observer "firewall_in";
     }
-    ConnectionsUnanswered = "connections_unanswered", Symptom, "Host firewall", Same {
+    ConnectionsUnanswered = "connections_unanswered", Symptom, "Host firewall", Mesh {
         message: "{machine} does not answer connections to its gossip port",
         fix: "`hushwire doctor` on {machine} checks its firewall and its routes",
         trouble: Peer "firewall_there";
+    }
+    Redirect = "redirect", Identified, "Redirect", Redirect {
+        message: "connections from the tunnel do not reach the gossip port {detail}, and [filter] refuses packets: a NAT \
+            rule seems to redirect them to another port, as a service mesh does",
+        fix: "exempt TCP port {detail} from the redirect",
     }
     UnderlayFirewall = "underlay_firewall", Located, "One direction", Services {
         message: "a firewall on {peer} drops UDP to {detail}",
@@ -378,11 +386,11 @@ causes! {
         message: "the kernel of {machine} drops datagrams at the UDP socket of hushwire: {detail}",
         fix: "give hushwire more CPU time, or stop the flood to its port",
     }
-    SendRefused = "send_refused", Located, "Local drops", Same {
+    SendRefused = "send_refused", Located, "Local drops", Network {
         message: "the kernel of {machine} refuses to send datagrams: {detail}",
         fix: "check the output firewall, the routing rules and `tc -s qdisc` on {machine}",
     }
-    ReversePathFilter = "reverse_path_filter", Located, "Local drops", Same {
+    ReversePathFilter = "reverse_path_filter", Located, "Local drops", Network {
         message: "the reverse path filter of {machine} drops packets: {detail}",
         fix: "route {peer} through the interface on which its datagrams arrive, or run \
             `sysctl net.ipv4.conf.all.rp_filter=2`",
@@ -391,11 +399,11 @@ causes! {
         message: "the connection tracking of {machine} drops packets: {detail}",
         fix: "raise net.netfilter.nf_conntrack_max",
     }
-    IpsecPolicy = "ipsec_policy", Located, "Local drops", Same {
+    IpsecPolicy = "ipsec_policy", Located, "Local drops", Network {
         message: "an IPsec policy on {machine} drops packets: {detail}",
         fix: "exempt the UDP port of hushwire; `ip xfrm policy` shows the policies",
     }
-    BadChecksums = "bad_checksums", Located, "Local drops", Same {
+    BadChecksums = "bad_checksums", Located, "Local drops", Network {
         message: "the kernel of {machine} drops datagrams with a wrong checksum: {detail}",
         fix: "turn checksum offload off with `ethtool -K`, on {peer} or the router that rewrites them",
     }

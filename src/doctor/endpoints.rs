@@ -27,13 +27,14 @@ pub(super) fn check_silent(
     facts: &Facts,
     peer: &PeerStatus,
     is_running: bool,
+    is_pod: bool,
 ) -> Vec<Option<Check>> {
     if peer.udp_endpoints().next().is_none() {
         let is_absent = peer.configured_endpoints.is_empty() && !is_running;
         return vec![is_absent.then(|| failure(Cause::NeverConnected, peer, ""))];
     }
     parallel::map(peer.udp_endpoints(), |endpoint| {
-        check_silent_endpoint(facts, peer, endpoint, is_running)
+        check_silent_endpoint(facts, peer, endpoint, is_running, is_pod)
     })
 }
 
@@ -112,19 +113,21 @@ fn check_silent_endpoint(
     peer: &PeerStatus,
     configured: &str,
     is_running: bool,
+    is_pod: bool,
 ) -> Option<Check> {
     let addresses = match resolve(configured) {
         Ok(addresses) => addresses,
         Err(error) => return Some(unresolved(peer, configured, &error)),
     };
-    let is_only = peer.udp_endpoints().nth(1).is_none();
+    // In Kubernetes, datagrams come from the peer's pod or, by source NAT, from a node: never from its endpoint.
+    let must_match = !is_pod && peer.udp_endpoints().nth(1).is_none();
     let is_name = configured.parse::<SocketAddr>().is_err();
     let endpoint = match (peer.endpoint, addresses.first()) {
-        (Some(used), Some(now)) if is_only && is_name && !addresses.contains(&used) => {
+        (Some(used), Some(now)) if must_match && is_name && !addresses.contains(&used) => {
             let detail = format!("{configured} is {now}, but hushwire uses {used}");
             return Some(failure(Cause::StaleAddress, peer, &detail));
         }
-        (Some(used), _) if is_only || addresses.contains(&used) => used,
+        (Some(used), _) if must_match || addresses.contains(&used) => used,
         (_, first) => *first?,
     };
     let detail = &format!("{configured} is {}", endpoint.ip());

@@ -20,6 +20,7 @@ mod parallel;
 mod peers;
 mod ping;
 mod pod;
+mod redirect;
 mod settle;
 mod stray;
 mod timers;
@@ -63,11 +64,11 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 
 #[doc(hidden)]
 pub fn examine(facts: &Facts) -> Vec<Finding> {
-    run_checks(facts, None).into_iter().map(Finding::from).collect()
+    run_checks(facts, None, false).into_iter().map(Finding::from).collect()
 }
 
 /// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.
-pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
+pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>, is_pod: bool) -> Vec<Check> {
     let status = match &facts.status {
         Ok(status) => status,
         Err(error) => {
@@ -85,13 +86,14 @@ pub(crate) fn run_checks(facts: &Facts, keys: Option<&AllKeys>) -> Vec<Check> {
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
         let mut view = ClusterView::new(facts, status);
-        let mut results = peers::check_all(facts, status, &netns, &view);
+        let mut results = peers::check_all(facts, status, &netns, &view, is_pod);
         for result in &results {
             result.report_to(&mut view);
         }
         checks.extend(check_kernel(status, &counters, &mut view, &mut results));
 
         let mut diagnoses = view.checks(facts, status);
+        redirect::refine(facts, status, &mut diagnoses);
         // The checks of this machine and its Alertmanager say more about these.
         diagnoses.retain(|it| {
             let is_repeated = checks.iter().any(|check| check.cause == it.cause);

@@ -89,8 +89,9 @@ pub(super) fn check_all<'a>(
     status: &'a Status,
     netns: &OverlayNetns,
     view: &ClusterView,
+    is_pod: bool,
 ) -> Vec<PeerResult<'a>> {
-    let prober = Prober { facts, status, netns, view, pings: OnceLock::new() };
+    let prober = Prober { facts, status, netns, view, is_pod, pings: OnceLock::new() };
     thread::scope(|scope| {
         scope.spawn(|| prober.pings.set(prober.ping_all()));
         parallel::map(&status.peers, |peer| {
@@ -121,6 +122,7 @@ struct Prober<'a> {
     status: &'a Status,
     netns: &'a OverlayNetns,
     view: &'a ClusterView,
+    is_pod: bool,
     /// One ping series for all peers, which runs concurrently with the TCP probes.
     pings: OnceLock<io::Result<BTreeMap<IpAddr, Replies>>>,
 }
@@ -164,7 +166,7 @@ impl Prober<'_> {
 
     fn check_silent<'a>(&self, peer: &'a PeerStatus) -> PeerResult<'a> {
         let is_running = self.view.is_running(peer);
-        PeerResult::silent(peer, endpoints::check_silent(self.facts, peer, is_running))
+        PeerResult::silent(peer, endpoints::check_silent(self.facts, peer, is_running, self.is_pod))
     }
 
     fn check_up<'a>(&self, peer: &'a PeerStatus, address: Option<IpAddr>) -> PeerResult<'a> {
@@ -218,13 +220,17 @@ impl Prober<'_> {
         }
         let age = duration(peer.last_heard.map_or(0.0, |at| self.status.time - at));
         let check = Check::passed(format!("up, last datagram {age} ago"));
-        let hashes = self.view.direct_report(peer).zip(self.status.configuration.as_ref());
-        match hashes.is_some_and(|(there, here)| there.configuration != here.hash) {
+        let files = self.view.direct_report(peer).zip(self.status.configuration.as_ref());
+        match files.filter(|(there, here)| there.configuration != here.hash) {
             // Machines may have settings of their own.
-            true => check.with_fix(
+            Some(_) if !self.is_pod => check.with_fix(
                 "it runs with a different configuration file: unless that is intended, copy the right one, and reload",
             ),
-            false => check,
+            // Each site renders its own file, and only the blocks must agree. A report lists the machines that both know.
+            Some((there, _)) if there.peers.len() < self.status.peers.len() => {
+                check.with_fix("it has different peer blocks: give the chart the same peers at all sites")
+            }
+            _ => check,
         }
     }
 

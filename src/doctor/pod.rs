@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use super::facts::Facts;
 use super::finding::{Check, Subject};
 use crate::cause::PodFix;
+use crate::config::{Config, DEFAULT_GOSSIP_PORT};
 use crate::sys;
 
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
@@ -18,26 +20,41 @@ pub struct Pod {
 
 impl Pod {
     /// Replaces the fixes that are meant for a host.
-    pub(crate) fn adapt(&self, checks: &mut [Check]) {
+    pub(crate) fn adapt(&self, facts: &Facts, checks: &mut [Check]) {
         let namespace = self.namespace.clone().or_else(|| fs::read_to_string(NAMESPACE_FILE).ok());
         let kubectl = format!("kubectl -n {}", namespace.as_deref().unwrap_or("NAMESPACE").trim());
         let pod = sys::host_name();
+        let port = facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
         for check in checks {
             let is_here = !matches!(check.subject, Subject::Machines(_));
             if let Some((advice, command)) =
                 check.cause.and_then(|it| fix(it.pod_fix(), is_here, &pod))
             {
                 check.fix = Some(format!("{advice}:\n{kubectl} {command}"));
+            } else if check.cause.is_some_and(|it| it.pod_fix() == PodFix::Redirect) {
+                check.fix = Some(mesh_exclusions(port));
             }
         }
     }
+}
+
+/// Returns the annotations that keep Istio and Linkerd away from a port.
+fn mesh_exclusions(port: u16) -> String {
+    let annotations = [
+        "traffic.sidecar.istio.io/excludeInboundPorts",
+        "traffic.sidecar.istio.io/excludeOutboundPorts",
+        "config.linkerd.io/skip-inbound-ports",
+        "config.linkerd.io/skip-outbound-ports",
+    ];
+    let lines = annotations.map(|name| format!("\n    {name}: \"{port}\"")).concat();
+    format!("add the port to your mesh's annotations in the pod template:{lines}")
 }
 
 /// Returns the advice and the arguments of kubectl. `is_here` is false for a cause on another machine.
 fn fix(kind: PodFix, is_here: bool, pod: &str) -> Option<(&'static str, String)> {
     let check = format!("exec {pod} -c hushwire -- /hushwire check");
     Some(match kind {
-        PodFix::Same => return None,
+        PodFix::Same | PodFix::Redirect => return None,
         PodFix::Configuration => (
             "fix the ConfigMap or the Secret, which the sidecar then reloads. To list all errors",
             check,
@@ -60,9 +77,37 @@ fn fix(kind: PodFix, is_here: bool, pod: &str) -> Option<(&'static str, String)>
             "each Alertmanager must start through `hushwire exec`. At that member's site",
             "logs POD -c alertmanager".to_owned(),
         ),
+        PodFix::Network => (
+            "check the CNI plugin and the node, and that no pod, Service or node has an overlay address. To see the nodes",
+            "get pods --output wide".to_owned(),
+        ),
+        PodFix::Mesh if is_here => (
+            "a service mesh or another container has added rules to this pod: exempt the gossip port. To list the containers",
+            format!("describe pod {pod}"),
+        ),
+        PodFix::Mesh => (
+            "in a pod, a service mesh is the usual cause. `doctor` has the fix when it runs there",
+            "exec POD -c hushwire -- /hushwire doctor".to_owned(),
+        ),
         PodFix::SidecarLog | PodFix::Services => (
             "at both sites, check that the pod runs, and that its endpoint leads to its Service",
             "get pods,services,endpointslices,networkpolicies".to_owned(),
         ),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::cause::{Cause, Context, PodFix};
+
+    #[test]
+    fn fixes_that_stay_in_a_pod_need_no_tool_of_a_host() {
+        for cause in Cause::ALL.iter().filter(|it| it.pod_fix() == PodFix::Same) {
+            let fix = cause.fix(Context::default());
+            for tool in ["sysctl", "systemctl", "ethtool", "`ip ", "`tc ", "hushwire attach"] {
+                assert!(!fix.contains(tool), "{cause:?}: {fix}");
+            }
+            assert_ne!(cause.section(), "Host firewall", "{cause:?}");
+        }
+    }
 }

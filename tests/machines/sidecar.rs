@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use crate::doctor::diagnosed;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
@@ -144,6 +145,72 @@ fn replicas_reach_each_other_through_their_services() {
     let wait = ["wait", "--interface", "hush0", "--peers", "1", "--timeout", "60"];
     lab.machine(1).run(HUSHWIRE, &wait);
     lab.machine(1).wait_for_echo("10.99.0.2");
+}
+
+#[test]
+fn doctor_names_the_redirect_of_a_service_mesh() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let (pod, config) = (lab.machine(1), tunnels[0].config_path());
+    let chain =
+        "add table ip mesh; add chain ip mesh in { type nat hook prerouting priority -100; }";
+    pod.run("nft", &[chain]);
+    pod.run("nft", &["add rule ip mesh in ip protocol tcp redirect to 15006"]);
+    diagnosed(&tunnels[0], "a redirect", &["this machine: Redirect"]);
+    let said = doctor_in_pod(pod, &config, "traffic.sidecar.istio.io/excludeInboundPorts");
+    assert!(!said.contains("nftables"), "{said}");
+    let said = doctor_in_pod(lab.machine(2), &tunnels[1].config_path(), "a service mesh");
+    assert!(!said.contains("ufw"), "{said}");
+
+    // The packets that the filter has refused before are no evidence against a firewall.
+    let chain = "add table ip host; add chain ip host in { type filter hook input priority 0; }";
+    pod.run("nft", &[chain]);
+    pod.run("nft", &["add rule ip host in tcp dport 9094 drop; delete table ip mesh"]);
+    diagnosed(&tunnels[0], "a firewall", &["this machine: Host firewall"]);
+}
+
+#[test]
+fn doctor_takes_source_nat_for_no_stale_name() {
+    let lab = Lab::new(2);
+    let hosts = crate::names::Hosts::new(lab.machine(1));
+    hosts.set(&["192.0.2.77"]);
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    // Its datagrams come from another address than its name has, as from a node.
+    identities[1].endpoint = Some("machine2.test:51820".to_owned());
+    let mut tunnels = Tunnel::start_all(&lab, &identities);
+    lab.machine(1).wait_for_echo("10.99.0.2");
+    tunnels[1].kill();
+    let (pod, config) = (lab.machine(1), tunnels[0].config_path());
+    let said = doctor_in_pod(pod, &config, "✗ machine2 does not answer");
+    assert!(!said.contains("but hushwire uses") && !said.contains("port unreachable"), "{said}");
+}
+
+#[test]
+fn doctor_accepts_the_own_settings_of_a_site_also_during_a_key_rotation() {
+    let lab = Lab::new(2);
+    let identities = named(&["west-0", "east-0", "east-1"]);
+    let mut shared = shared_file("", &identities[..2]);
+    // Both machines use the second of their keys.
+    for new in identities[..2].iter().map(|it| format!("{:?}", it.public_key())) {
+        let old = Identity::new(9, Family::V4, &[]).public_key();
+        shared = shared.replace(&new, &format!("[{old:?}, {new}]"));
+    }
+    let metrics = "[metrics]\nlisten = \":9586\"\n";
+    let mut tunnels = [(1, ""), (2, metrics)].map(|(number, own)| {
+        let file = format!("{GOSSIP_ONLY}{own}{shared}");
+        Tunnel::start(lab.machine(number), &identities[number - 1], &file)
+    });
+    tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let (pod, config) = (lab.machine(1), tunnels[0].config_path());
+    let said = doctor_in_pod(pod, &config, "its cluster has every healthy peer: east-0");
+    assert!(!said.contains('✗') && !said.contains("different"), "{said}");
+
+    let more = shared_file("", &identities[2..]);
+    tunnels[0].write_config(&format!("{GOSSIP_ONLY}{shared}{more}"));
+    tunnels[0].reload();
+    doctor_in_pod(pod, &config, "it has different peer blocks");
 }
 
 #[test]

@@ -21,9 +21,9 @@ pub(super) fn run(
         return history::run(arguments, out);
     }
     let (facts, keys) = collect(arguments, environment)?;
-    let mut checks = run_checks(&facts, keys.as_ref());
+    let mut checks = run_checks(&facts, keys.as_ref(), pod.is_some());
     if let Some(pod) = pod {
-        pod.adapt(&mut checks);
+        pod.adapt(&facts, &mut checks);
     }
     let findings: Vec<_> = checks.into_iter().map(Finding::from).collect();
     let text = match arguments.json {
