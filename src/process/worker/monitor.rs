@@ -190,20 +190,15 @@ impl Monitor {
         };
         let peers = config.peers.iter().map(|peer| machine(&peer.name, peer.public_key, None));
         let mut machines: Vec<_> = peers.collect();
-        let first_keys = self.first_keys(config).await?;
         if let Some(key) = self.own_key(config).await? {
-            let report = with_first_keys(self.report(state).await?, &first_keys);
-            let own = machine(&config.interface.machine, key, Some(report));
+            let own = machine(&config.interface.machine, key, Some(self.report(state).await?));
             machines.insert(config.interface.block.unwrap_or_default().min(machines.len()), own);
         }
-        let keys = machines.iter().map(|machine| &machine.public_key);
-        let keys: Vec<_> = keys.chain(first_keys.keys()).cloned().collect();
+        let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
         let query = Query {
             request: Request::Report,
             max_len: wire::max_report_len(machines.len()),
-            decode: Box::new(move |response| {
-                Some(with_first_keys(wire::read_report(response, &keys)?, &first_keys))
-            }),
+            decode: Box::new(move |response| wire::read_report(response, &keys)),
             reaches: |report: &Report, key| {
                 let key = key.to_string();
                 report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
@@ -325,19 +320,6 @@ impl Monitor {
         }
     }
 
-    /// Returns the first key of each machine that may use its second one, by that second key.
-    async fn first_keys(&self, config: &Config) -> Result<BTreeMap<String, String>, Ended> {
-        let peers = config.peers.iter().filter_map(|it| Some((it.other_key?, it.public_key)));
-        let mut pairs: Vec<_> = peers.collect();
-        if let Some(first) =
-            config.interface.public_key.filter(|_| config.interface.is_key_changing)
-        {
-            let in_use = self.packets.snapshot().await?.private_key.map(|key| key.public_key());
-            pairs.extend(in_use.filter(|key| *key != first).map(|second| (second, first)));
-        }
-        Ok(pairs.iter().map(|(second, first)| (second.to_string(), first.to_string())).collect())
-    }
-
     /// Returns the view of this machine.
     async fn report(&self, state: &State) -> Result<Report, Ended> {
         let read = |device: &mut Device, now| (now, device.health(now), device.gossip_port_state());
@@ -355,14 +337,4 @@ impl Monitor {
             peers: peers.collect(),
         })
     }
-}
-
-/// Names each peer of a report by its first key. Otherwise, a machine would seem to lack a peer that uses its second one.
-fn with_first_keys(mut report: Report, first_keys: &BTreeMap<String, String>) -> Report {
-    for peer in &mut report.peers {
-        if let Some(first) = first_keys.get(&peer.public_key) {
-            peer.public_key.clone_from(first);
-        }
-    }
-    report
 }
