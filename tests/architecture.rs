@@ -11,7 +11,7 @@ const PARENT_MAY_USE: &str = "
     process::parent:: process::channel:: process::clock:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
     process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status::
     config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
-    config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::netns:: config::strict::
+    config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::Site config::netns:: config::strict::
     alertmanager::leave::is_turned_off alertmanager::membership:: alertmanager::sockets:: alertmanager::strict:: health::history::slots::{Heartbeat, RunState}
     container::driver::{Endpoint, SANDBOXES, listen, listen_for_manager, refuse} container::engine::{Absent, has_ended, not_running}
     control::metrics::listen control::uapi::{BindError, SocketFile, listen_for}
