@@ -9,5 +9,5 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         state.warnings.retain(|warning| !facts.conflicts.contains(&warning.text));
         Running { state, cluster: facts.cluster.clone().map(Into::into) }
     });
-    run_checks(facts, running.as_ref(), None).into_iter().map(Finding::from).collect()
+    run_checks(facts, running.as_ref(), None, false).into_iter().map(Finding::from).collect()
 }

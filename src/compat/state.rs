@@ -45,7 +45,13 @@ impl From<Status> for DaemonState {
             symptoms.extend(peer.trouble.map(|trouble| (key(), trouble.into())));
         }
         let warning = |text: &String| Warning::new(kind_of(text).unwrap_or(Kind::Other), text);
-        Self { warnings: conflicts.into_iter().map(warning).collect(), symptoms, fallbacks, status }
+        Self {
+            warnings: conflicts.into_iter().map(warning).collect(),
+            symptoms,
+            fallbacks,
+            status,
+            members: None,
+        }
     }
 }
 

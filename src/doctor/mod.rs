@@ -22,6 +22,7 @@ mod parallel;
 mod peers;
 mod ping;
 mod pod;
+mod redirect;
 mod settle;
 mod stray;
 mod timers;
@@ -72,6 +73,7 @@ pub(crate) fn run_checks(
     facts: &Facts,
     running: Option<&Running>,
     keys: Option<&AllKeys>,
+    is_pod: bool,
 ) -> Vec<Check> {
     let Some(running @ Running { state: status, .. }) = running else {
         let launch = alertmanager::check_launch().map(|it| it.about(Subject::Alertmanager));
@@ -88,13 +90,14 @@ pub(crate) fn run_checks(
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
         let mut view = ClusterView::new(facts, running);
-        let mut results = peers::check_all(facts, status, &netns, &view);
+        let mut results = peers::check_all(facts, status, &netns, &view, is_pod);
         for result in &results {
             result.report_to(&mut view);
         }
         checks.extend(check_kernel(status, &counters, &mut view, &mut results));
 
         let mut diagnoses = view.checks(facts, status);
+        redirect::refine(facts, status, &mut diagnoses);
         // The checks of this machine and its Alertmanager say more about these.
         diagnoses.retain(|it| {
             let is_repeated = checks.iter().any(|check| check.cause == it.cause);

@@ -31,6 +31,9 @@ pub(crate) struct DaemonState {
     pub(crate) symptoms: Symptoms,
     /// By the public key of each peer that has a TCP endpoint.
     pub(crate) fallbacks: BTreeMap<String, Fallback>,
+    /// The number of Alertmanagers in the configuration; `None` for a bare device.
+    #[serde(default)]
+    pub(crate) members: Option<usize>,
 }
 
 impl DaemonState {

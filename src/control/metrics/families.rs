@@ -37,6 +37,11 @@ impl Format {
 pub(super) fn render(status: &DaemonState, format: Format) -> String {
     let mut out = Families { text: String::new(), format };
     add_machine(status, &mut out);
+    out.add::<&str, 0>(
+        "hushwire_configured_members",
+        "Number of Alertmanagers that the cluster of this machine should have; 0 if the machine has none.",
+        status.members.map(|count| ([], count as f64)),
+    );
     add_peers(status, &mut out);
     add_pairs(status, &mut out);
     add_fallbacks(status, &mut out);

@@ -95,6 +95,7 @@ pub(in crate::process) fn status(
         warnings: state.warnings.clone(),
         symptoms: reading.symptoms.clone(),
         fallbacks,
+        members: Some(config.member_count()),
     }
 }
 
@@ -126,7 +127,13 @@ pub(in crate::process) fn bare(
         ..of_device(&device, listen_port)
     };
     let status = assemble(interface, rights, &device, clock);
-    DaemonState { status, warnings: Vec::new(), symptoms, fallbacks: BTreeMap::new() }
+    DaemonState {
+        status,
+        warnings: Vec::new(),
+        symptoms,
+        fallbacks: BTreeMap::new(),
+        members: None,
+    }
 }
 
 /// Returns the fields that come from the device; the others are empty.
