@@ -421,6 +421,10 @@ causes! {
         message: "no Alertmanager listens on the gossip port of {machine}" + ", {detail}",
         fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`",
     }
+    Hung = "hung", Identified, "Gossip port", Same {
+        message: "it responds neither on its API nor on its gossip port",
+        fix: "restart it if it is frozen, or give it more CPU time and memory",
+    }
     PeerAddress = "peer_address", Identified, "Gossip port", Launcher {
         message: "{detail}, the address of {peer}",
         fix: "if this is {peer}, it has the private key of another machine: give each its own",
@@ -494,8 +498,7 @@ causes! {
     // Warnings: what makes a complete cluster notify twice or late.
     FailedPeers = "failed_peers", Identified, "Stale member", Same {
         message: "it counts {detail} as failed, although no member is missing there",
-        fix: "it retries until --cluster.reconnect-timeout has passed. A restart through `hushwire attach` or \
-            `hushwire exec` ends that, and shortens the timeout",
+        fix: "this ends by itself after --cluster.reconnect-timeout: 5 minutes with the launcher's timers, else 6 hours",
     }
     ShortGroupInterval = "short_group_interval", Identified, "Group interval", Same {
         message: "a route has a group_interval of {detail}",

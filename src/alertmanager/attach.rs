@@ -263,7 +263,7 @@ pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String>
     }
     let others = || {
         let observed = Observed::of(process);
-        let (gossip, mut members) = (observed.gossip?, observed.members(&flags.label())?);
+        let (gossip, mut members) = (observed.gossip?, observed.members(&flags.label()).ok()?);
         // Its own address is listed, perhaps also under a former name.
         let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
         let is_own = |address: SocketAddr| {

@@ -11,12 +11,12 @@ use super::api::{self, Api};
 use super::discover::Process;
 use super::flags::{Flags, LISTEN};
 use super::listeners::{self, Listener};
-use super::memberlist::{self, Alive};
+use super::memberlist::{self, Alive, Error};
 use crate::config::{Config, DEFAULT_GOSSIP_PORT};
 
 /// The API port to try if the process is in another container.
 const DEFAULT_API_PORT: u16 = 9093;
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What this process can see of an Alertmanager.
 pub(crate) struct Observed {
@@ -92,13 +92,14 @@ impl Observed {
         self.flags.as_ref()?.duration(name)
     }
 
-    /// Returns the members that it lists, from its API or else from its gossip port; `None` if neither tells.
-    pub(crate) fn members(&self, label: &str) -> Option<Alive> {
+    /// Returns the members that it lists, from its API or else from its gossip port.
+    pub(crate) fn members(&self, label: &str) -> Result<Alive, Error> {
         match (&self.api, self.gossip) {
-            (Ok(api), _) => Some(api.members()),
-            (Err(_), gossip) => {
-                memberlist::fetch_one(listeners::local(gossip?), label, QUERY_TIMEOUT).ok()
+            (Ok(api), _) => Ok(api.members()),
+            (Err(_), Some(gossip)) => {
+                memberlist::fetch_one(listeners::local(gossip), label, QUERY_TIMEOUT)
             }
+            (Err(_), None) => Err(Error::Connect(ErrorKind::ConnectionRefused.into())),
         }
     }
 }

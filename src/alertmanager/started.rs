@@ -64,7 +64,7 @@ impl Started {
     fn peers_now(&self) -> Option<Peers> {
         let flags = self.process.flags();
         let label = flags.label();
-        let listed = Observed::of(self.process).members(&label);
+        let listed = Observed::of(self.process).members(&label).ok();
         let listed = listed.or_else(|| (!flags.has_tls()).then(Alive::new))?;
         let has = |alive: &Alive, peer: &SocketAddr| alive.iter().any(|(it, _)| it == peer);
         let all = flags.peers().into_iter().flat_map(|peer| peer.parse());

@@ -16,7 +16,7 @@ use crate::alertmanager::api::Api;
 use crate::alertmanager::discover::{self, Process};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::listeners::{self, Listener};
-use crate::alertmanager::memberlist::{self, Alive, Member};
+use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observed::Observed;
 use crate::alertmanager::{attach, strict};
 use crate::cause::{Cause, Context};
@@ -44,8 +44,8 @@ pub(super) struct LocalAlertmanager<'a> {
     observed: Observed,
     /// Its cluster label, as far as it is known.
     label: String,
-    /// The members that it lists, if its API or its gossip port tells.
-    listed: Option<Alive>,
+    /// The members that it lists, or how its gossip port has failed.
+    listed: Result<Alive, Error>,
     /// The failure if the launcher runs it alone, or in a migration.
     launch: Option<Check>,
 }
@@ -119,7 +119,7 @@ impl<'a> LocalAlertmanager<'a> {
 
     /// Returns the members that it lists.
     pub(super) fn members(&self) -> Alive {
-        self.listed.clone().unwrap_or_default()
+        self.listed.as_ref().cloned().unwrap_or_default()
     }
 
     /// Returns all checks. The members of the `healthy` peers must be in the cluster.
@@ -158,6 +158,10 @@ impl<'a> LocalAlertmanager<'a> {
             // The other checks would fail for the same reason.
             return vec![self.launch.clone().unwrap_or(port)];
         }
+        // The kernel accepts connections for a frozen process, so its peers may see nothing wrong yet.
+        if matches!(self.listed, Err(Error::Timeout(_))) && !self.observed.is_protected() {
+            return vec![Check::failed_here(Cause::Hung, "")];
+        }
         let is_exposed = port.cause == Some(Cause::OpenPort);
         let mut checks = vec![port];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
@@ -176,7 +180,7 @@ impl<'a> LocalAlertmanager<'a> {
         let api = match api {
             Ok(api) => api,
             Err(reason) => {
-                let members = if self.listed.is_none() { ", members" } else { "" };
+                let members = if self.listed.is_err() { ", members" } else { "" };
                 checks.push(Check::skipped(format!(
                     "routes, receivers, alerts{members} and version not checked: its API {reason}"
                 )));
@@ -251,7 +255,7 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
     ) -> Vec<Check> {
-        let Some(listed) = &self.listed else { return Vec::new() };
+        let Ok(listed) = &self.listed else { return Vec::new() };
         let peer_flags = self.observed.flags.as_ref().map(Flags::peers);
         let local = LocalMember {
             address: self.own,

@@ -1,5 +1,6 @@
 //! `hushwire doctor` names the causes of duplicate and late pages in Alertmanager itself, and is silent without them.
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::alerts::{self, Alerts};
@@ -126,6 +127,17 @@ fn previous_instance_of_a_killed_member_is_named() {
 }
 
 #[test]
+fn frozen_alertmanager_is_a_failure() {
+    let lab = Lab::new(1);
+    let (tunnels, mut members) = healthy(&lab, &identities(1));
+    members[0].process().signal(Signal::SIGSTOP);
+    let text = diagnosed(&tunnels[0], "frozen", &["Alertmanager: Gossip port"]);
+    assert_says(&text, "it responds neither on its API nor on its gossip port");
+    members[0].process().signal(Signal::SIGCONT);
+    all_healthy(&tunnels);
+}
+
+#[test]
 fn member_or_failed_address_that_the_file_lacks_is_named() {
     let (lab, identities) = (Lab::new(3), identities(3));
     let tunnels = Tunnel::start_all(&lab, &identities);
@@ -234,7 +246,7 @@ inhibit_rules: [{source_matchers: [alertname=Source], target_matchers: [alertnam
     assert_says(&warned(&tunnels[0], &["Start delay"]), "it notifies nothing for another");
     // The delay is longer than the usual default of the timeout.
     assert!(tunnels[0].hushwire("wait", &["--cluster"]).status.success());
-    assert!(watch.is_over(seconds(35)));
+    assert!(watch.elapsed() > seconds(35));
     std::thread::sleep(seconds(3));
     assert_eq!(pages(&member), 0.0);
     warned(&tunnels[0], &[]);
