@@ -1,108 +1,10 @@
-# The steps of `boot.sh --short`: every kind of Alertmanager joins the overlay, and notifies whatever happens to hushwire.
+# Steps for `attach`, `detach` and the removal, with each kind of unit for Alertmanager.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2016 # boot.sh sets $tree and $booted; single quotes hold text for the booted machine
-
-readonly DEBIAN=prometheus-alertmanager DEFAULTS=/etc/default/prometheus-alertmanager UNITS=/etc/systemd/system
-readonly BASICS='--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager'
-
-short_steps() {
-  step 'the RPM: install, reinstall and erase' rpm_package
-  step 'install version 0.3, and upgrade' upgrade_from_0_3
-  step 'beside another WireGuard' other_wireguard
-  step 'a second overlay, hushwire@office' short_instance
-  step 'TCP port 443' https_port
-  step 'systemd without LoadCredential=' old_systemd
-  step "Debian's unit, with flags of the operator" debian_unit
-  step 'the binary is missing' missing_binary
-  step 'a boot without the configuration' missing_configuration
-  step 'roll back to version 0.3, and upgrade again' rollback
-  step "Debian's unit: faults and removal" faults systemctl restart "$DEBIAN"
-  step "removal with Debian's automatic drop-in" automatic_drop_in
-  step 'other shapes of units' unit_shapes
-  step 'attach reports only what it has seen' false_success
-  step 'a wrapper script' wrapper
-  step 'strict for a dynamic user' dynamic_user
-  step 'removal with overlay addresses in files' hard_coded_addresses
-  step 'a hand-written unit' own_unit
-  step 'a hand-written unit: shutdown' shutdown_is_announced
-  step 'a hand-written unit: faults and removal' faults systemctl restart own
-  step 'Docker and Compose' compose
-  step 'Compose: shutdown' shutdown_is_announced
-  step 'Compose: faults and removal' faults docker-compose -f /root/launcher.yml restart
-  step 'Compose: removal while Alertmanager joins' removal_during_join
-  step 'the former cluster, and a migration from it' former_cluster
-}
-
-# succeeds COMMAND...: runs a command on the machine, and keeps its output.
-succeeds() {
-  on "$@" >"$BOOT/said" 2>&1 || fail "$*: $(<"$BOOT/said")"
-}
-
-# refuses TEXT COMMAND...: runs a command that must fail with this text.
-refuses() {
-  if on "${@:2}" >"$BOOT/said" 2>&1; then fail "${*:2} succeeded: $(<"$BOOT/said")"; fi
-  said "$1"
-}
-
-said() {
-  tr -s ' \n' ' ' <"$BOOT/said" | grep --fixed-strings -e "$1" >/dev/null || fail "no \"$1\" in: $(<"$BOOT/said")"
-}
-
-# listens ADDRESS: waits for Alertmanager's API, and checks its gossip port. An empty address means closed.
-listens() {
-  local found
-  until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not start'
-  found=$(on ss -Hltn 'sport = 9094' | awk '{print $4}')
-  [[ $found == "$1" ]] || fail "the gossip port is at '$found', not at '$1'"
-}
-
-is_member() {
-  listens 10.99.0.2:9094
-  is_whole_within 60
-}
-
-# has_argument UNIT ARGUMENT
-has_argument() {
-  on grep --quiet --null-data --line-regexp --fixed-strings -e "$2" "/proc/$(main_pid "$1")/cmdline" ||
-    fail "$1 has lost the argument $2"
-}
-
-restart() {
-  on systemctl reset-failed
-  succeeds systemctl restart "$@"
-}
-
-reinstall() {
-  succeeds dpkg --install /root/new.deb
-  restart hushwire
-}
-
-upgrade_from_0_3() {
-  succeeds dpkg --install /root/0.3.deb
-  start_peer --cluster.reconnect-interval=1s
-  succeeds systemctl enable --now hushwire
-  succeeds systemctl enable --now "$DEBIAN"
-  is_member
-  create_state
-  local before
-  before=$(main_pid "$DEBIAN")
-  install_keeping_state /root/new.deb
-  has_no_private_directories
-  succeeds hushwire status --json
-  said "\"version\": \"$(target/image/hushwire --version | cut -d ' ' -f 2)\""
-  is_member
-  [[ $(main_pid "$DEBIAN") == "$before" ]] || fail 'the upgrade restarted Alertmanager'
-  restart "$DEBIAN"
-  is_member
-  sed -i '/^allow = /a strict = ["prometheus", "nobody"]' "$tree/etc/hushwire/hushwire.toml"
-  succeeds systemctl reload hushwire
-  succeeds hushwire check
-  said 'strict for user prometheus, nobody'
-}
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
 debian_unit() {
-  local line="ARGS='--cluster.listen-address=\"\" --cluster.peer-timeout 1s --cluster.settle-timeout=1s'"
-  echo "$line" >"$tree$DEFAULTS"
+  with_debian_member
+  echo "$OPERATOR_ARGS" >"$tree$DEFAULTS"
   restart "$DEBIAN"
   listens ''
   refuses "$DEFAULTS, line 1, sets --cluster.listen-address" hushwire doctor
@@ -117,88 +19,22 @@ debian_unit() {
   is_member
   has_argument "$DEBIAN" 1s
   has_argument "$DEBIAN" --cluster.reconnect-interval=1s
-  [[ $(<"$tree$DEFAULTS") == "$line" ]] || fail "$DEFAULTS was edited"
+  [[ $(<"$tree$DEFAULTS") == "$OPERATOR_ARGS" ]] || fail "$DEFAULTS was edited"
   succeeds hushwire attach "$DEBIAN"
   said already
   refuses 'Permission denied' setpriv --reuid prometheus cat /etc/hushwire/private.key
 }
 
 missing_binary() {
+  with_attached_debian_member
   on mv /usr/bin/hushwire /root/
   succeeds systemctl daemon-reload
   restart "$DEBIAN"
   listens ''
-  on mv /root/hushwire /usr/bin/
-}
-
-missing_configuration() {
-  on mv /etc/hushwire/hushwire.toml /root/
-  power_off
-  boot
-  notifies 10.99.0.2:9094
-  is_member
-  on mv /root/hushwire.toml /etc/hushwire/
-  restart hushwire
-}
-
-# The file has `strict`, which version 0.3 refuses.
-rollback() {
-  install_keeping_state /root/0.3.deb
-  wg_finds hush0
-  succeeds hushwire status --json
-  said '"version": "0.3.0"'
-  power_off
-  boot
-  is_member
-  install_keeping_state /root/new.deb
-  has_no_private_directories
-  restart "$DEBIAN"
-  is_member
-}
-
-is_peer_alone() {
-  curl --silent 127.0.0.1:9093/metrics | grep -x 'alertmanager_cluster_members 1'
-}
-
-# Without a leave, the peer needs 5 s to notice.
-shutdown_is_announced() {
-  power_off
-  until_true 2 is_peer_alone || fail 'the peer still lists the member after a shutdown'
-  boot
-  is_member
-}
-
-# notifies ADDRESS: checks the gossip port, a notification, and the capture.
-notifies() {
-  listens "$1"
-  alert "alert$((++alerts))_"
-  no_plaintext
-}
-
-# faults COMMAND...: the command restarts Alertmanager.
-faults() {
-  break_configuration
-  restart hushwire
-  succeeds "$@"
-  notifies 10.99.0.2:9094
-  is_member
-  succeeds systemctl stop hushwire
-  succeeds "$@"
-  notifies 10.99.0.2:9094
-  power_off
-  boot
-  notifies 10.99.0.2:9094
-  is_member
-  succeeds dpkg --remove hushwire
-  notifies ''
-  power_off
-  boot
-  notifies ''
-  repair_configuration
-  reinstall
 }
 
 automatic_drop_in() {
+  with_attached_debian_member
   echo 'ARGS=""' >"$tree$DEFAULTS"
   # A member without cluster flags gets Alertmanager's default back, and keeps it. No peer must learn of it.
   succeeds systemctl stop hushwire
@@ -229,23 +65,11 @@ automatic_drop_in() {
   reinstall
   restart "$DEBIAN"
   is_member
-  succeeds systemctl disable --now "$DEBIAN"
-  forget_record "$DEBIAN"
-}
-
-# unit NAME <LINES: writes a service.
-unit() {
-  { printf '[Install]\nWantedBy=multi-user.target\n[Service]\nUser=prometheus\n' && cat; } >"$tree$UNITS/$1.service"
-  succeeds systemctl daemon-reload
 }
 
 forget() {
   succeeds systemctl stop "$1"
   rm -rf "$tree$UNITS/${1%@*}"*.service*
-  forget_record "$1"
-}
-
-forget_record() {
   rm -f "$tree/etc/systemd/hushwire/$1.service"
   succeeds systemctl daemon-reload
 }
@@ -253,6 +77,7 @@ forget_record() {
 # round_trip UNIT ARGUMENT: attaches, detaches and restores a unit that listens on loopback. The argument must survive.
 round_trip() {
   restart "$1"
+  listens 127.0.0.1:9094
   succeeds hushwire attach "$1"
   listens 10.99.0.2:9094
   has_argument "$1" "$2"
@@ -265,8 +90,7 @@ round_trip() {
 }
 
 unit_shapes() {
-  on ln /usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
-  on ln /usr/bin/prometheus-alertmanager /usr/local/bin/am
+  with_strict_tunnel
   # In the style of the prometheus.prometheus role: continuation lines and a sandbox.
   unit role <<END
 ExecStart=/usr/local/bin/alertmanager \\
@@ -291,10 +115,14 @@ END
   printf -- '--cluster.listen-address\n127.0.0.1:9094\n' >"$tree/etc/prometheus/flags"
   unit am@ <<<"ExecStart = -@/usr/local/bin/am am $BASICS @/etc/prometheus/flags --log.level=%i"$'\r'
   round_trip am@debug --log.level=debug
+}
 
+failed_attach() {
+  with_strict_tunnel
   # This unit cannot start through a shell.
   unit closed <<<"ExecStart=/usr/local/bin/am $BASICS --cluster.listen-address="$'\nInaccessiblePaths=/bin/sh'
   restart closed
+  listens ''
   refuses 'rolled back' hushwire attach closed
   listens ''
   forget closed
@@ -304,16 +132,16 @@ END
   listens 10.99.0.2:9094
   unit second <<<"ExecStart=/usr/local/bin/am $BASICS --web.listen-address=:9193 --cluster.listen-address=127.0.0.1:9194"
   restart second
+  until_true 60 has_listener 9193 || fail 'the second Alertmanager does not start'
   refuses 'cannot join the overlay (cannot bind 10.99.0.2:9094' hushwire attach second
-  until_true 60 on sh -c "ss -Hltn 'sport = 9194' | grep ." || fail 'it is not back on its own flags'
+  until_true 60 has_listener 9194 || fail 'it is not back on its own flags'
   refuses 'set `port = 9194` in [gossip]' hushwire attach second --migrate listen
-  forget second
-  succeeds systemctl stop "$DEBIAN"
 }
 
 false_success() {
   local command="alertmanager --config.file=/etc/prometheus/own.yml ${BASICS#* } --cluster.listen-address=" before
-  cp "$BOOT/alertmanager.yml" "$tree/etc/prometheus/own.yml"
+  with_strict_tunnel
+  cp "$work/alertmanager.yml" "$tree/etc/prometheus/own.yml"
   printf 'basic_auth_users: {a: "$2y$10$X0h1gDsPszWURQaxFh.zoubFi6DXncSjhoQNJgRrnGs7EsimhC7zG"}\n' >"$tree/etc/prometheus/web.yml"
   unit seen <<<"ExecStart=$command"$'\nRestart=always\nEnvironment=PATH=/nowhere mode=mine config=mine'
   restart seen
@@ -322,12 +150,12 @@ false_success() {
   echo 'typo: 1' >>"$tree/etc/prometheus/own.yml"
   refuses 'would not start again' hushwire attach seen
   [[ $(main_pid seen) == "$before" && ! -e $tree/etc/systemd/hushwire/seen.service ]] || fail 'something was changed'
-  cp "$BOOT/alertmanager.yml" "$tree/etc/prometheus/own.yml"
-  on cat "/proc/$before/environ" | tr '\0' '\n' | grep -vE '^(INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID)=' | sort >"$BOOT/before"
+  cp "$work/alertmanager.yml" "$tree/etc/prometheus/own.yml"
+  on cat "/proc/$before/environ" | tr '\0' '\n' | grep -vE '^(INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID)=' | sort >"$work/before"
   succeeds hushwire attach seen
   said 'joined: here'
   on cat "/proc/$(main_pid seen)/environ" | tr '\0' '\n' |
-    grep -vE '^(INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|HUSHWIRE_EXEC)=' | sort | diff "$BOOT/before" - ||
+    grep -vE '^(INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|HUSHWIRE_EXEC)=' | sort | diff "$work/before" - ||
     fail 'its environment was changed'
   # Hardened later, it starts with its own flags.
   unit seen <<<"ExecStart=$command"$'\nNoExecPaths=/\nExecPaths=/usr/local/bin/alertmanager /usr/lib'
@@ -338,6 +166,7 @@ false_success() {
 
   unit seen <<<"ExecStart=$command --web.config.file=/etc/prometheus/web.yml"
   restart seen
+  until_true 60 has_listener 9093 || fail 'Alertmanager does not start'
   succeeds hushwire attach seen
   said 'joined: here'
   forget seen
@@ -374,8 +203,9 @@ ExecStart=/usr/bin/prometheus-alertmanager ${BASICS//=/ } \$ARGS
 END
 }
 
-wrapper() {
+wrapper_script() {
   local script=/usr/local/bin/start.sh
+  with_strict_tunnel
   printf '#!/bin/sh\nexec /usr/local/bin/alertmanager \\\n  %s --cluster.listen-address="10.99.0.2:9094"\n' "$BASICS" \
     >"$tree$script"
   chmod 755 "$tree$script"
@@ -385,32 +215,30 @@ wrapper() {
   sed -i s/10.99.0.2/127.0.0.1/ "$tree$script"
   refuses "In $script, line 2, replace" hushwire attach wrapped
   [[ ! -e $tree/etc/systemd/hushwire/wrapped.service ]] || fail 'a refused attach has left a record'
-  sed -n '/^with$/{n;p}' "$BOOT/said" | sed -i -e '2r /dev/stdin' -e 2d "$tree$script"
+  sed -n '/^with$/{n;p}' "$work/said" | sed -i -e '2r /dev/stdin' -e 2d "$tree$script"
   round_trip wrapped "${BASICS% *}"
 }
 
 # Its old peer is a listener on this host, which must get no byte.
 dynamic_user() {
-  local file=$tree/etc/hushwire/hushwire.toml
-  cp "$file" "$BOOT/hushwire.toml"
-  sed -i 's/^strict = .*/strict = "dynamic"/' "$file"
+  with_strict_tunnel
+  sed -i 's/^strict = .*/strict = "dynamic"/' "$tree/etc/hushwire/hushwire.toml"
   succeeds systemctl reload hushwire
   perl -MIO::Socket::INET -e '$| = 1; my $server = IO::Socket::INET->new(LocalPort => 9096, Listen => 9) or die "$!\n";
     my $client = $server->accept; print STDERR "connected\n"; $client->recv(my $data, 99); print $data' \
-    >"$BOOT/received" 2>"$BOOT/connected" &
-  started+=("$!")
+    >"$work/received" 2>"$work/connected" &
+  until_true 30 sh -c "ss -Hltn 'sport = 9096' | grep ." || fail 'the listener does not start'
   succeeds systemd-run --unit dynamic --property DynamicUser=yes /usr/local/bin/alertmanager "${BASICS% *}" \
     --storage.path=/tmp --cluster.listen-address=192.0.2.2:9096 --cluster.peer=192.0.2.1:9096
   until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not start'
-  until_true 30 test -s "$BOOT/connected" || fail 'it does not try to join'
-  [[ ! -s $BOOT/received ]] || fail 'its first join is not blocked'
+  until_true 30 test -s "$work/connected" || fail 'it does not try to join'
   succeeds systemctl stop dynamic
-  cp "$BOOT/hushwire.toml" "$file"
-  succeeds systemctl reload hushwire
+  [[ ! -s $work/received ]] || fail 'its first join is not blocked'
 }
 
 hard_coded_addresses() {
   local flags
+  with_strict_tunnel
   flags=$(on hushwire alertmanager-flags)
   suse_unit "$flags"
   unit stopped <<<"ExecStart=/usr/local/bin/alertmanager $BASICS $flags"
@@ -447,18 +275,9 @@ END
 }
 
 own_unit() {
-  local flags="$BASICS --cluster.peer-timeout=1s --cluster.settle-timeout=1s"
-  unit own <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address="
-  succeeds systemctl enable --now own
-  succeeds hushwire attach own
-  is_member
+  local flags="$BASICS $TIMERS"
+  with_own_member
   # A later change of the operator takes effect.
-  mkdir "$tree$UNITS/own.service.d"
-  printf '[Service]\nExecStart=\nExecStart=alertmanager %s %s\n' "$flags" \
-    '--cluster.listen-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9095' >"$tree$UNITS/own.service.d/override.conf"
-  succeeds systemctl daemon-reload
-  restart own
-  is_member
   has_argument own --cluster.peer-timeout=1s
   # So does a prefix, in a drop-in that sorts after ours.
   local late=$tree$UNITS/own.service.d/zzzz.conf
@@ -484,71 +303,38 @@ own_unit() {
   is_member
 }
 
-compose() {
-  succeeds systemctl disable --now own
-  succeeds systemctl enable --now docker
-  # Debian's binary, in the layout and with the user of the official image.
-  succeeds sh -ec 'mkdir /root/stock && cd /root/stock
-    cp --parents --dereference --recursive $(ldd /usr/local/bin/am | grep -o "/lib[^ ]*") /usr/share/prometheus .
-    install -D /usr/local/bin/am bin/alertmanager
-    install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
-    install -d -o nobody alertmanager
-    tar --create . | docker import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" - prom/alertmanager'
-  succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
-  refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
-  succeeds sh -ec "$(awk '/^```$/ {exit} found; /^```sh/ {found = 1}' config/docker/README.md)"
-  is_member
-  succeeds docker rm --force alertmanager fragile
-  sed 's/.*- --storage.path.*/&\n      - --cluster.peer-timeout=1s\n      - --cluster.settle-timeout=1s/' \
-    config/docker/launcher.yml >"$tree/root/launcher.yml"
-  succeeds docker-compose -f /root/launcher.yml up --detach
-  is_member
+own_shutdown() {
+  with_own_member
+  shutdown_is_announced
 }
 
-# The launcher runs Alertmanager alone when the removal begins, and has restarted it before hushwire stops.
-removal_during_join() {
-  local container
-  is_member
-  succeeds dpkg --remove hushwire
-  listens ''
-  container=$(on docker ps --quiet)
-  succeeds docker kill --signal STOP "$container"
-  reinstall
-  install -D /dev/stdin "$tree/root/late/systemctl" <<END
-#!/bin/sh
-if [ "\$*" = 'stop hushwire*.socket hushwire*.service' ]; then
-  docker kill --signal CONT $container
-  timeout 60 sh -c 'until ss -Hltn | grep -F 10.99.0.2:9094; do sleep 0.1; done' >/root/late/joined
-fi
-exec /usr/bin/systemctl "\$@"
-END
-  succeeds env "PATH=/root/late:$PATH" dpkg --remove hushwire
-  succeeds test -s /root/late/joined
-  listens ''
-  reinstall
+own_faults() {
+  with_own_member
+  faults systemctl restart own
 }
 
 has_two_members() {
   curl --silent 127.0.0.1:9193/metrics | grep '^alertmanager_cluster_members 2'
 }
 
-# This step gossips in plaintext, and so comes last.
 former_cluster() {
-  is_whole_within 60
-  succeeds docker-compose -f /root/launcher.yml down
+  with_own_member
+  succeeds dpkg --remove hushwire
+  succeeds systemctl stop own
+  reinstall
   no_plaintext
+  expects_plaintext=true
   refuses 'strict blocks' hushwire attach own --migrate listen
   sed -i '/^strict/d' "$tree/etc/hushwire/hushwire.toml"
   succeeds systemctl reload hushwire
-  prometheus-alertmanager --config.file="$BOOT/alertmanager.yml" --storage.path="$BOOT/peer/former" \
+  prometheus-alertmanager --config.file="$work/alertmanager.yml" --storage.path="$work/peer/former" \
     --web.listen-address=127.0.0.1:9193 --cluster.listen-address=192.0.2.1:9095 >/dev/null 2>&1 &
-  started+=("$!")
   # As the message of the removal says.
   rm "$tree/etc/systemd/hushwire/own.service"
   restart own
   listens 192.0.2.2:9094
   until_true 60 has_two_members || fail 'the former cluster does not form'
-  until_true 10 test -s "$BOOT/clear" || fail 'the capture cannot see plaintext'
+  until_true 10 test -s "$work/clear" || fail 'the capture cannot see plaintext'
   refuses migration/README.md hushwire attach own
   listens 192.0.2.2:9094
   succeeds hushwire attach own --migrate listen

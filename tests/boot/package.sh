@@ -1,0 +1,205 @@
+# Steps for the packages: the RPM, upgrades, rollbacks and removal.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+
+readonly STATE=/var/lib/hushwire/etc-hushwire-hushwire REMOVED=10.99.0.9
+
+rpm_package() {
+  local before left
+  succeeds rpm --install --nodeps /root/new.rpm
+  succeeds sh -c 'hushwire init --name there --address 10.99.0.2 --endpoint 192.0.2.2:51820 >/root/first.toml &&
+    install -m 644 /root/first.toml /etc/hushwire/hushwire.toml'
+  succeeds systemctl enable --now hushwire
+  before=$(main_pid)
+  succeeds rpm --upgrade --replacepkgs --nodeps /root/new.rpm
+  is_another main_pid "$before" || fail 'a reinstallation does not restart hushwire'
+  succeeds systemctl is-enabled hushwire
+  succeeds hushwire status
+  succeeds rpm --erase hushwire
+  # These stay on purpose: the key, and what keeps the gossip port of Alertmanager closed.
+  succeeds rm -r /etc/hushwire /etc/systemd/hushwire /etc/systemd/system-generators/hushwire
+  succeeds systemctl daemon-reload
+  left=$(leftovers)
+  [[ -z $left ]] || fail "left: $left"
+  succeeds userdel hushwire
+}
+
+upgrade_from_0_3() {
+  with_tunnel 0.3
+  succeeds systemctl enable --now "$DEBIAN"
+  is_member
+  create_state
+  local before
+  before=$(main_pid "$DEBIAN")
+  install_keeping_state /root/new.deb
+  has_no_private_directories
+  succeeds hushwire status --json
+  said "\"version\": \"$("$hushwire" --version | cut -d ' ' -f 2)\""
+  is_member
+  [[ $(main_pid "$DEBIAN") == "$before" ]] || fail 'the upgrade restarted Alertmanager'
+  restart "$DEBIAN"
+  is_member
+  enable_strict
+}
+
+# The file has `strict`, which version 0.3 refuses.
+rollback_to_0_3() {
+  with_attached_debian_member
+  create_state
+  install_keeping_state /root/0.3.deb
+  wg_finds hush0
+  succeeds hushwire status --json
+  said '"version": "0.3.0"'
+  power_off
+  boot
+  is_member
+  install_keeping_state /root/new.deb
+  has_no_private_directories
+  restart "$DEBIAN"
+  is_member
+}
+
+# Gives the running version a removed address and an outage to remember.
+create_state() {
+  local file=$tree/etc/hushwire/hushwire.toml
+  cp "$file" "$work/hushwire.toml"
+  printf '[[peer]]\npublic_key = "%s"\nallowed_ips = ["%s/32"]\n' "$(on sh -c 'hushwire genkey | hushwire pubkey')" \
+    "$REMOVED" >>"$file"
+  succeeds systemctl reload hushwire
+  cp "$work/hushwire.toml" "$file"
+  succeeds systemctl reload hushwire
+  succeeds systemctl stop hushwire
+  sleep 3
+  succeeds systemctl start hushwire
+  until_true 10 on grep -E '^[0-9]+ [0-9]+ [0-9]+ .* stopped ' "$STATE.record" || fail 'no outage is recorded'
+  outage=$(on awk '$5 == "stopped" {print $2, $3; exit}' "$STATE.record")
+}
+
+# install_keeping_state PACKAGE: installs a version while the file is invalid, so that it starts from what another one kept.
+install_keeping_state() {
+  local before
+  before=$(main_pid)
+  break_configuration
+  succeeds dpkg --install "$1"
+  is_another main_pid "$before" || fail "hushwire was not restarted: $(<"$work/said")"
+  until_true 10 says 'old configuration' || fail "the last good configuration is lost: $(status_text)"
+  repair_configuration
+  has_table | grep -F "$REMOVED" >/dev/null || fail 'the removed address is lost'
+  on grep -q " $outage " "$STATE.record" || fail 'the outage log is lost'
+  on hushwire doctor --at "$(date --utc --date "@${outage% *}" +%FT%TZ)" >"$work/said" 2>&1 || true
+  said stopped
+}
+
+# SELinux would deny such links to systemd.
+has_no_private_directories() {
+  local links
+  links=$(on find /run /var/lib -maxdepth 1 -lname '*private/*')
+  [[ -z $links ]] || fail "links to private directories: $links"
+}
+
+upgrade_from_0_1() {
+  with_version_0_1
+  firing upgrade
+}
+
+upgrade() {
+  accident upgrade renewed main_pid on dpkg --install /root/new.deb >"$work/upgrade"
+  tail -n 1 "$work/upgrade"
+  rules >"$work/rules"
+  if grep -E 'unreachable|proto 107|hushwire$' "$work/rules"; then fail 'rules of version 0.1 are left'; fi
+  on hushwire status | grep -E 'rights +parent CAP_NET_BIND_SERVICE CAP_NET_ADMIN, worker no capability' || fail "$(on hushwire status)"
+  [[ $(on systemctl is-active hushwire-firewall) == active ]] || fail 'the boot unit does not run'
+}
+
+rollback_to_0_2() {
+  with_explicit_flags
+  firing way_back
+}
+
+way_back() {
+  on dpkg --install /root/0.2.deb >"$work/install" 2>&1 || fail "dpkg: $(cat "$work/install")"
+  is_whole_within 30
+  [[ $(on nft list tables | grep hushwire) == 'table inet hushwire-hush0' ]] || fail "tables: $(on nft list tables)"
+  no_plaintext
+  accident 'upgrade from version 0.2' renewed main_pid on dpkg --install /root/new.deb >"$work/upgrade"
+  tail -n 1 "$work/upgrade"
+}
+
+# Takes the flags of version 0.1 out of Alertmanager's file.
+flags_from_package() {
+  with_version_0_1
+  succeeds dpkg --install /root/new.deb
+  add_current_settings
+  succeeds systemctl restart hushwire
+  on hushwire alertmanager-flags --remove-from "$DEFAULTS"
+  [[ $(on cat "$DEFAULTS") == 'ARGS="--cluster.peer-timeout=1s"' ]] || fail "$(on cat "$DEFAULTS")"
+  # The flags of the last configuration that worked.
+  break_configuration
+  on systemctl restart prometheus-alertmanager
+  is_whole_within 30
+}
+
+rollback_with_package_flags() {
+  with_package_flags
+  firing way_back_with_flags
+  purge
+}
+
+# Version 0.2 gives Alertmanager no flags, and refuses `network`.
+way_back_with_flags() {
+  local file=$tree/etc/hushwire/hushwire.toml
+  cp "$file" "$work/hushwire.toml"
+  sed -i '/^network = /d' "$file"
+  on dpkg --install /root/0.2.deb >"$work/install" 2>&1 || fail "dpkg: $(cat "$work/install")"
+  on systemctl restart prometheus-alertmanager
+  is_whole_within 30
+  on ss --listening --tcp --numeric | grep -F ' 10.99.0.2:9094 ' >/dev/null ||
+    fail 'Alertmanager listens for everybody'
+  on dpkg --install /root/new.deb >"$work/install" 2>&1 || fail "dpkg: $(cat "$work/install")"
+  cp "$work/hushwire.toml" "$file"
+  on systemctl reload hushwire
+  on hushwire detach prometheus-alertmanager --restore
+  is_whole_within 30
+}
+
+removal_and_reboot() {
+  with_package_flags
+  firing removal
+  purge
+}
+
+# The machine has no private address after the reboot, so Debian's Alertmanager does not start with its default flags.
+removal() {
+  on systemctl restart hushwire prometheus-alertmanager || fail 'hushwire or Alertmanager does not start'
+  is_whole_within 30
+  on dpkg --remove hushwire >"$work/remove" 2>&1 || fail "dpkg: $(cat "$work/remove")"
+  alert after_removal
+  power_off
+  boot
+  alert after_reboot
+  no_plaintext
+  on dpkg --install /root/new.deb >"$work/install" 2>&1 || fail "dpkg: $(cat "$work/install")"
+  on systemctl restart hushwire prometheus-alertmanager || fail 'hushwire or Alertmanager does not start again'
+  is_whole_within 30
+}
+
+# The machine has had version 0.1, and has a second overlay.
+purge_and_reinstall() {
+  with_version_0_1
+  succeeds dpkg --install /root/new.deb
+  use_package_flags
+  start_office
+  purge
+  install_new
+}
+
+install_new() {
+  on dpkg --install /root/new.deb >"$work/install" 2>&1 || fail "dpkg: $(cat "$work/install")"
+  restore_configuration
+  on hushwire check || fail 'hushwire refuses the file'
+  on systemctl enable --now --quiet hushwire || fail 'hushwire does not start'
+  on systemctl restart prometheus-alertmanager || fail 'Alertmanager does not start'
+  is_whole_within 30
+  on systemctl disable --now --quiet prometheus-alertmanager
+  on dpkg --purge hushwire >"$work/purge" 2>&1 || fail "dpkg: $(cat "$work/purge")"
+}

@@ -1,0 +1,249 @@
+# Steps for hushwire's own units: accidents, invalid files, host firewalls and other overlays.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+
+# Follows the README, then the advice of `hushwire doctor` once the rule for the overlay is gone.
+host_firewalls() {
+  with_package_flags
+  on ufw --force enable >/dev/null || fail 'ufw does not start'
+  host_firewall ufw ufw delete allow in on hush0
+  on ufw disable >/dev/null
+  on systemctl start firewalld || fail 'firewalld does not start'
+  host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0
+  on systemctl stop firewalld
+  purge
+}
+
+# host_firewall NAME COMMAND...: the command takes the rule for the overlay away.
+host_firewall() {
+  local name=$1
+  shift
+  grep "^| $name |" config/systemd/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
+  on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
+  on systemctl restart prometheus-alertmanager
+  is_whole_within 30
+  on hushwire doctor >"$work/doctor" || fail "$(cat "$work/doctor")"
+
+  on "$@" >/dev/null || fail "$*"
+  on systemctl restart prometheus-alertmanager
+  until_true 60 firewall_is_named || fail "$name without the rule: $(on hushwire status)"
+  on hushwire doctor >"$work/doctor" 2>/dev/null || true
+  sed -n '/allow hush0 here:$/,/see hushwire/{//!p}' "$work/doctor" >"$work/rules"
+  on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
+  until_true 30 on hushwire doctor || fail "$(cat "$work/rules") does not cure it"
+  is_whole_within 30
+  echo "$name: the README and the doctor are right"
+}
+
+# Connects from here, as Alertmanager does once a minute.
+firewall_is_named() {
+  "$hushwire" doctor --config "$work/peer/hushwire.toml" || true
+  "$hushwire" status | grep 'a firewall on' && on hushwire status | grep 'a firewall on this machine'
+}
+
+reload_and_restart() {
+  with_explicit_flags
+  add_current_settings
+  accident reload renewed worker_pid on systemctl reload hushwire
+  accident restart renewed main_pid on systemctl restart hushwire
+  on curl --silent --fail 127.0.0.1:9586/-/ready || fail 'hushwire does not serve Prometheus'
+  break_configuration
+  if on systemctl reload hushwire 2>/dev/null; then fail 'a reload accepted a file with errors'; fi
+  until_true 5 is_well || fail "a refused reload changed the overlay: $(status_text)"
+}
+
+service_accidents() {
+  with_current_settings
+  crashes
+  accident 'both killed' renewed main_pid on systemctl kill --signal KILL hushwire
+  accident 'parent hangs, and the watchdog kills it' renewed main_pid on sh -c 'kill -STOP "$0"' "$(main_pid)"
+  accident 'interface deleted' on ip link delete hush0
+  accident 'firewall flushed' on nft flush ruleset
+  accident 'nftables restarted' on systemctl restart nftables
+  accident 'systemd-networkd restarted' on systemctl restart systemd-networkd
+  on rm -r /run/wireguard
+  on hushwire status >/dev/null || fail 'no status without /run/wireguard'
+  accident 'reload without /run/wireguard' renewed worker_pid on systemctl reload hushwire
+  on test -S /run/wireguard/hush0.sock || fail 'the control socket is not there after a reload'
+}
+
+# Debian's nftables.service deletes all tables when it starts, reloads or stops. Until the table is back, Alertmanager
+# must not run, because its gossip could leave. After five starts in ten seconds, systemd refuses others by default.
+firewall_without_hushwire() {
+  local verb
+  with_current_settings
+  on systemctl stop prometheus-alertmanager hushwire
+  for verb in restart reload stop start restart reload stop start; do
+    on systemctl "$verb" nftables || fail "systemctl $verb nftables"
+    until_true 5 has_table || fail "no table after systemctl $verb nftables"
+    echo "the table exists after systemctl $verb nftables"
+  done
+  on systemctl start prometheus-alertmanager
+  on systemctl start hushwire
+  is_whole_within 30
+  no_plaintext
+}
+
+# Alertmanager does not wait for a hushwire whose port another program has. That one starts again until the port is free.
+taken_port() {
+  with_current_settings
+  on systemctl stop prometheus-alertmanager hushwire
+  on systemd-run --quiet --unit taken perl -MIO::Socket::INET -e '
+    my $taken = IO::Socket::INET->new(LocalPort => 51820, Proto => "udp") or die "$!\n";
+    sleep 1000' || fail 'the other program does not start'
+  until_true 10 on grep -q ':CA6C ' /proc/net/udp || fail 'the port is not taken'
+  if on systemctl start hushwire prometheus-alertmanager 2>/dev/null; then fail 'hushwire starts without its port'; fi
+  on systemctl is-active --quiet prometheus-alertmanager || fail 'Alertmanager does not start'
+  on systemctl stop taken
+  until_true 20 is_well || fail "hushwire does not take the free port: $(status_text)"
+  is_whole_within 30
+}
+
+network_after_hushwire() {
+  with_current_settings
+  on systemctl stop hushwire
+  on ip link set eth0 down
+  on systemctl start hushwire || fail 'hushwire does not start without a network'
+  on ip link set eth0 up
+  on systemctl restart systemd-networkd
+  until_true 15 carries_gossip || fail 'the largest gossip datagram does not fit'
+  is_whole_within 30
+  no_plaintext
+}
+
+carries_gossip() {
+  on ip link show hush0 | grep 'mtu 1440'
+}
+
+faulty_configuration() {
+  with_current_settings
+  break_configuration
+  power_off
+  boot
+  alert with_copy
+  is_whole_within 30
+  no_plaintext
+  status_text
+  says 'old configuration' || fail 'the status does not mention the old configuration'
+  repair_configuration
+  accident 'repair and reload' renewed worker_pid on systemctl reload hushwire
+  ! says 'old configuration' || fail "status: $(status_text)"
+}
+
+faulty_without_copy() {
+  local alertmanager start
+  with_current_settings
+  on systemctl stop hushwire
+  rm -r "$tree/var/lib/hushwire"
+  break_configuration
+  power_off
+  boot
+  alert without_copy
+  no_plaintext
+  alertmanager=$(main_pid prometheus-alertmanager)
+  repair_configuration
+  start=$SECONDS
+  is_whole_within 15
+  echo "the cluster is complete $((SECONDS - start)) s after the repair"
+  [[ $(main_pid prometheus-alertmanager) == "$alertmanager" ]] || fail 'Alertmanager was restarted'
+}
+
+# The instances share their directories, so the end of one must not affect the other.
+second_overlay() {
+  with_debian_member
+  start_office
+  wg_finds office0
+  succeeds systemctl stop hushwire@office hushwire-firewall@office
+  succeeds nft delete table inet hushwire_office0
+  succeeds rm /etc/hushwire/office.toml /etc/hushwire/office.key
+  succeeds test ! -e /run/wireguard/office0.sock
+  wg_finds hush0
+}
+
+# Starts a second overlay, hushwire@office, and rotates its key.
+start_office() {
+  on sh -c 'umask 077; hushwire genkey >/etc/hushwire/office.key'
+  printf '[interface]\nname = "office0"\nprivate_key_file = "office.key"\naddress = ["10.98.0.1/24"]\nlisten_port = 51821\n' \
+    >"$tree/etc/hushwire/office.toml"
+  on systemctl start hushwire@office || fail 'hushwire@office does not start'
+  on ip -oneline address show office0 | grep 'inet 10.98.0.1/24' || fail 'no address'
+  on nft list table inet hushwire_office0 >/dev/null || fail 'no table'
+  on hushwire status --interface office0 >/dev/null || fail 'no status'
+  local before
+  before=$(main_pid hushwire@office)
+  on sh -c 'umask 077; hushwire genkey >/etc/hushwire/office.key'
+  on systemctl reload hushwire@office || fail 'a reload refused a new key'
+  [[ $(main_pid hushwire@office) != "$before" ]] || fail 'a reload with a new key was no restart'
+  [[ $(on hushwire status --interface office0) == *"$(on sh -c 'hushwire pubkey </etc/hushwire/office.key')"* ]] ||
+    fail 'the new key is not in use'
+  until_true 5 is_well || fail 'the first overlay does not work any more'
+}
+
+# Uses the example files of the package.
+own_namespace() {
+  local units=/etc/systemd/system
+  with_package_flags
+  start_office
+  on sh -ec "cd /usr/share/doc/hushwire/examples
+    cp alertmanager-netns.service $units
+    install -D -m 644 -t $units/hushwire.service.d hushwire.service.d/container.conf
+    install -D -m 644 -t $units/prometheus-alertmanager.service.d alertmanager.service.d/overlay.conf
+    systemctl daemon-reload"
+  sed -i '1i [interface]\nnetns = "/run/netns/alertmanager"' "$tree/etc/hushwire/hushwire.toml"
+  on systemctl restart prometheus-alertmanager || fail 'Alertmanager does not start first'
+  on systemctl restart hushwire || fail 'hushwire does not start'
+  at=$(main_pid prometheus-alertmanager)
+  is_whole_within 30
+  crashes
+  accident 'interface deleted' on ip -n alertmanager link delete hush0
+  at=1
+  on systemctl stop prometheus-alertmanager hushwire hushwire@office
+  on hushwire firewall --remove || fail 'cannot remove the tables'
+  if on ip netns exec alertmanager nft list tables | grep hushwire; then fail 'a table is left'; fi
+  on systemctl stop alertmanager-netns
+  on sh -c "rm -r $units/alertmanager-netns.service $units/*.service.d; systemctl daemon-reload"
+  sed -i 1,2d "$tree/etc/hushwire/hushwire.toml"
+  purge
+}
+
+other_wireguard() {
+  with_debian_member
+  succeeds hushwire wg0
+  restart hushwire
+  wg_finds wg0
+  wg_finds hush0
+  [[ $(on stat --format %U /run/wireguard) == root ]] || fail 'the service owns /run/wireguard'
+  refuses 'another process serves' hushwire up
+  succeeds ip link delete wg0
+  on rm -r /run/wireguard
+  succeeds hushwire status
+  succeeds systemctl reload hushwire
+  wg_finds hush0
+  is_member
+}
+
+https_port() {
+  with_strict_tunnel
+  sed -i 's/^endpoint = .*192.0.2.2:.*/endpoint = ["192.0.2.2:51820", "tcp:192.0.2.2:443"]/' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  has_listener 443 || fail "nothing listens: $(on hushwire status)"
+}
+
+# systemd loads the unit without LoadCredential=, and `systemctl cat` shows that line, as before version 247.
+old_systemd() {
+  local unit=/usr/lib/systemd/system/hushwire.service copy=/run/hushwire-keys/hushwire.service/private.key
+  with_debian_member
+  succeeds systemctl stop hushwire
+  succeeds sh -ec 'cp -a $0 /root/unit; sed -i /^LoadCredential=/d $0; touch -r /root/unit $0
+    systemctl daemon-reload; systemctl start hushwire-firewall; systemctl show hushwire >/dev/null; cp -a /root/unit $0' "$unit"
+  succeeds systemctl start hushwire
+  until_true 20 is_well || fail "no tunnel: $(status_text)"
+  succeeds test -e "$copy"
+  refuses 'Permission denied' setpriv --reuid prometheus cat "$copy"
+  succeeds systemctl reload hushwire
+  succeeds systemctl stop hushwire
+  succeeds test ! -e "$copy" -a ! -e /run/wireguard/hush0.sock
+  succeeds systemctl daemon-reload
+  restart hushwire
+  is_member
+}

@@ -1,0 +1,172 @@
+#!/usr/bin/env bash
+# step.sh STEP TREE DIRECTORY CGROUP: boots a fresh machine, and runs one step on it. DIRECTORY has the packages.
+#
+#      this host                               a Debian tree, booted by systemd-nspawn
+#   prometheus-alertmanager                   prometheus-alertmanager.service
+#   10.99.0.1, hush0                          10.99.0.2, hush0                           overlay
+#   hushwire up                               hushwire.service
+#   192.0.2.1/24, outside0 ------------------ 192.0.2.2/24, eth0                         underlay
+#
+# scripts/boot.sh starts it as the first process of new PID, network and mount namespaces. So all its processes,
+# interfaces and mounts end with it. After each step, no packet with an overlay address was on the underlay.
+# shellcheck disable=SC2034,SC2016 # the steps use the variables; single quotes hold text for other programs
+set -Eeuo pipefail
+
+(($$ == 1)) || { echo 'to run one step: scripts/boot.sh STEP' >&2; exit 2; }
+
+main() {
+  local step=$1 file
+  lower=$2 run=$3 group=$4
+  hushwire=$run/hushwire work=$run/work tree=$run/work/tree reason=$run/$step.reason
+  # $at is the process on the machine whose network namespace Alertmanager uses.
+  current=$step at=1 alerts=0 expects_plaintext=false
+  for file in checks fixtures attach containers package service; do
+    # shellcheck source=/dev/null
+    . "tests/boot/$file.sh"
+  done
+  trap 'remember_error "$?"' ERR
+  trap explain EXIT
+  prepare
+  boot
+  "$step"
+  "$expects_plaintext" || no_plaintext
+}
+
+fail() {
+  echo "$*" >"$reason"
+  exit 1
+}
+
+# remember_error STATUS: keeps the place of a command that has failed without a message of ours.
+remember_error() {
+  local frame
+  error="status $1 from $BASH_COMMAND"
+  for ((frame = 1; frame < ${#FUNCNAME[@]} - 2; frame++)); do
+    error+=$'\n'"  in ${FUNCNAME[frame]}, ${BASH_SOURCE[frame]}:${BASH_LINENO[frame - 1]}"
+  done
+}
+
+# After a failure, prints the journal and makes sure that there is a reason.
+explain() {
+  (($? != 0)) || return 0
+  [[ -s $reason ]] || printf '%s\n%s\n' "${error-the shell has exited}" "$(tail -n 5 "$run/$current.log")" >"$reason"
+  [[ -z ${leader-} ]] || on journalctl --no-pager --lines 60 || true
+}
+
+# until_true SECONDS COMMAND...
+until_true() {
+  local end=$((SECONDS + $1))
+  shift
+  until "$@" >/dev/null 2>&1; do
+    ((SECONDS < end)) || return 1
+    sleep 0.1
+  done
+}
+
+# on COMMAND...: runs a command on the booted machine.
+on() {
+  nsenter --target "$leader" --mount --net --pid --uts --ipc --cgroup -- "$@"
+}
+
+# Mounts the machine's tree, and starts the receiver of notifications.
+prepare() {
+  ip link set lo up
+  mount -t tmpfs -o mode=755 run /run
+  mkdir -m 700 /run/wireguard
+  mount -t tmpfs -o mode=755 work "$work"
+  mkdir "$tree" "$work"/{upper,overlay,peer,docker,containers}
+  mount -t overlay -o "lowerdir=$lower,upperdir=$work/upper,workdir=$work/overlay,redirect_dir=on" tree "$tree"
+  cp "$run"/*.{deb,rpm} "$tree/root/"
+  # Without IPv6AcceptRA=no, Docker's start would wait 13 s for a router advertisement.
+  printf '%s\n' '[Match]' Name=eth0 '[Network]' Address=192.0.2.2/24 Gateway=192.0.2.1 IPv6AcceptRA=no \
+    >"$tree/etc/systemd/network/eth0.network"
+  systemctl --root="$tree" enable --quiet systemd-networkd nftables
+  # udev gives this device the same mode.
+  mknod -m 666 "$work/tun" c 10 200
+
+  # Receives alerts, and writes them to a file.
+  perl -MIO::Socket::INET -e '
+    my $server = IO::Socket::INET->new(LocalPort => 9099, Listen => 9) or die "$!\n";
+    $| = 1;
+    while (my $client = $server->accept) {
+      my ($length, $text) = 0;
+      while (<$client>) { $length = $1 if /^Content-Length: (\d+)/i; last if /^\r\n/ }
+      read $client, $text, $length;
+      print "$text\n";
+      print $client "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+    }' >"$work/alerts" &
+  cat >"$work/alertmanager.yml" <<END
+route: {receiver: here, group_wait: 0s, group_interval: 1s}
+receivers: [{name: here, webhook_configs: [{url: "http://192.0.2.1:9099"}]}]
+END
+  cp "$work/alertmanager.yml" "$tree/etc/prometheus/alertmanager.yml"
+}
+
+# Boots the tree, and sets up the underlay on this host.
+boot() {
+  booted=$SECONDS
+  # The machine has control groups of version 2, whatever this host has, in a group of its own.
+  mkdir -p "$group"
+  # systemd-nspawn refuses these system calls: Landlock needs the first three, Docker the others.
+  # The layers of containers cannot be on an overlayfs.
+  SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 sh -c 'echo $$ >"$0/cgroup.procs" && exec "$@"' "$group" \
+    systemd-nspawn --quiet --directory="$tree" --machine="hushwire" --boot --register=no --keep-unit \
+    --network-veth-extra=outside0:eth0 --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --bind="$work/tun:/dev/net/tun" \
+    --bind="$work/docker:/var/lib/docker" --bind="$work/containers:/var/lib/containers" --console=pipe \
+    --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self add_key keyctl bpf' \
+    </dev/null >"$work/console" 2>&1 &
+  nspawn=$!
+  until_true 60 ip link set outside0 up || fail "systemd-nspawn did not start the machine: $(<"$work/console")"
+  ip address add 192.0.2.1/24 dev outside0
+  : >"$work/tcpdump"
+  tcpdump -n -l --immediate-mode -i outside0 net 10.99.0.0/24 or port 9094 >>"$work/clear" 2>"$work/tcpdump" &
+  until_true 60 grep 'listening on' "$work/tcpdump" || fail "tcpdump does not start: $(<"$work/tcpdump")"
+  # The first process of the machine is a child or grandchild of systemd-nspawn, with process id 1 in the machine.
+  until_true 20 find_leader || fail 'no first process'
+  until_true 60 is_booted || fail "systemd does not start: $(tail -n 5 "$work/console")"
+  echo "booted $(on systemctl --version | head -n 1) in $((SECONDS - booted)) s"
+}
+
+find_leader() {
+  local pid
+  for pid in $(descendants "$nspawn"); do
+    if [[ $(awk '/^NSpid:/ {print $NF}' "/proc/$pid/status") == 1 ]]; then
+      leader=$pid
+      return 0
+    fi
+  done
+  return 1
+}
+
+descendants() {
+  local child
+  # shellcheck disable=SC2013 # the file is a list of words
+  for child in $(cat /proc/"$1"/task/*/children 2>/dev/null); do
+    echo "$child"
+    descendants "$child"
+  done
+}
+
+is_booted() {
+  [[ $(on systemctl is-system-running 2>/dev/null) =~ ^(running|degraded)$ ]]
+}
+
+# Powers the machine off.
+power_off() {
+  # On SIGTERM, systemd-nspawn shuts the machine down.
+  kill "$nspawn" 2>/dev/null || true
+  until_true 30 is_gone "$nspawn" || kill -KILL "$nspawn" 2>/dev/null || true
+  wait "$nspawn" 2>/dev/null || true
+  # The kernel deletes the machine's interfaces later, and the next boot needs the name.
+  until_true 60 is_unplugged || fail 'the machine has not stopped'
+}
+
+is_gone() {
+  ! kill -0 "$1" 2>/dev/null
+}
+
+is_unplugged() {
+  ! ip link show outside0
+}
+
+main "$@"
