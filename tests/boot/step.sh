@@ -46,11 +46,24 @@ remember_error() {
   done
 }
 
-# After a failure, prints the journal and makes sure that there is a reason.
+# After a failure, makes sure that there is a reason, and prints the state of both sides.
 explain() {
   (($? != 0)) || return 0
   [[ -s $reason ]] || printf '%s\n%s\n' "${error-the shell has exited}" "$(tail -n 5 "$run/$current.log")" >"$reason"
-  [[ -z ${leader-} ]] || on journalctl --no-pager --lines 60 || true
+  set +e
+  if [[ -e $work/hushwire.log ]]; then
+    echo '-- the peer'
+    tail -n 15 "$work"/{hushwire,alertmanager}.log
+    "$hushwire" status
+    ip -brief address
+  fi
+  if [[ ${leader-} ]]; then
+    echo '-- the machine'
+    on journalctl --no-pager --lines 60
+    on hushwire status
+    on ip -brief address
+  fi
+  exit 1
 }
 
 # until_true SECONDS COMMAND...
