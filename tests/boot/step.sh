@@ -49,7 +49,7 @@ remember_error() {
 # After a failure, makes sure that there is a reason, and prints the state of both sides.
 explain() {
   (($? != 0)) || return 0
-  [[ -s $reason ]] || printf '%s\n%s\n' "${error-the shell has exited}" "$(tail -n 5 "$run/$current.log")" >"$reason"
+  [[ -s $reason ]] || printf '%s\nafter this output:\n%s\n' "${error-the shell has exited}" "$(tail -n 5 "$run/$current.log")" >"$reason"
   set +e
   if [[ -e $work/hushwire.log ]]; then
     echo '-- the peer'
