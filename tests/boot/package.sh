@@ -142,6 +142,9 @@ flags_from_package() {
 rollback_with_package_flags() {
   with_package_flags
   firing way_back_with_flags
+  # On its own flags, Alertmanager remembers the peer, and would gossip to it in plaintext after the purge.
+  succeeds hushwire attach "$DEBIAN"
+  is_member
   purge
 }
 
