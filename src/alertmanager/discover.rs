@@ -84,8 +84,13 @@ impl Process {
         if command::is_binary(&self.binary().ok()?) {
             return Some(self);
         }
-        let is_child = |other: &Self| other.ids("PPid:").first() == Some(&self.pid);
+        let is_child = |other: &Self| other.parent() == Some(self);
         processes().filter(is_child).find_map(Self::find_alertmanager)
+    }
+
+    /// Returns its parent process.
+    pub(crate) fn parent(&self) -> Option<Self> {
+        Some(Self { pid: *self.ids("PPid:").first()? })
     }
 
     /// Returns true unless it has exited.

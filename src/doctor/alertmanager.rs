@@ -315,11 +315,22 @@ pub(super) fn check_launch() -> Option<Check> {
     let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
     // Behind a wrapper, only the sockets tell what has become of the flags.
     let here = here.filter(|process| process.wrapper_advice().is_none());
-    here.filter_map(|process| process.launch_mode()).find_map(|mode| match mode.as_str() {
-        "alone" => Some(Check::failed_here(Cause::RunningAlone, "")),
+    let mut launched = here.filter_map(|process| Some((process, process.launch_mode()?)));
+    launched.find_map(|(process, mode)| match mode.as_str() {
+        "alone" => Some(running_alone(process)),
         "listen" | "advertise" => Some(Check::failed_here(Cause::Migration, &mode)),
         _ => None,
     })
+}
+
+/// Returns the failure for an Alertmanager that runs alone. Unless a launcher is its parent, nothing will restart it.
+fn running_alone(process: Process) -> Check {
+    let failure = Check::failed_here(Cause::RunningAlone, "");
+    let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
+    match (!is_supervised).then(attach::explain).flatten() {
+        Some(fix) => failure.with_fix(fix),
+        None => failure,
+    }
 }
 
 /// Removes the sockets of other clusters that use the port of `own` at another address. `process` listens on `own`.
