@@ -261,9 +261,19 @@ pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String>
     if flags.value(LISTEN).is_some_and(|address| address.is_empty()) {
         return Vec::new();
     }
+    let is_outside =
+        |peer: &String| !peer.parse().is_ok_and(|it: SocketAddr| config.is_in_overlay(it.ip()));
+    let old_peers: Vec<_> = flags.peers().into_iter().filter(is_outside).collect();
+    let is_migrating = matches!(process.launch_mode().as_deref(), Some("listen" | "advertise"));
     let others = || {
         let observed = Observed::of(process);
         let (gossip, mut members) = (observed.gossip?, observed.members(&flags.label()).ok()?);
+        // In a quick start, the first attached member joins all that still listen on every address, as by default.
+        let has_overlay_member =
+            members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
+        if has_overlay_member && old_peers.is_empty() && !is_migrating {
+            members.clear();
+        }
         // Its own address is listed, perhaps also under a former name.
         let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
         let is_own = |address: SocketAddr| {
@@ -279,12 +289,7 @@ pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String>
             observed::strays(config, [&members]).iter().map(ToString::to_string).collect()
         }
         // It is starting, or TLS and a password hide the members, so assume that the configured peers are alive.
-        None => {
-            let mut peers = flags.peers();
-            peers
-                .retain(|it| !it.parse().is_ok_and(|it: SocketAddr| config.is_in_overlay(it.ip())));
-            peers
-        }
+        None => old_peers,
     }
 }
 
