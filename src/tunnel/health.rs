@@ -1,7 +1,8 @@
 //! Whether packets pass between this machine and a peer, and if not, why.
 //!
 //! A device with gossip sends a keepalive to each peer every second. After [`SILENCE_TIMEOUT`] without a datagram, it starts
-//! a handshake, which any WireGuard answers. This file only observes: the table in [`crate::cause`] ranks and names.
+//! a handshake, which any WireGuard answers. A peer to which there is no path, such as after the end of its only TCP
+//! connection, is down after the same time. This file only observes: the table in [`crate::cause`] ranks and names.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::keys::PublicKey;
-use super::timers::SILENCE_TIMEOUT;
+use super::timers::{NO_PATH_TIMEOUT, SILENCE_TIMEOUT};
 use crate::cause::{Cause, Observation, Side};
 use crate::text::wrap::duration;
 
@@ -196,16 +197,18 @@ impl Evidence {
     }
 
     /// Returns the health of the peer. `heard` is the time of its last datagram in a session, `unanswered` the number
-    /// of our initiations since its last response.
+    /// of our initiations since its last response, and `lacks_path` is true if initiations have nowhere to go.
     pub(super) fn health(
         &self,
         now: Instant,
         heard: Instant,
         unanswered: u32,
+        lacks_path: bool,
         has_session: bool,
     ) -> Health {
         let deaf = self.unconfirmed.filter(|streak| streak.is_conclusive(now));
-        let is_silent = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT;
+        let is_silent = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT
+            || lacks_path && now >= heard + NO_PATH_TIMEOUT;
         let down_since = match deaf {
             Some(streak) => Some(streak.since),
             None => (is_silent || !has_session).then_some(heard),

@@ -660,6 +660,7 @@ impl Peer {
     /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have lost it.
     fn check_transport(&mut self, cx: &mut Context<'_>) {
         if self.path.poll_transport_change(cx.now) {
+            cx.probes.tunnel_interrupted(cx.id);
             self.resend.rewind();
             self.resend_lost(cx);
         }
@@ -812,7 +813,9 @@ impl Peer {
     /// Returns the state of the tunnel to the peer. Host firewalls are the matter of [`Probes`].
     pub(super) fn health(&self, now: Instant) -> Health {
         let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
-        let health = self.evidence.health(now, heard, unanswered, self.has_session(now));
+        let lacks_path = self.timers.has_heartbeat() && !self.path.has_destination(now);
+        let health =
+            self.evidence.health(now, heard, unanswered, lacks_path, self.has_session(now));
         // The peer's initiations arrive, so one of the two has an endpoint.
         let is_heard = health.trouble == Some(Trouble::Deaf);
         let is_silent = is_heard || health.trouble == Some(Trouble::Silent);

@@ -67,6 +67,9 @@ const SILENT_KEEPALIVE: Duration = Duration::from_millis(250);
 const AWAY_AFTER: Duration = Duration::from_millis(2100);
 /// The time without a datagram after which a handshake tests whether the peer is there, in a device with gossip.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time without a datagram after which a peer is down although no handshake could test it. A path would have had
+/// three initiations by then.
+pub(super) const NO_PATH_TIMEOUT: Duration = SILENCE_TIMEOUT.saturating_add(SECOND_RETRY);
 /// The same for a passive peer, which only responds to handshakes. Another WireGuard has no keepalives of its own while
 /// it receives ours.
 const PASSIVE_SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -400,6 +403,11 @@ impl Timers {
     }
 
     // State.
+
+    /// Returns true if the peer is expected to be heard all the time, as in a device with gossip.
+    pub(super) fn has_heartbeat(&self) -> bool {
+        self.has_gossip
+    }
 
     pub(super) fn persistent_keepalive(&self) -> u16 {
         self.persistent_keepalive

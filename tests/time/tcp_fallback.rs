@@ -1,6 +1,6 @@
 //! Blocked UDP, and the TCP connection that replaces it.
 
-use hushwire::tunnel::Tcp;
+use hushwire::tunnel::{Health, Tcp, Trouble};
 
 use crate::net::{Net, Path, millis, seconds};
 use crate::wire::Delivery;
@@ -80,4 +80,32 @@ fn connection_that_ends_leaves_udp_in_use() {
     net.run(seconds(10));
     assert_eq!(net.drops(), [], "{}", net.report());
     assert!(net.flows.iter().all(|flow| flow.delivered + 1 >= flow.sent), "{:?}", net.flows);
+}
+
+#[test]
+fn peer_without_udp_is_down_five_seconds_after_it_was_last_heard() {
+    let health = |net: &Net| {
+        let (a, b, now) = (&net.wire.a, &net.wire.b, net.wire.now);
+        [a.peer(now, b).health, b.peer(now, a).health]
+    };
+    let mut net = Net::gossiping(4, Path::GOOD);
+    net.open_stream(true);
+    net.run(seconds(10));
+    // A connection that is replaced in time is no outage.
+    for (outage, is_down) in [(3, false), (5, true), (400, true)] {
+        net.run(millis(100));
+        let cut = net.wire.now;
+        net.tcp_stalls = [true; 2];
+        net.run(millis(1500));
+        net.close_stream();
+        net.run(seconds(outage) - millis(1400));
+        for Health { down_since, trouble } in health(&net) {
+            assert_eq!(trouble, is_down.then_some(Trouble::Silent), "after {outage} s");
+            assert_eq!(down_since.is_some_and(|since| cut - since <= seconds(1)), is_down);
+        }
+        net.tcp_stalls = [false; 2];
+        net.open_stream(true);
+        net.run(seconds(1));
+        assert_eq!(health(&net), [Health::default(); 2], "{}", net.report());
+    }
 }
