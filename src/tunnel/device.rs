@@ -22,7 +22,7 @@ use super::keys::{PresharedKey, PrivateKey, PublicKey};
 use super::leave::{LocalMember, Observed};
 use super::message::{self, COOKIE_REPLY_LEN, Message, PADDING};
 use super::outbox::{Envelope, Outbox};
-use super::path::{Candidate, Origin};
+use super::path::{Candidate, Failing, Origin};
 use super::peer::{Context, Peer};
 use super::peer_table::PeerTable;
 use super::probe::{GossipPort, Probes, Step};
@@ -747,6 +747,11 @@ impl Device {
     pub(crate) fn is_up_by_udp(&self, now: Instant, key: &PublicKey) -> bool {
         let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));
         peer.is_some_and(|it| it.path().receives_udp(now) && it.health(now).down_since.is_none())
+    }
+
+    /// Returns the transports that do not reach a peer; `None` if there is no such peer.
+    pub(crate) fn failing(&self, now: Instant, key: &PublicKey) -> Option<Failing> {
+        Some(self.peers.get(self.peers.id_of(key)?)?.failing(now))
     }
 
     /// Handles the end of a connection.

@@ -53,6 +53,7 @@ pub use device::Device;
 pub use drops::{DropReason, Drops};
 pub use health::{Health, Trouble};
 pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, PublicKey};
+pub(crate) use path::Failing;
 pub use path::{Candidate, Origin};
 pub use probe::GossipPort;
 pub use resend::{Gossip, PendingGossip};

@@ -56,6 +56,13 @@ pub enum Origin {
     Learned,
 }
 
+/// The transports that do not reach a peer at the moment, whether or not it has endpoints for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Failing {
+    pub(crate) udp: bool,
+    pub(crate) tcp: bool,
+}
+
 /// The kind of datagram for which [`PathSelector::select`] chooses a destination.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {

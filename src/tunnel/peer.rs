@@ -17,7 +17,7 @@ use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
-use super::path::{PathSelector, Purpose};
+use super::path::{Failing, PathSelector, Purpose};
 use super::probe::Probes;
 use super::resend::{Gossip, ResendBuffer};
 use super::session::{Opened, Received, RoundTrip};
@@ -803,6 +803,12 @@ impl Peer {
     /// Returns for how long there has been no TCP connection; `None` if there is one.
     pub(super) fn unconnected_for(&self, now: Instant) -> Option<Duration> {
         self.path.connection().is_none().then(|| now - self.unconnected_since)
+    }
+
+    /// Returns the transports by which datagrams do not reach the peer, as far as that is known.
+    pub(super) fn failing(&self, now: Instant) -> Failing {
+        let udp = self.timers.is_overdue(now) || self.path.tcp_directions(now).to;
+        Failing { udp, tcp: self.path.connection().is_none() }
     }
 
     /// Returns true if there is a session, or a handshake in progress.

@@ -318,7 +318,8 @@ impl Worker {
                 // There may have been no route to the peer before, and so no path MTU.
                 self.underlay.update_mtu(&self.config).await;
             }
-            Event::Unanswered { peer } => self.underlay.resolve_again(&peer),
+            // Only UDP has this event. `poll` resolves the names of both transports again.
+            Event::Unanswered { .. } => {}
             Event::Question { from, number, room, text } => {
                 if let Some(text) =
                     self.monitor.respond(&self.config, &self.state, &text, room).await

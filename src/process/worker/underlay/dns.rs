@@ -1,4 +1,4 @@
-//! Resolves the host names of endpoints, and again when a peer does not respond.
+//! Resolves the host names of endpoints, and again while their transport does not reach the peer.
 //!
 //! Each name has a task, so that a slow lookup delays no other. The last addresses stay in use while the name server
 //! is unreachable. The device gets all addresses of a peer, and tries them in turn.
@@ -21,12 +21,14 @@ use tracing::{debug, warn};
 use crate::config::{self, Config, Host, PeerEndpoint, Protocol};
 use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::resolver;
-use crate::tunnel::{Candidate, Origin, PublicKey};
+use crate::tunnel::{Candidate, Failing, Origin, PublicKey};
 
 /// The delay between the first two lookups of a name. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest backoff. After a power cut, the name server can be the last machine that starts.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The longest delay between lookups of a name whose transport fails, while the peer is up by the other one.
+const MAX_STANDBY_BACKOFF: Duration = Duration::from_secs(30);
 /// The maximum number of concurrent lookups. Each needs a process.
 const MAX_CONCURRENT: usize = 32;
 
@@ -50,7 +52,9 @@ pub(super) struct Dns {
 struct Name {
     peer: PublicKey,
     at: NameOf,
+    protocol: Protocol,
     addresses: Vec<SocketAddr>,
+    refresh: Refresh,
     /// Requests another lookup.
     again: Arc<Notify>,
     /// Receives the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
@@ -64,6 +68,21 @@ impl Drop for Name {
     }
 }
 
+/// When the transport of a name began to fail, and when the name was last resolved for that reason.
+#[derive(Default)]
+struct Refresh(Option<(Instant, Instant)>);
+
+impl Refresh {
+    /// Returns true if a lookup is due. The delay is half as long as the failure has lasted.
+    fn poll(&mut self, now: Instant, is_failing: bool, is_down: bool) -> bool {
+        let (since, last) = self.0.unwrap_or((now, now));
+        let max = if is_down { MAX_BACKOFF } else { MAX_STANDBY_BACKOFF };
+        let is_due = now >= last + ((last - since) / 2).clamp(MIN_BACKOFF, max);
+        self.0 = (is_failing || is_down).then_some((since, if is_due { now } else { last }));
+        is_due && self.0.is_some()
+    }
+}
+
 impl Dns {
     /// Starts to resolve the names of a configuration.
     pub(super) fn start(config: &Config, link: &Arc<Link>) -> Self {
@@ -71,7 +90,8 @@ impl Dns {
         let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
         let mut names = Vec::new();
         for (index, peer) in config.peers.iter().enumerate() {
-            for (endpoint, PeerEndpoint { host, port, .. }) in peer.endpoints.iter().enumerate() {
+            for (endpoint, configured) in peer.endpoints.iter().enumerate() {
+                let PeerEndpoint { host, port, protocol } = configured;
                 let Host::Name(host) = host else { continue };
                 let (outputs, output) = unbounded_channel();
                 let (at, port) = (NameOf { peer: index, endpoint }, *port);
@@ -81,7 +101,8 @@ impl Dns {
                 let (peer, addresses) = (peer.public_key, Vec::new());
                 let task = keep_resolved(lookup, host.clone(), peer, again.clone(), sender.clone());
                 let task = tokio::spawn(task).abort_handle();
-                names.push(Name { peer, at, addresses, again, outputs, task });
+                let (protocol, refresh) = (*protocol, Refresh::default());
+                names.push(Name { peer, at, protocol, addresses, refresh, again, outputs, task });
             }
         }
         Self { names, results }
@@ -93,6 +114,24 @@ impl Dns {
             .iter()
             .filter(|name| name.peer == *peer)
             .for_each(|name| name.again.notify_one());
+    }
+
+    /// Returns the peer of each name, in the order that [`Self::refresh`] expects.
+    pub(super) fn peers(&self) -> Vec<PublicKey> {
+        self.names.iter().map(|name| name.peer).collect()
+    }
+
+    /// Resolves the names again, at growing intervals, whose transport fails or whose peer is down.
+    pub(super) fn refresh(&mut self, failing: &[Option<Failing>], down: &[PublicKey]) {
+        for (name, failing) in self.names.iter_mut().zip(failing) {
+            let is_failing = failing.is_some_and(|failing| match name.protocol {
+                Protocol::Udp => failing.udp,
+                Protocol::Tcp => failing.tcp,
+            });
+            if name.refresh.poll(Instant::now(), is_failing, down.contains(&name.peer)) {
+                name.again.notify_one();
+            }
+        }
     }
 
     /// Stops resolving the names of a peer.
@@ -230,5 +269,29 @@ impl Lookup {
             return Err(error);
         }
         Ok(resolver::addresses(&bytes, self.port))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_is_resolved_again_only_while_its_transport_fails() {
+        let (mut now, mut refresh) = (Instant::now(), Refresh::default());
+        let mut lookups = |seconds: u32, is_failing, is_down| {
+            let polls = (0..2 * seconds).filter(|_| {
+                now += Duration::from_millis(500);
+                refresh.poll(now, is_failing, is_down)
+            });
+            polls.count()
+        };
+        assert_eq!(lookups(1, true, false), 0, "the first handshake takes a moment");
+        assert_eq!(lookups(600, false, false), 0);
+        assert_eq!(lookups(3, true, false), 2);
+        assert!(lookups(117, true, false) <= 10);
+        assert_eq!(lookups(600, true, false), 20);
+        assert_eq!(lookups(60, false, true), 12);
+        assert_eq!(lookups(60, false, false), 0);
     }
 }

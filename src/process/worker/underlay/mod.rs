@@ -99,7 +99,7 @@ impl Underlay {
         self.port
     }
 
-    /// Follows changes of the machine's interfaces and routes. `down` are the peers that are down.
+    /// Follows changes of the machine's interfaces and routes, and of the peers' names. `down` are the peers that are down.
     pub(super) async fn poll(&mut self, config: &Config, down: &[PublicKey]) -> Result<(), Ended> {
         let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
         if has_changed {
@@ -110,11 +110,15 @@ impl Underlay {
         let has_network = || foreign::have_network(std::slice::from_ref(&config.interface.name));
         let is_online =
             down.is_empty() || *self.has_other_interface.get_or_insert_with(has_network);
-        let update = move |device: &mut Device, _| {
+        let named = self.dns.peers();
+        let update = move |device: &mut Device, now| {
             device.set_online(is_online);
-            device.endpoints()
+            let failing: Vec<_> = named.iter().map(|peer| device.failing(now, peer)).collect();
+            (device.endpoints(), failing)
         };
-        for peer in self.uplinks.moved(self.packets.with(update).await?, has_changed) {
+        let (endpoints, failing) = self.packets.with(update).await?;
+        self.dns.refresh(&failing, down);
+        for peer in self.uplinks.moved(endpoints, has_changed) {
             let label = config.peer_label(&peer);
             info!(peer = label, "the route to the peer leaves by another interface");
             // This tells the peer our new address.
@@ -164,11 +168,6 @@ impl Underlay {
     pub(super) fn forget_endpoints(&mut self, peer: &PublicKey) {
         self.dns.forget(peer);
         self.tcp.forget(peer);
-    }
-
-    /// Resolves the host names of a peer again.
-    pub(super) fn resolve_again(&self, peer: &PublicKey) {
-        self.dns.resolve_again(peer);
     }
 
     /// Receives the output of a resolver process that the parent has started.
