@@ -283,7 +283,8 @@ causes! {
     }
     BothDirections = "both_directions", Direction, "No answer", Services {
         message: "{machine} and {peer} cannot reach each other" + ", but both reach {detail}",
-        fix: "let UDP between {machine} and {peer} pass: check firewalls and routes on both, and between them",
+        fix: "let UDP between {machine} and {peer} pass, or TCP to a tcp: endpoint: check firewalls and routes on both, \
+            and between them",
     }
     EndpointLoops = "leads_here", Identified, "Name of a peer", Services {
         message: "the endpoint of {peer} leads to {machine} itself" + ": {detail}",

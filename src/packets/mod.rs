@@ -38,7 +38,7 @@ use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 use crate::sys::scheduler;
 use crate::sys::tun::{self, Tun};
-use crate::sys::udp::{Sent, Udp};
+use crate::sys::udp::{Sent, Udp, is_no_route};
 use crate::tunnel::{Device, DropReason, Event, Snapshot};
 
 mod buffers;
@@ -367,10 +367,7 @@ impl PacketLoop {
                     trace!(%error, to = %transmit.to.address, "datagrams not sent");
                     let (datagrams, bytes) = (transmit.datagrams().len(), transmit.contents.len());
                     self.device.send_failed(now, peer, datagrams, bytes);
-                    if matches!(
-                        error.raw_os_error(),
-                        Some(libc::ENETUNREACH | libc::EHOSTUNREACH | libc::ENETDOWN)
-                    ) {
+                    if is_no_route(&error) {
                         self.device.no_route(peer);
                     }
                 }

@@ -129,6 +129,16 @@ pub(crate) async fn is_needed(packets: &Commands, peer: PublicKey) -> bool {
     packets.run(move |packets, now| !packets.device.is_up_by_udp(now, &peer)).await == Ok(true)
 }
 
+/// Tells the device which addresses of a peer this host dials.
+pub(crate) fn set_endpoints(packets: &Commands, peer: PublicKey, endpoints: Vec<SocketAddr>) {
+    packets.command(move |packets, _| packets.device.set_tcp_endpoints(&peer, endpoints));
+}
+
+/// Tells the device whether this host has a route to any of them.
+pub(crate) fn set_route(packets: &Commands, peer: PublicKey, has_route: bool) {
+    packets.command(move |packets, _| packets.device.set_tcp_route(&peer, has_route));
+}
+
 /// Starts a handshake on a connection that this host has dialed.
 ///
 /// # Errors

@@ -300,6 +300,11 @@ fn local_address(socket: BorrowedFd<'_>) -> io::Result<SocketAddr> {
     Ok(net::getsockname(socket)?.try_into()?)
 }
 
+/// Returns true if a call has failed because this machine has no route to the destination.
+pub(crate) fn is_no_route(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENETUNREACH | libc::EHOSTUNREACH | libc::ENETDOWN))
+}
+
 pub(super) fn set_fwmark(socket: BorrowedFd<'_>, fwmark: u32) -> io::Result<()> {
     set_option(socket, libc::SOL_SOCKET, libc::SO_MARK, fwmark as libc::c_int)
 }

@@ -708,6 +708,20 @@ impl Device {
 
     // TCP connections. path.rs decides which datagrams take them.
 
+    /// Sets the addresses that this host dials, by which the device recognizes refused handshakes of the peer.
+    pub(crate) fn set_tcp_endpoints(&mut self, key: &PublicKey, endpoints: Vec<SocketAddr>) {
+        if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().set_tcp_endpoints(endpoints);
+        }
+    }
+
+    /// Records whether this host had a route to any of the addresses that it has dialed.
+    pub(crate) fn set_tcp_route(&mut self, key: &PublicKey, has_route: bool) {
+        if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().set_tcp_route(has_route);
+        }
+    }
+
     /// Starts a handshake with a peer on a connection that this host has dialed.
     pub fn stream_dialed(&mut self, now: Instant, key: &PublicKey, connection: Endpoint) {
         if let Some(id) = self.peers.id_of(key) {
@@ -727,8 +741,11 @@ impl Device {
         if Message::parse(datagram) != Some(Message::Initiation) {
             return None;
         }
-        let initiator = self.receive_initiation(now, connection, datagram);
-        initiator.inspect_err(|reason| self.drops.count(*reason)).ok().flatten()
+        self.receive_initiation(now, connection, datagram).unwrap_or_else(|reason| {
+            self.drops.count(reason);
+            self.collect_evidence(now, connection, datagram, reason);
+            None
+        })
     }
 
     /// Returns the keys of the peers without a connection, each with the time for which it has had none.

@@ -107,6 +107,12 @@ pub(super) struct PathSelector {
 struct Fallback {
     /// The connection on which the peer was last heard.
     connection: Option<Endpoint>,
+    /// The IP address of that connection, also after its end.
+    last_ip: Option<IpAddr>,
+    /// The addresses that this host dials.
+    endpoints: Vec<SocketAddr>,
+    /// True if the host had no route to any of them when it last dialed.
+    is_unroutable: bool,
     /// When its last authenticated datagram arrived by TCP, and by UDP.
     heard_by_tcp: Option<Instant>,
     heard_by_udp: Option<Instant>,
@@ -232,6 +238,11 @@ impl PathSelector {
         self.has_no_endpoint = true;
     }
 
+    /// Sets the addresses that this host dials.
+    pub(super) fn set_tcp_endpoints(&mut self, endpoints: Vec<SocketAddr>) {
+        self.tcp.endpoints = endpoints;
+    }
+
     // Events.
 
     /// Follows the peer to the UDP source of an authenticated message.
@@ -280,6 +291,7 @@ impl PathSelector {
             return false;
         }
         (self.tcp.heard_by_tcp, self.tcp.last_activity) = (Some(now), Some(now));
+        (self.tcp.last_ip, self.tcp.is_unroutable) = (Some(from.address.ip()), false);
         let before = self.tcp.connection.replace(*from);
         before.is_none_or(|before| before.stream != from.stream)
     }
@@ -330,6 +342,11 @@ impl PathSelector {
         }
     }
 
+    /// Records whether the host had a route to one of the addresses that it has dialed.
+    pub(super) fn set_tcp_route(&mut self, has_route: bool) {
+        self.tcp.is_unroutable = !has_route;
+    }
+
     // State.
 
     /// Returns true if a datagram has anywhere to go.
@@ -357,14 +374,19 @@ impl PathSelector {
         self.origin(address) != Origin::Learned
     }
 
-    /// Returns true if one of the UDP endpoints has this IP address.
+    /// Returns true if an endpoint, or the last TCP connection, has this IP address.
     pub(super) fn has_ip(&self, address: IpAddr) -> bool {
         self.rotation().any(|endpoint| endpoint.address.ip() == address)
+            || self.tcp.endpoints.iter().any(|endpoint| endpoint.ip() == address)
+            || self.tcp.last_ip == Some(address)
     }
 
-    /// Returns true unless the host had no route to any endpoint.
+    /// Returns true unless the host had no route to any UDP endpoint, or without one, to any TCP endpoint.
     pub(super) fn has_route(&self) -> bool {
-        self.unroutable < self.rotation_len()
+        match self.current {
+            Some(_) => self.unroutable < self.rotation_len(),
+            None => !self.tcp.is_unroutable,
+        }
     }
 
     /// Returns true if neither this host nor the peer has an endpoint.

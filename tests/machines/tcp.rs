@@ -3,8 +3,9 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use hushwire::tunnel::Tcp;
+use hushwire::tunnel::{Tcp, Trouble};
 
+use crate::names::{self, Hosts};
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab, underlay};
@@ -198,6 +199,76 @@ fn broken_fallback_is_reported_while_udp_works() {
         lab.machine(2).run("nft", &["delete table inet cut"]);
     }
     wait_for_metric(1);
+}
+
+/// Starts two machines, of which only machine2 has endpoints.
+fn start_with_endpoints<'lab>(lab: &'lab Lab, endpoints: &[&str]) -> Vec<Tunnel<'lab>> {
+    let mut identities = names::identities();
+    (identities[1].endpoint, identities[1].extra) = (None, format!("endpoint = {endpoints:?}"));
+    Tunnel::start_all(lab, &identities)
+}
+
+#[test]
+fn peer_with_tcp_alone_goes_down_and_is_found_at_its_new_address() {
+    let lab = Lab::new(2);
+    let hosts = Hosts::new(lab.machine(1));
+    hosts.set(&["192.0.2.2"]);
+    let tunnels = start_with_endpoints(&lab, &["tcp:machine2.test:443"]);
+    wait_for_transport(&tunnels[0], "machine2", true, true);
+    lab.move_to(2, "192.0.2.22");
+    // machine2 only accepts connections, and notices as well.
+    for (tunnel, peer) in tunnels.iter().zip(["machine2", "machine1"]) {
+        wait_for(&format!("{peer} to be down"), seconds(30), || {
+            let peer = tunnel.peer(peer);
+            (!peer.up && peer.trouble == Some(Trouble::Silent)).then_some(())
+        });
+    }
+    hosts.set(&["192.0.2.22"]);
+    wait_for_transport(&tunnels[0], "machine2", true, true);
+}
+
+#[test]
+fn name_of_one_transport_is_resolved_again_while_the_other_works() {
+    for (endpoints, by_tcp) in [
+        (["machine2.test:51820", "tcp:192.0.2.2:443"], true),
+        (["192.0.2.2:51820", "tcp:machine2.test:443"], false),
+    ] {
+        let lab = Lab::new(2);
+        let hosts = Hosts::new(lab.machine(1));
+        hosts.set(&["192.0.2.77"]);
+        let mut tunnels = start_with_endpoints(&lab, &endpoints);
+        wait_for("the first lookup", seconds(30), || {
+            tunnels[0].process().log().contains("192.0.2.77").then_some(())
+        });
+        wait_for_transport(&tunnels[0], "machine2", by_tcp, by_tcp);
+        hosts.set(&["192.0.2.2"]);
+        wait_for("both transports", seconds(60), || {
+            let json = tunnels[0].hushwire("status", &["--json"]).stdout;
+            let status: serde_json::Value = serde_json::from_slice(&json).ok()?;
+            let peer = &status["peers"][0];
+            (peer["tcp_fallback"] == "up" && peer["tcp_to"] == false).then_some(())
+        });
+    }
+}
+
+#[test]
+fn tcp_addresses_are_dialed_without_waiting_for_silent_ones() {
+    let lab = Lab::new(2);
+    crate::doctor::filter(lab.machine(2), "input", "tcp dport { 441, 442, 443 } drop");
+    let endpoints = ["tcp:192.0.2.2:441", "tcp:192.0.2.2:442", "tcp:192.0.2.2:443"];
+    let tunnels = start_with_endpoints(&lab, &endpoints);
+    wait_for("several attempts at once", seconds(30), || {
+        let attempts = lab.machine(1).run("ss", &["-Htn", "state", "syn-sent"]);
+        (attempts.lines().count() == endpoints.len()).then_some(())
+    });
+    for (open, closed) in [(443, "441, 442"), (442, "441, 443")] {
+        let rules = "flush chain inet host input; add rule inet host input tcp dport";
+        lab.machine(2).run("nft", &[&format!("{rules} {{ {closed} }} drop")]);
+        wait_for(&format!("a connection to port {open}"), seconds(30), || {
+            let peer = tunnels[0].peer("machine2");
+            (peer.up && peer.endpoint?.port() == open).then_some(())
+        });
+    }
 }
 
 /// The peers keep their connection, and a new one finds room.

@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use rustix::io::Errno;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
@@ -23,7 +24,7 @@ use crate::control::listener;
 use crate::packets::{Commands, Ended, tcp_transport};
 use crate::process::channel::{FromWorker, Link};
 use crate::process::clock::Clock;
-use crate::sys::tcp;
+use crate::sys::{tcp, udp};
 use crate::tunnel::PublicKey;
 
 /// The delay before the first connection, so that the first UDP handshake precedes it.
@@ -32,6 +33,8 @@ const START_DELAY: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for connecting to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay before the next address is dialed too, as for UDP (RFC 8305 section 8).
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// The maximum number of unauthenticated connections per source.
 const MAX_PER_SOURCE: usize = 8;
 
@@ -76,6 +79,7 @@ impl TcpTransport {
         if addresses.is_empty() {
             return;
         }
+        tcp_transport::set_endpoints(&self.packets, peer, addresses.clone());
         if let Some(task) = self.dialers.get(&peer) {
             return drop(task.addresses.send(addresses));
         }
@@ -131,27 +135,26 @@ impl Dialer {
     /// Keeps a connection open, unless the peer has opened one. Returns when the packet loop stops.
     async fn keep_connected(
         mut self,
-        addresses: watch::Receiver<Vec<SocketAddr>>,
+        mut addresses: watch::Receiver<Vec<SocketAddr>>,
         packets: Commands,
     ) {
-        let (mut backoff, mut tries) = (Backoff::default(), 0);
+        let (mut backoff, mut last) = (Backoff::default(), None);
         sleep(jitter(START_DELAY)).await;
         while let Ok(is_connected) = tcp_transport::is_connected(&packets, self.peer).await {
-            let address = {
-                let addresses = addresses.borrow();
-                addresses.get(tries % addresses.len().max(1)).copied()
-            };
             let is_needed = !is_connected && tcp_transport::is_needed(&packets, self.peer).await;
+            let is_new = addresses.has_changed().unwrap_or_default();
             if is_connected {
                 backoff.record(Clock::now(), true);
-            } else if let Some(address) =
-                address.filter(|_| backoff.is_due(Clock::now(), is_needed))
-            {
-                tries += 1;
-                let was_heard = match timeout(CONNECT_TIMEOUT, self.connect(address)).await {
-                    Ok(Ok(socket)) => self.carry(&packets, socket, address).await == Ok(true),
-                    _ => false,
-                };
+            } else if is_new || backoff.is_due(Clock::now(), is_needed) {
+                let mut round = addresses.borrow_and_update().clone();
+                // The last address comes last: its port may accept connections without leading to the peer.
+                let next = round.iter().position(|it| Some(*it) == last).map_or(0, |at| at + 1);
+                round.rotate_left(next);
+                let mut was_heard = false;
+                if let Some((socket, address)) = self.connect_any(&packets, round).await {
+                    last = Some(address);
+                    was_heard = self.carry(&packets, socket, address).await == Ok(true);
+                }
                 backoff.record(Clock::now(), was_heard);
             }
             sleep(jitter(POLL_INTERVAL)).await;
@@ -167,17 +170,72 @@ impl Dialer {
         Ok(tcp_transport::dialed(packets, self.peer, socket, address).await?.run().await)
     }
 
-    /// Connects to an address with a socket from the parent: setting a firewall mark needs a capability.
-    async fn connect(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
+    /// Dials the addresses in turn, without waiting for silent ones, and returns the first connection.
+    async fn connect_any(
+        &mut self,
+        packets: &Commands,
+        addresses: Vec<SocketAddr>,
+    ) -> Option<(TcpStream, SocketAddr)> {
+        let (mut attempts, mut has_route) = (JoinSet::new(), false);
+        for address in addresses {
+            match self.dial(address).await {
+                Ok(socket) => drop(attempts.spawn(finish_dial(socket, address))),
+                Err(error) => {
+                    debug!(%address, %error, "cannot connect by TCP");
+                    // Only an immediate error is about the routes of this machine.
+                    if udp::is_no_route(&error) {
+                        continue;
+                    }
+                }
+            }
+            if !std::mem::replace(&mut has_route, true) {
+                tcp_transport::set_route(packets, self.peer, true);
+            }
+            if let Ok(Some(first)) = timeout(NEXT_ADDRESS_DELAY, first_of(&mut attempts)).await {
+                return Some(first);
+            }
+        }
+        if !has_route {
+            tcp_transport::set_route(packets, self.peer, false);
+        }
+        first_of(&mut attempts).await
+    }
+
+    /// Begins a connection, with a socket from the parent: setting a firewall mark needs a capability.
+    async fn dial(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
         // Discard late sockets, which may be of the other address family.
         while self.opened.try_recv().is_ok() {}
         let request = FromWorker::OpenTcp { number: self.number, is_ipv4: address.is_ipv4() };
         self.link.send(&request, &[])?;
-        let socket = self.opened.recv().await.flatten();
+        let socket = timeout(CONNECT_TIMEOUT, self.opened.recv()).await?.flatten();
         let socket = socket.ok_or_else(|| io::Error::other("no socket"))?;
         tcp::prepare(socket.as_fd())?;
-        let connected = TcpSocket::from_std_stream(StdStream::from(socket)).connect(address).await;
-        connected.inspect_err(|error| debug!(%address, %error, "cannot connect by TCP"))
+        match rustix::net::connect(&socket, &address) {
+            Ok(()) | Err(Errno::INPROGRESS) => TcpStream::from_std(StdStream::from(socket)),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Waits until a connection that [`Dialer::dial`] has begun is established.
+async fn finish_dial(socket: TcpStream, address: SocketAddr) -> Option<(TcpStream, SocketAddr)> {
+    let established = async {
+        timeout(CONNECT_TIMEOUT, socket.writable()).await??;
+        socket.take_error()?.map_or(Ok(()), Err)
+    };
+    established
+        .await
+        .inspect_err(|error| debug!(%address, %error, "cannot connect by TCP"))
+        .ok()?;
+    Some((socket, address))
+}
+
+/// Returns the result of the first attempt that succeeds. Cancel safe.
+async fn first_of<T: 'static>(attempts: &mut JoinSet<Option<T>>) -> Option<T> {
+    loop {
+        if let Ok(Some(result)) = attempts.join_next().await? {
+            return Some(result);
+        }
     }
 }
 
