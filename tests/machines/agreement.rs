@@ -1,5 +1,7 @@
 //! For each fault, made for real, `status` and `doctor` name the same cause on every machine that can know it, and
 //! `doctor --at` names it afterwards, with the same times. On a healthy but unusual machine, `doctor` passes.
+//!
+//! Each fault is made with UDP, with TCP alone, and with machine2 behind NAT.
 
 use hushwire::tunnel::{PresharedKey, PrivateKey};
 use serde_json::Value;
@@ -23,6 +25,16 @@ struct Site<'lab> {
     tunnels: Vec<Tunnel<'lab>>,
 }
 
+/// How the machines reach each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Underlay {
+    Udp,
+    /// All endpoints are for TCP.
+    TcpAlone,
+    /// UDP, but machine2 has no endpoint, gets other source ports, and receives only replies.
+    BehindNat,
+}
+
 struct Fault {
     /// False leaves the Alertmanagers out, which saves time.
     needs_alertmanager: bool,
@@ -35,6 +47,10 @@ struct Fault {
     fix: &'static str,
     /// The cause afterwards, if the record of the affected machine adds to what the others could know.
     in_hindsight: Option<&'static str>,
+    /// The cause and the fix with TCP alone, if they differ.
+    by_tcp: Option<(&'static str, &'static str)>,
+    /// The finding and the fix of `doctor` if it adds that machine2 is behind NAT.
+    behind_nat: Option<(&'static str, &'static str)>,
 }
 
 const FAULT: Fault = Fault {
@@ -46,26 +62,40 @@ const FAULT: Fault = Fault {
     cause: "",
     fix: "",
     in_hindsight: None,
+    by_tcp: None,
+    behind_nat: None,
 };
 
-/// Defines a test for each row, so that the rows run in parallel and can be selected by name.
+/// Defines a test for each row and underlay, so that they run in parallel and can be selected by name.
 macro_rules! faults {
-    ($($name:ident: $fault:expr,)+) => {$(
-        #[test]
-        fn $name() {
-            views_agree_on(&$fault);
+    ($($name:ident: $fault:expr,)+) => {
+        faults!(@ udp, Udp, $($name: $fault,)+);
+        faults!(@ tcp_alone, TcpAlone, $($name: $fault,)+);
+        faults!(@ behind_nat, BehindNat, $($name: $fault,)+);
+    };
+    (@ $module:ident, $underlay:ident, $($name:ident: $fault:expr,)+) => {
+        mod $module {
+            use super::*;
+            $(
+                #[test]
+                fn $name() {
+                    views_agree_on(&$fault, Underlay::$underlay);
+                }
+            )+
         }
-    )+};
+    };
 }
 
 faults! {
-    udp_is_dropped_in_one_direction: Fault {
+    packets_are_dropped_in_one_direction: Fault {
         inject: |site| site.cut(2, 1),
         cause: "machine2 cannot reach machine1",
         fix: "let UDP from machine2 to machine1 pass",
+        // A connection needs both directions.
+        by_tcp: Some(("machine1 and machine2 cannot reach each other", "or TCP to a tcp: endpoint")),
         ..FAULT
     },
-    udp_is_dropped_in_both_directions: Fault {
+    packets_are_dropped_in_both_directions: Fault {
         inject: |site| [(1, 2), (2, 1)].into_iter().for_each(|(from, to)| site.cut(from, to)),
         cause: "machine1 and machine2 cannot reach each other",
         fix: "let UDP between machine1 and machine2 pass",
@@ -89,6 +119,7 @@ faults! {
         cause: "machine2 does not answer",
         fix: "check that machine2 and its hushwire run",
         in_hindsight: Some("hushwire was stopped on machine2"),
+        behind_nat: Some(("only it can connect, and it does not", "check that hushwire runs there")),
         ..FAULT
     },
     interface_is_missing: Fault {
@@ -158,9 +189,36 @@ faults! {
     },
 }
 
-fn views_agree_on(fault: &Fault) {
+impl Underlay {
+    /// Prepares three machines, and returns their identities.
+    fn set_up(self, lab: &Lab) -> Vec<Identity> {
+        let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+        match self {
+            Self::Udp => {}
+            Self::TcpAlone => {
+                let endpoints = identities.iter_mut().flat_map(|it| &mut it.endpoint);
+                endpoints.for_each(|endpoint| endpoint.insert_str(0, "tcp:"));
+            }
+            Self::BehindNat => {
+                identities[1].endpoint = None;
+                let table = "table ip router {
+                    chain out { type nat hook postrouting priority srcnat
+                        oifname eth0 meta l4proto udp masquerade to :40000-50000; }
+                    chain in { type filter hook input priority 0; iifname eth0 ct state new drop; }
+                }";
+                lab.machine(2).run("nft", &[table]);
+            }
+        }
+        identities
+    }
+}
+
+fn views_agree_on(fault: &Fault, underlay: Underlay) {
     let lab = Lab::new(3);
-    let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let mut identities = underlay.set_up(&lab);
+    let by_tcp = fault.by_tcp.filter(|_| underlay == Underlay::TcpAlone);
+    let (cause, fix) = by_tcp.unwrap_or((fault.cause, fault.fix));
+    let finding = fault.behind_nat.filter(|_| underlay == Underlay::BehindNat);
     let (tunnels, _alertmanagers) = if fault.needs_alertmanager {
         healthy(&lab, &identities)
     } else {
@@ -174,7 +232,7 @@ fn views_agree_on(fault: &Fault) {
     let injected = now();
     (fault.inject)(&mut site);
     for number in fault.observers {
-        wait_for_cause(&site.tunnels[number - 1], fault.cause, fault.fix);
+        wait_for_finding(&site.tunnels[number - 1], cause, finding.unwrap_or((cause, fix)));
     }
     let diagnosed = now();
     let down_since = site.tunnels[0].peer("machine2").down_since;
@@ -186,7 +244,7 @@ fn views_agree_on(fault: &Fault) {
     site.wait_until_connected();
     let recovered = now();
 
-    let cause = fault.in_hindsight.unwrap_or(fault.cause);
+    let cause = fault.in_hindsight.unwrap_or(cause);
     for tunnel in &site.tunnels {
         let (from, to) = recorded_outage(tunnel, diagnosed, cause);
         let times = format!("{from} to {to}, for a fault from {injected} to {repaired}");
@@ -201,14 +259,21 @@ fn views_agree_on(fault: &Fault) {
 /// Waits until `status` and `doctor` name the cause, and `doctor` has its fix and no other failure.
 #[track_caller]
 fn wait_for_cause(tunnel: &Tunnel<'_>, cause: &str, fix: &str) {
+    wait_for_finding(tunnel, cause, (cause, fix));
+}
+
+/// Waits until `status` names the cause, and `doctor` has one failure, besides TCP endpoints that it cannot connect to.
+#[track_caller]
+fn wait_for_finding(tunnel: &Tunnel<'_>, cause: &str, (finding, fix): (&str, &str)) {
     let watch = Stopwatch::start();
     loop {
         let output = tunnel.hushwire("doctor", &[]);
         let doctor = String::from_utf8_lossy(&output.stdout);
         let words = doctor.split_whitespace().collect::<Vec<_>>().join(" ");
         let status = tunnel.said("status");
-        let is_named = words.contains(cause) && words.contains(fix) && status.contains(cause);
-        if is_named && failures(&output).len() == 1 {
+        let is_named = words.contains(finding) && words.contains(fix) && status.contains(cause);
+        let tcp_endpoints = words.matches("which could replace UDP").count();
+        if is_named && failures(&output).len() == 1 + tcp_endpoints {
             return println!("== {cause}, after {:.1?}\n{doctor}", watch.elapsed());
         }
         assert!(!watch.is_over(seconds(60)), "expected: {cause}\n{doctor}\n{status}");
@@ -235,9 +300,11 @@ fn recorded_outage(tunnel: &Tunnel<'_>, at: u64, cause: &str) -> (u64, u64) {
 }
 
 impl Site<'_> {
-    /// Drops the datagrams of a tunnel from one machine to another, on the switch.
+    /// Drops the UDP and TCP of a tunnel from one machine to another, on the switch.
     fn cut(&self, from: usize, to: usize) {
-        let rule = format!("ip saddr 192.0.2.{from} ip daddr 192.0.2.{to} meta l4proto udp drop");
+        let rule = format!(
+            "ip saddr 192.0.2.{from} ip daddr 192.0.2.{to} meta l4proto {{ udp, tcp }} drop"
+        );
         let hook = format!("type filter hook ingress device port{from} priority 0;");
         let table = format!("table netdev cut {{\nchain from{from} {{\n{hook}\n{rule}\n}}\n}}");
         self.lab.switch.run("nft", &[&table]);
