@@ -353,12 +353,14 @@ impl PacketLoop {
     /// A datagram is dropped if the socket's buffer is full, as on a full link. Waiting would delay all other
     /// peers.
     fn send(&mut self, now: Instant) {
-        while let Some((peer, transmit)) = self.device.poll_transmit() {
+        loop {
+            let is_gossip = self.device.is_gossip_next();
+            let Some((peer, transmit)) = self.device.poll_transmit() else { break };
             trace!(to = %transmit.to.address, bytes = transmit.contents.len(), "sending datagrams");
             let closed = || Err(io::ErrorKind::NotConnected.into());
             let sent = match transmit.to.stream {
                 None => self.udp.as_ref().map_or_else(closed, |udp| udp.send(&transmit)),
-                Some(stream) => self.tcp.send(stream, &transmit),
+                Some(stream) => self.tcp.send(stream, &transmit, is_gossip),
             };
             match sent {
                 Ok(Sent::AsAsked) => {}

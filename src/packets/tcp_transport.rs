@@ -3,7 +3,8 @@
 //! Each datagram has a two-byte big-endian length prefix, which does not count itself. A connection begins with a handshake
 //! initiation. Unless a peer has sent that, the connection is closed without a response.
 //!
-//! tunnel/path.rs decides which datagrams take a connection. Like a UDP socket, a full one drops them.
+//! tunnel/path.rs decides which datagrams take a connection. Like a UDP socket, a full one drops them, but it has more
+//! room for gossip: the peer would seem to acknowledge what was dropped here.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,7 @@ use super::{Commands, Ended, PacketLoop};
 use crate::net::datagram::{Endpoint, Stream, Transmit};
 use crate::net::ip::Ecn;
 use crate::sys::udp::Sent;
-use crate::tunnel::PublicKey;
+use crate::tunnel::{MAX_RESENT, PublicKey};
 
 /// Bytes of the length prefix.
 const PREFIX_LEN: usize = 2;
@@ -38,8 +39,10 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same from then on. Each end reports twice a second, so a silent connection is dead, or another one has replaced it.
 /// Its successor must work before Alertmanager marks the member as failed, after 4 s.
 const READ_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Maximum number of datagrams queued for a connection: the gossip of some seconds.
-const MAX_QUEUED: usize = 256;
+/// The number of datagrams queued for a connection from which it takes only gossip.
+const BUSY_THRESHOLD: usize = 256;
+/// Maximum number of datagrams queued for a connection. It has room for every resend of a full buffer.
+const MAX_QUEUED: usize = 2 * BUSY_THRESHOLD + MAX_RESENT;
 /// Maximum number of connections per peer. It needs one, and another one while it replaces that.
 const MAX_PER_PEER: usize = 4;
 
@@ -61,9 +64,17 @@ impl TcpTransport {
     ///
     /// # Errors
     /// `WouldBlock` if too many wait for it, `NotConnected` if it has ended.
-    pub(super) fn send(&self, stream: Stream, transmit: &Transmit<'_>) -> io::Result<Sent> {
+    pub(super) fn send(
+        &self,
+        stream: Stream,
+        transmit: &Transmit<'_>,
+        is_gossip: bool,
+    ) -> io::Result<Sent> {
         let open = self.open.get(&stream).ok_or(io::ErrorKind::NotConnected)?;
         for datagram in transmit.datagrams() {
+            if !is_gossip && MAX_QUEUED - open.datagrams.capacity() >= BUSY_THRESHOLD {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
             let length = u16::try_from(datagram.len()).map_err(io::Error::other)?;
             let framed = [&length.to_be_bytes(), datagram].concat();
             open.datagrams.try_send(framed).map_err(|_| io::ErrorKind::WouldBlock)?;
@@ -325,6 +336,18 @@ mod tests {
             } => assert_eq!(error, io::ErrorKind::TimedOut),
             _ = silent_after(&[0, 2, 7, 7]) => panic!("the one without a report was closed first"),
         }
+    }
+
+    #[test]
+    fn connection_that_other_traffic_has_filled_takes_a_resend() {
+        let (mut tcp, (datagrams, _queue)) = (TcpTransport::default(), mpsc::channel(MAX_QUEUED));
+        let (stream, to) = (tcp.add(datagrams), SocketAddr::from(([192, 0, 2, 1], 443)).into());
+        let transmit = Transmit { to, ecn: Ecn::NotCapable, contents: &[0; 32], segment_size: 32 };
+        let fill = |is_gossip| {
+            (0..10_000).take_while(|_| tcp.send(stream, &transmit, is_gossip).is_ok()).count()
+        };
+        assert_eq!(fill(false), BUSY_THRESHOLD);
+        assert!((MAX_RESENT..MAX_QUEUED).contains(&fill(true)));
     }
 
     #[test]

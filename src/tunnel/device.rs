@@ -488,6 +488,11 @@ impl Device {
         self.datagrams.pop()
     }
 
+    /// Returns true if the datagrams of the next [`Device::poll_transmit`] include gossip.
+    pub(crate) fn is_gossip_next(&self) -> bool {
+        self.datagrams.is_gossip_next()
+    }
+
     /// Returns the next packet to write to the TUN.
     pub fn poll_packet(&mut self) -> Option<Joined<'_>> {
         self.packets.poll()
@@ -875,7 +880,7 @@ impl Device {
         let Some(port) = self.gossip_port() else { return };
         for (id, mut packet) in self.member.leaves(port) {
             packet.resize(message::padded_len(packet.len(), self.mtu), 0);
-            self.with_peer(now, id, |peer, cx| _ = peer.send_data(cx, &packet));
+            self.with_peer(now, id, |peer, cx| _ = peer.send_gossip(cx, &packet));
         }
     }
 

@@ -56,6 +56,7 @@ pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, Publ
 pub(crate) use path::Failing;
 pub use path::{Candidate, Origin};
 pub use probe::GossipPort;
+pub(crate) use resend::MAX_RESENT;
 pub use resend::{Gossip, PendingGossip};
 pub use snapshot::{Counters, PeerSnapshot, SessionState, Snapshot, Tcp};
 

@@ -37,6 +37,7 @@ struct Burst {
     bytes: Range<usize>,
     segment_size: usize,
     segments: usize,
+    has_gossip: bool,
 }
 
 impl Burst {
@@ -71,9 +72,22 @@ impl Outbox {
                 burst.segments += 1;
             }
             _ => {
-                self.bursts.push(Burst { envelope, segment_size: bytes.len(), segments: 1, bytes })
+                let (segment_size, has_gossip) = (bytes.len(), false);
+                self.bursts.push(Burst { envelope, segment_size, segments: 1, bytes, has_gossip });
             }
         }
+    }
+
+    /// Marks the datagram that was queued last as gossip.
+    pub(super) fn mark_gossip(&mut self) {
+        if let Some(burst) = self.bursts.last_mut() {
+            burst.has_gossip = true;
+        }
+    }
+
+    /// Returns true if the datagrams of the next [`Outbox::pop`] include gossip.
+    pub(super) fn is_gossip_next(&self) -> bool {
+        self.bursts.get(self.next).is_some_and(|burst| burst.has_gossip)
     }
 
     /// Returns the oldest datagrams that one system call can send. An empty queue reuses its buffer.

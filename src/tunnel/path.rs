@@ -307,7 +307,7 @@ impl PathSelector {
 
     /// Returns true if datagrams have switched between UDP and TCP since the last call.
     pub(super) fn poll_transport_change(&mut self, now: Instant) -> bool {
-        let uses_tcp = self.active_connection(now).is_some();
+        let uses_tcp = self.uses_tcp(now);
         let has_changed = std::mem::replace(&mut self.tcp.was_in_use, uses_tcp) != uses_tcp;
         if has_changed {
             debug!(uses_tcp, "transport changed");
@@ -352,6 +352,11 @@ impl PathSelector {
     /// Returns true if a datagram has anywhere to go.
     pub(super) fn has_destination(&self, now: Instant) -> bool {
         self.current.is_some() || self.active_connection(now).is_some()
+    }
+
+    /// Returns true if datagrams take the TCP connection.
+    pub(super) fn uses_tcp(&self, now: Instant) -> bool {
+        self.active_connection(now).is_some()
     }
 
     /// Returns the current UDP endpoint.

@@ -100,7 +100,8 @@ impl Peer {
         if !is_gossip && !self.path.has_destination(cx.now) {
             return self.drops.count(DropReason::NoEndpoint);
         }
-        let is_sent = self.send_data(cx, packet);
+        let is_sent =
+            if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
             self.resend.push(cx.now, packet.to_vec());
         }
@@ -133,13 +134,28 @@ impl Peer {
 
     /// Seals and queues a packet that the peer must acknowledge. Returns false without a session.
     pub(super) fn send_data(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
-        if !self.seal(cx, packet) {
-            return false;
+        let is_sent = self.seal(cx, packet);
+        if is_sent {
+            self.data_sent(cx);
         }
+        is_sent
+    }
+
+    /// Like [`Self::send_data`], but a busy TCP connection does not drop the packet.
+    pub(super) fn send_gossip(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
+        let is_sent = self.seal(cx, packet);
+        if is_sent {
+            cx.datagrams.mark_gossip();
+            self.data_sent(cx);
+        }
+        is_sent
+    }
+
+    #[inline]
+    fn data_sent(&mut self, cx: &mut Context<'_>) {
         self.counters.tx_packets += 1;
         self.timers.data_sent(cx.now, cx.rng);
         self.keep_fresh(cx, REKEY_AFTER_TIME);
-        true
     }
 
     /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
@@ -149,13 +165,29 @@ impl Peer {
 
     /// Resends the gossip that the peer has missed.
     fn resend_lost(&mut self, cx: &mut Context<'_>) {
-        let lost = self.resend.take_lost(cx.now);
+        self.resend.schedule_lost(cx.now);
+        self.resend_batch(cx);
+    }
+
+    /// Sends the next batch of the gossip that is due, unless the last one is too recent.
+    fn resend_batch(&mut self, cx: &mut Context<'_>) {
+        if !self.resend.has_due() || self.timers.is_set(Timer::Batch) {
+            return;
+        }
+        if !self.has_session(cx.now) || !self.path.has_destination(cx.now) {
+            return self.resend.postpone();
+        }
+        let [lost, repeats] = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
         if !lost.is_empty() {
             debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
             self.timers.gossip_resent(cx.now);
+            self.counters.gossip_resent += lost.len() as u64;
         }
-        for packet in lost {
-            self.counters.gossip_resent += u64::from(self.send_data(cx, &packet));
+        for packet in lost.iter().chain(&repeats) {
+            self.send_gossip(cx, packet);
+        }
+        if self.resend.has_due() {
+            self.timers.batch_wanted(cx.now);
         }
     }
 
@@ -705,10 +737,10 @@ impl Peer {
                     self.path.forget_source();
                     self.want_handshake(cx);
                 }
+                Timer::Batch => self.resend_batch(cx),
                 Timer::Repeat => {
-                    for packet in self.resend.take_repeats() {
-                        self.send_data(cx, &packet);
-                    }
+                    self.resend.schedule_repeats();
+                    self.resend_batch(cx);
                 }
                 Timer::Missing => {
                     self.counters.rx_lost = self.missing.unsigned_abs();

@@ -7,6 +7,8 @@
 //! A peer that receives nothing still sends, and its datagrams look like acknowledgements. It then starts a handshake, which
 //! makes the gossip of the last seconds count as lost. That gossip is held until a handshake completes: only this proves that
 //! the peer receives us again.
+//!
+//! A resend leaves in batches. All at once, it would overflow the socket of the peer's Alertmanager.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -21,6 +23,10 @@ const HISTORY_TTL: Duration = Duration::from_secs(10);
 const MAX_PACKETS: usize = 512;
 /// How often a packet is resent. The path may fail again just after it has recovered, and so may its fallback.
 const MAX_RESENDS: u8 = 3;
+/// Packets that are resent together: a third of what a socket buffer of Linux's default size holds.
+const BATCH_LEN: usize = 32;
+/// Maximum number of copies of kept packets that can wait for a slow connection.
+pub(crate) const MAX_RESENT: usize = MAX_PACKETS * MAX_RESENDS as usize;
 
 /// Defines gossip, which is resent to a peer that has missed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,10 +71,14 @@ pub(super) struct ResendBuffer {
     /// Unacknowledged packets.
     pending: VecDeque<Entry>,
     state: State,
+    /// Lost packets that wait for their batch.
+    due: VecDeque<Entry>,
     /// Packets that seem to have arrived.
     history: VecDeque<Entry>,
-    /// Packets that were resent and are due to be repeated.
+    /// Packets that were resent, and will be repeated.
     repeats: Vec<Vec<u8>>,
+    /// Those of them that wait for their batch.
+    due_repeats: VecDeque<Vec<u8>>,
     /// Unacknowledged packets that were discarded as too old or too many.
     expired: u64,
 }
@@ -80,16 +90,18 @@ impl ResendBuffer {
             max_age,
             pending: VecDeque::new(),
             state: State::InFlight,
+            due: VecDeque::new(),
             history: VecDeque::new(),
             repeats: Vec::new(),
+            due_repeats: VecDeque::new(),
             expired: 0,
         }
     }
 
     /// Keeps a packet until it is acknowledged.
     pub(super) fn push(&mut self, created: Instant, packet: Vec<u8>) {
-        while self.pending.len() >= MAX_PACKETS {
-            self.pending.pop_front();
+        while self.due.len() + self.pending.len() >= MAX_PACKETS {
+            self.due.pop_front().or_else(|| self.pending.pop_front());
             self.expired += 1;
         }
         self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });
@@ -117,6 +129,7 @@ impl ResendBuffer {
 
     /// Marks all recent packets as lost, because their acknowledgements may have been false.
     pub(super) fn rewind(&mut self) {
+        self.history.append(&mut self.due);
         self.history.append(&mut self.pending);
         std::mem::swap(&mut self.history, &mut self.pending);
         self.mark_lost();
@@ -135,26 +148,51 @@ impl ResendBuffer {
         }
     }
 
-    /// Returns the packets to resend now. [`Self::take_repeats`] returns them once more.
-    pub(super) fn take_lost(&mut self, now: Instant) -> Vec<Vec<u8>> {
-        if self.state != State::Lost {
-            return Vec::new();
+    /// Makes the lost packets due, because the peer is back.
+    pub(super) fn schedule_lost(&mut self, now: Instant) {
+        if self.state == State::Lost {
+            self.state = State::InFlight;
+            self.discard_older_than(now, self.max_age);
+            self.due.append(&mut self.pending);
         }
-        self.state = State::InFlight;
-        self.discard_older_than(now, self.max_age);
-        let lost: Vec<_> = self.pending.iter().map(|entry| entry.packet.clone()).collect();
-        // The peer may still receive nothing.
-        let resent =
-            self.pending.drain(..).map(|it| Entry { sent: now, resends: it.resends + 1, ..it });
-        self.history.extend(resent.filter(|entry| entry.resends < MAX_RESENDS));
-        self.trim_history(now);
-        self.repeats.extend_from_slice(&lost);
-        lost
     }
 
-    /// Returns the packets that were resent since the last call.
-    pub(super) fn take_repeats(&mut self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.repeats)
+    /// Makes the packets due once more that were resent since the last call.
+    pub(super) fn schedule_repeats(&mut self) {
+        self.due_repeats.extend(self.repeats.drain(..));
+    }
+
+    /// Returns true if [`Self::take_batch`] has packets.
+    pub(super) fn has_due(&self) -> bool {
+        !self.due.is_empty() || !self.due_repeats.is_empty()
+    }
+
+    /// Returns the next lost packets, and the next repeats. What is resent on a reliable path is not repeated.
+    pub(super) fn take_batch(&mut self, now: Instant, is_reliable: bool) -> [Vec<Vec<u8>>; 2] {
+        let mut lost = Vec::new();
+        for entry in self.due.drain(..self.due.len().min(BATCH_LEN)) {
+            lost.push(entry.packet.clone());
+            // The peer may still receive nothing.
+            if entry.resends + 1 < MAX_RESENDS {
+                self.history.push_back(Entry { sent: now, resends: entry.resends + 1, ..entry });
+            }
+        }
+        self.trim_history(now);
+        if !is_reliable {
+            self.repeats.extend_from_slice(&lost);
+        }
+        let repeats = self.due_repeats.len().min(BATCH_LEN - lost.len());
+        [lost, self.due_repeats.drain(..repeats).collect()]
+    }
+
+    /// Postpones the due packets until the peer is heard again, because they cannot be sent.
+    pub(super) fn postpone(&mut self) {
+        self.due_repeats.clear();
+        if !self.due.is_empty() {
+            self.due.append(&mut self.pending);
+            std::mem::swap(&mut self.due, &mut self.pending);
+            self.mark_lost();
+        }
     }
 
     /// Discards what is too old to resend. Call this about once a second.
@@ -171,13 +209,15 @@ impl ResendBuffer {
 
     /// Returns the unacknowledged packets, each with the time at which Alertmanager sent it.
     pub(super) fn pending(&self) -> impl Iterator<Item = (Instant, &[u8])> {
-        self.pending.iter().map(|entry| (entry.created, entry.packet.as_slice()))
+        self.due.iter().chain(&self.pending).map(|entry| (entry.created, entry.packet.as_slice()))
     }
 
     fn discard_older_than(&mut self, now: Instant, max_age: Duration) {
-        let before = self.pending.len();
-        self.pending.retain(|entry| now.saturating_duration_since(entry.created) <= max_age);
-        self.expired += (before - self.pending.len()) as u64;
+        for queue in [&mut self.due, &mut self.pending] {
+            let before = queue.len();
+            queue.retain(|entry| now.saturating_duration_since(entry.created) <= max_age);
+            self.expired += (before - queue.len()) as u64;
+        }
     }
 
     fn trim_history(&mut self, now: Instant) {
@@ -204,7 +244,11 @@ mod tests {
         let copies = [(); 5].map(|()| {
             buffer.hold();
             buffer.release();
-            buffer.take_lost(now).len() + buffer.take_repeats().len()
+            buffer.schedule_lost(now);
+            let [lost, _] = buffer.take_batch(now, false);
+            buffer.schedule_repeats();
+            let [_, repeats] = buffer.take_batch(now, false);
+            lost.len() + repeats.len()
         });
         assert_eq!(copies, [2, 2, 2, 0, 0]);
     }

@@ -84,6 +84,8 @@ const REORDER_WINDOW: Duration = Duration::from_millis(100);
 /// Delay between the first and second repetition of lost gossip. After an outage, the kernel may still drop
 /// packets to a neighbour that did not answer ARP (net/core/neighbour.c, `neigh_timer_handler`).
 const REPEAT_AFTER: Duration = Duration::from_millis(1050);
+/// Interval between the batches of a resend. A full buffer takes 150 ms.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the peer to learn our new address by two keepalives. Until then, it sends to the old one.
 const SOURCE_CHANGE: Duration = Duration::from_millis(1500);
 
@@ -96,6 +98,8 @@ pub(super) enum Timer {
     Ack,
     /// Start a handshake, because our packets are unanswered: the peer may have lost the session.
     Unanswered,
+    /// Send the next batch of lost gossip.
+    Batch,
     /// Send lost gossip a second time.
     Repeat,
     /// Count missing datagrams of the peer as lost.
@@ -110,10 +114,11 @@ pub(super) enum Timer {
     Expire,
 }
 
-const TIMERS: [Timer; 9] = [
+const TIMERS: [Timer; 10] = [
     Timer::Retry,
     Timer::Ack,
     Timer::Unanswered,
+    Timer::Batch,
     Timer::Repeat,
     Timer::Missing,
     Timer::Report,
@@ -390,6 +395,11 @@ impl Timers {
     /// Handles a resend of lost gossip.
     pub(super) fn gossip_resent(&mut self, now: Instant) {
         self.set_once(Timer::Repeat, now + REPEAT_AFTER);
+    }
+
+    /// Handles a batch of gossip after which more is due.
+    pub(super) fn batch_wanted(&mut self, now: Instant) {
+        self.set(Timer::Batch, now + BATCH_INTERVAL);
     }
 
     /// Restarts the interval of the persistent keepalive. A device with gossip sends more of them to a silent peer.

@@ -100,6 +100,44 @@ fn gossip_waits_while_the_only_tcp_connection_is_replaced() {
 }
 
 #[test]
+fn full_buffer_is_resent_in_batches_by_either_transport() {
+    for by_tcp in [false, true] {
+        let mut net = connected(5);
+        lose(&mut net, true, true);
+        net.run(seconds(2));
+        (0..512).for_each(|_| _ = net.send(true));
+        net.run(seconds(5));
+        if by_tcp { net.open_stream(true) } else { lose(&mut net, false, false) }
+        let arrivals = (0..3000).map(|_| {
+            let arrived = |net: &Net| net.flows[0].delivered + net.flows[0].twice;
+            let before = arrived(&net);
+            net.run(millis(1));
+            arrived(&net) - before
+        });
+        let burst = arrivals.max();
+        assert!(burst <= Some(64), "{burst:?} packets at once");
+        assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+        assert!(!by_tcp || net.flows[0].twice <= 64, "TCP needs no repeats: {:?}", net.flows);
+    }
+}
+
+#[test]
+fn resend_goes_on_after_its_connection_was_replaced() {
+    let mut net = Net::gossiping(6, Path::GOOD);
+    (0..512).for_each(|_| _ = net.send(true));
+    net.open_stream(true);
+    net.run_until(seconds(1), |net| net.flows[0].delivered > 0).expect("the resend begins");
+    net.tcp_stalls = [true; 2];
+    net.run(millis(50));
+    net.close_stream();
+    net.run(seconds(15));
+    net.tcp_stalls = [false; 2];
+    net.open_stream(true);
+    net.run(seconds(1));
+    assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+}
+
+#[test]
 fn gossip_leaves_a_stalled_tcp_connection() {
     // A stall in both directions ends the reports. After one from A alone, B closes the connection.
     for stalls in [[true, true], [true, false]] {
