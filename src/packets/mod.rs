@@ -144,6 +144,18 @@ impl Handle {
         self.with(|device, now| device.snapshot(now)).await
     }
 
+    /// Runs a last function on the device, and stops the loop. Later packets stay in the TUN and the sockets.
+    pub(crate) async fn finish<T: Send + 'static>(
+        &self,
+        run: impl FnOnce(&Device, Instant) -> T + Send + 'static,
+    ) -> Result<T, Ended> {
+        let finish = |packets: &mut PacketLoop, now| {
+            packets.is_ended = true;
+            run(&packets.device, now)
+        };
+        self.commands.run(finish).await
+    }
+
     /// Replaces the TUN, and closes the previous one.
     pub fn set_tun(&self, tun: Tun) {
         self.command(|packets, now| packets.set_tun(now, Some(tun)));
@@ -257,6 +269,7 @@ impl PacketLoop {
             let is_alone = ready.len() == 1;
             for event in ready.drain(..) {
                 match event.data.u64() {
+                    _ if self.is_ended => {}
                     TUN => self.read(now),
                     COMMANDS => self.run_commands(now),
                     // The device has handled it.

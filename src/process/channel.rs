@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use rustix::net::{AddressFamily, SocketFlags, SocketType};
+use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::Interest;
@@ -20,6 +20,7 @@ use crate::config::Revoked;
 use crate::container::driver::Endpoint;
 use crate::health::status::{ConfigurationStatus, ParentStatus, Refused};
 use crate::sys::{fd_passing, readable};
+use crate::tunnel::PublicKey;
 
 /// The maximum size of a message, in bytes. The longest ones carry configuration errors.
 const MESSAGE: usize = 64 << 10;
@@ -35,6 +36,8 @@ pub(super) fn errors(errors: &impl ToString) -> String {
 /// A message from the worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromWorker {
+    /// The public key of a worker that is starting, for [`ToWorker::Successor`].
+    PublicKey(PublicKey),
     /// The keys were read, and this `[[peer]]` block is our own. Accepted once, before the worker has a socket.
     Machine(Option<usize>),
     /// The packet size that fits the smallest path MTU.
@@ -95,6 +98,8 @@ pub enum ToWorker {
     Docker(Result<(), String>),
     /// The response to [`FromWorker::Reload`] if the reload was refused.
     ReloadRefused(String),
+    /// The public keys that the next worker may have. This worker encrypts its buffered gossip for them.
+    Successor(Vec<PublicKey>),
     /// Stops the worker, because another one takes over.
     End,
 }
@@ -169,6 +174,11 @@ impl Link {
         if let Err(error) = self.send(message, &[]) {
             tracing::debug!(%error, "cannot send a message to the parent");
         }
+    }
+
+    /// Lets the other end receive the end of the stream, after the messages that were sent.
+    pub(super) fn close(&self) -> io::Result<()> {
+        Ok(rustix::net::shutdown(self.0.get_ref(), Shutdown::Write)?)
     }
 
     /// Waits for the next message and its descriptors; `None` if the other end is closed.

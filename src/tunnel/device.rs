@@ -884,15 +884,25 @@ impl Device {
         }
     }
 
-    /// Returns the gossip that peers have not acknowledged, for [`Device::restore_gossip`] of a successor.
+    /// Returns the gossip that peers may have missed, for [`Device::restore_gossip`] of a successor.
     pub fn pending_gossip(&self, now: Instant) -> Vec<PendingGossip> {
-        let pending = self.peers.iter().flat_map(|(_, peer)| {
-            peer.resend().pending().map(move |(created, packet)| PendingGossip {
-                peer: peer.public_key(),
-                age: now.saturating_duration_since(created),
-                packet: packet.to_vec(),
-            })
-        });
+        self.gossip_where(now, |_| true)
+    }
+
+    /// Like [`Device::pending_gossip`], but only for peers that are known to have missed some. It is empty without an outage.
+    pub(crate) fn lost_gossip(&self, now: Instant) -> Vec<PendingGossip> {
+        self.gossip_where(now, |peer| peer.resend().has_lost(now))
+    }
+
+    fn gossip_where(&self, now: Instant, is_wanted: impl Fn(&Peer) -> bool) -> Vec<PendingGossip> {
+        let pending =
+            self.peers.iter().filter(|(_, peer)| is_wanted(peer)).flat_map(|(_, peer)| {
+                peer.resend().recent().map(move |(created, packet)| PendingGossip {
+                    peer: peer.public_key(),
+                    age: now.saturating_duration_since(created),
+                    packet: packet.to_vec(),
+                })
+            });
         pending.collect()
     }
 

@@ -13,7 +13,7 @@
 //! What hushwire adds, each a type that sends nothing itself:
 //!
 //! - `path`: failover between endpoints, and the TCP fallback
-//! - `resend`: gossip that a peer has missed
+//! - `resend`: gossip that a peer has missed; `sealed_box` encrypts it for the next worker
 //! - `join`: keeps an unreachable peer from delaying the start of Alertmanager
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
@@ -43,6 +43,7 @@ mod peer_table;
 mod probe;
 mod query;
 mod resend;
+pub(crate) mod sealed_box;
 mod session;
 mod sessions;
 mod snapshot;

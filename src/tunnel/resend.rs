@@ -37,7 +37,7 @@ pub struct Gossip {
     pub resend: Duration,
 }
 
-/// An unacknowledged packet that one device hands over to its successor.
+/// A packet that its peer may have missed, and that one device hands over to its successor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingGossip {
     pub peer: PublicKey,
@@ -207,9 +207,19 @@ impl ResendBuffer {
         self.expired
     }
 
-    /// Returns the unacknowledged packets, each with the time at which Alertmanager sent it.
-    pub(super) fn pending(&self) -> impl Iterator<Item = (Instant, &[u8])> {
-        self.due.iter().chain(&self.pending).map(|entry| (entry.created, entry.packet.as_slice()))
+    /// Returns the packets that may not have arrived, each with the time at which Alertmanager sent it.
+    ///
+    /// They include the acknowledged ones of the last seconds: an outage in one direction may not have shown yet.
+    pub(super) fn recent(&self) -> impl Iterator<Item = (Instant, &[u8])> {
+        let entries = self.history.iter().chain(&self.due).chain(&self.pending);
+        entries.map(|entry| (entry.created, entry.packet.as_slice()))
+    }
+
+    /// Returns true if a packet is known to be lost, and has not been resent yet.
+    pub(super) fn has_lost(&self, now: Instant) -> bool {
+        let is_lost =
+            |oldest: &Entry| self.state != State::InFlight || now > oldest.sent + ACK_TIMEOUT;
+        !self.due.is_empty() || self.pending.front().is_some_and(is_lost)
     }
 
     fn discard_older_than(&mut self, now: Instant, max_age: Duration) {

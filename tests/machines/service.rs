@@ -7,9 +7,11 @@
 
 use std::fs;
 use std::net::UdpSocket;
+use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
 use hushwire::health::status::Status;
+use hushwire::tunnel::PrivateKey;
 use nix::sys::ptrace;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
@@ -23,12 +25,12 @@ use crate::support::pings::Pings;
 use crate::support::process::Process;
 use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, millis, seconds, wait_for};
+use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
 
 /// A tunnel on machine1, and the service manager on machine2.
 struct Setup<'lab> {
     lab: &'lab Lab,
-    _first: Tunnel<'lab>,
+    first: Tunnel<'lab>,
     identities: Vec<Identity>,
     directory: Scratch,
     manager: Manager,
@@ -41,7 +43,7 @@ impl<'lab> Setup<'lab> {
         let mut first = Tunnel::start(lab.machine(1), &identities[0], &file);
         first.wait_until_attached();
         let directory = Tunnel::write_files(&identities[1], &file);
-        Self { lab, _first: first, identities, directory, manager: Manager::new() }
+        Self { lab, first, identities, directory, manager: Manager::new() }
     }
 
     fn config(&self) -> PathBuf {
@@ -155,6 +157,87 @@ fn restart_keeps_the_interface_and_its_queue() {
     process.terminate(seconds(3));
     setup.manager.store.clear();
     wait_for("the interface to go", seconds(3), || (!machine.has_interface("hush0")).then_some(()));
+}
+
+/// What happens to hushwire on machine2 while its gossip waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Interruption {
+    Restart,
+    /// As `systemctl reload` applies a new key.
+    RestartWithNewKey,
+    ReloadWithNewKey,
+    /// The peer has the new key.
+    ReloadForNewKeyOfPeer,
+    Crash,
+}
+
+#[test]
+fn gossip_of_an_outage_survives_each_interruption_and_is_never_stored_in_plaintext() {
+    use Interruption::*;
+    const GOSSIP: &[u8] = &[b'x'; 600];
+    let lab = Lab::new(2);
+    let mut setup = Setup::new(&lab);
+    let mut process = setup.start();
+    let [receiver, sender] =
+        [1, 2].map(|n| lab.machine(n).udp(&format!("10.99.0.{n}:9094")).expect("a free port"));
+    receiver.set_nonblocking(true).unwrap();
+    let stored = |setup: &Setup<'_>| {
+        let fd = setup.manager.store["endpoints"][0].as_raw_fd();
+        String::from_utf8_lossy(&fs::read(format!("/proc/self/fd/{fd}")).unwrap()).into_owned()
+    };
+    let has_gossip = |setup: &Setup<'_>| stored(setup).contains("\ngossip ");
+    let all = [Restart, RestartWithNewKey, ReloadWithNewKey, ReloadForNewKeyOfPeer, Crash];
+    for (number, interruption) in (0..).zip(all) {
+        setup.ping();
+        wait_for("an empty file", seconds(30), || (!has_gossip(&setup)).then_some(()));
+        // The keepalives of machine1 still arrive, and look like acknowledgements for some seconds.
+        crate::doctor::filter(lab.machine(1), "input", "iifname eth0 drop");
+        let gossip = [GOSSIP, &[number]].concat();
+        let sent = || setup.status().peers[0].counters.tx_bytes;
+        let before = sent();
+        sender.send_to(&gossip, "10.99.0.1:9094").unwrap();
+        wait_for("the worker to read it", seconds(30), || {
+            (sent() > before + GOSSIP.len() as u64).then_some(())
+        });
+
+        let key = PrivateKey::from_random(random_bytes());
+        match interruption {
+            Restart | Crash => {}
+            RestartWithNewKey | ReloadWithNewKey => {
+                fs::write(setup.directory.path().join("private.key"), &*key.to_base64()).unwrap();
+                setup.identities[1].private_key = key;
+            }
+            ReloadForNewKeyOfPeer => {
+                setup.first.write_secret("private.key", &key.to_base64());
+                setup.identities[0].private_key = key;
+            }
+        }
+        setup.write("", &setup.identities);
+        if matches!(interruption, ReloadWithNewKey | ReloadForNewKeyOfPeer) {
+            process.signal(Signal::SIGHUP);
+            setup.manager.wait_for("READY=1", seconds(30));
+        } else {
+            if interruption == Crash {
+                wait_for("a checkpoint", seconds(30), || has_gossip(&setup).then_some(()));
+                process.kill();
+            } else {
+                assert!(process.terminate(seconds(5)).0.success());
+            }
+            // "eHh4" is "xxx" in base64.
+            let is_readable =
+                ["xxx", "eHh4"].iter().any(|it| stored(&setup).contains(&it.repeat(9)));
+            assert!(has_gossip(&setup) && !is_readable, "{interruption:?}");
+            process = setup.start();
+        }
+
+        setup.first.write_config(&shared_file("", &setup.identities));
+        assert!(setup.first.hushwire("reload", &[]).status.success());
+        lab.machine(1).run("nft", &["delete table inet host"]);
+        let mut buffer = [0; 1000];
+        wait_for(&format!("the gossip after {interruption:?}"), seconds(20), || {
+            receiver.recv(&mut buffer).ok().filter(|length| buffer[..*length] == gossip)
+        });
+    }
 }
 
 /// The SELinux policy of Red Hat lets systemd hold the sockets, and not the TUN.

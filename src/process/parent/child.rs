@@ -9,13 +9,16 @@ use std::process::{self, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::fs::MemfdFlags;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::CHECK_INTERVAL;
 use super::loaded_config::LoadedConfig;
 use crate::process::channel::{FromWorker, Link, State, ToWorker};
 use crate::sys::end_with_starter;
+
+/// Time for a worker to exit when hushwire stops. It needs some milliseconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A worker process. It is killed when this is dropped.
 pub(super) struct Child {
@@ -120,6 +123,14 @@ impl Child {
             && self.send(&ToWorker::State(Box::new(state.clone())), &[])
         {
             self.published = Some(state);
+        }
+    }
+
+    /// Makes the worker exit, and gives it a moment to hand over its buffered gossip.
+    pub(super) async fn stop(self) {
+        if self.link.close().is_ok() {
+            let exit = async { while Self::next(Some(&self)).await.is_some() {} };
+            let _ = timeout(STOP_TIMEOUT, exit).await;
         }
     }
 

@@ -239,6 +239,9 @@ impl Parent {
                     None => self.on_worker_exit().await?,
                 },
                 message = Child::next(self.startup.worker()) => match message {
+                    Some(FromWorker::PublicKey(key)) => {
+                        self.active.iter().for_each(|it| it.send(&ToWorker::Successor(vec![key])));
+                    }
                     Some(FromWorker::Machine(block)) => self.on_keys_read(block).await?,
                     Some(FromWorker::Refused(errors)) => self.startup.set_refusal(errors),
                     Some(_) => {}
@@ -257,9 +260,23 @@ impl Parent {
             active.overlay().reconciler().remove_rules();
             info!(interface = active.config().interface.name, "overlay down");
         }
-        self.active.iter_mut().for_each(|active| drop(active.set_worker(None)));
+        self.stop_worker().await;
         self.history.end();
         Ok(())
+    }
+
+    /// Stops the worker, which leaves its buffered gossip to the next start. That may have a new key, which the file lists.
+    async fn stop_worker(&mut self) {
+        let Some(active) = &mut self.active else { return };
+        if let (Ok(next), Some(address)) = (self.source.read(), active.config().own_address()) {
+            let blocks = next.for_all().peers.iter();
+            let own = blocks.filter(|it| it.single_addresses().any(|it| it.addr() == address));
+            let keys = own.flat_map(|it| it.other_key.into_iter().chain([it.public_key]));
+            active.send(&ToWorker::Successor(keys.collect()));
+        }
+        if let Some(worker) = active.set_worker(None) {
+            worker.stop().await;
+        }
     }
 
     /// Returns true if Alertmanager may be stopping too. A container engine stops its containers in no order.
@@ -629,7 +646,7 @@ impl Parent {
             FromWorker::Reload => self.reload(),
             FromWorker::Docker(container) => self.on_docker_request(container.as_ref()),
             // Accepted only once, before the worker had a socket.
-            FromWorker::Machine(_) | FromWorker::Refused(_) => {}
+            FromWorker::PublicKey(_) | FromWorker::Machine(_) | FromWorker::Refused(_) => {}
         }
     }
 

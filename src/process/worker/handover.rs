@@ -1,57 +1,144 @@
-//! Hands unacknowledged gossip from a worker to its successor, so that a reload during an outage loses none.
+//! Hands buffered gossip from a worker to its successor, so that a reload, restart or crash during an outage loses none.
 //!
-//! The gossip is appended to the memory file of the endpoint cache, in lines that no reader of endpoints accepts. The
-//! successor removes them again. A worker that is killed hands over nothing.
+//! The gossip follows the endpoint cache in its memory file, which the parent and the service manager hold and the kernel may
+//! swap out. So it is never written in plaintext, but encrypted for the private key of the next worker.
+//!
+//! A worker saves it when it exits. In case it is killed, it also saves it twice a second during an outage.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use base64ct::{Base64, Encoding};
+use tracing::warn;
 
-use super::underlay::read_memfd;
+use super::underlay::{ENDPOINTS_LEN, read_memfd};
+use crate::config::Config;
+use crate::net::ip::Headers;
 use crate::process::clock::monotonic;
-use crate::tunnel::PendingGossip;
+use crate::tunnel::{KEY_LEN, PendingGossip, PrivateKey, PublicKey, sealed_box};
 
-/// The prefix of a packet's line, which has the peer's key, the monotonic time in milliseconds, and the packet.
-const PREFIX: &str = "\ngossip ";
+/// What precedes the gossip. After a rollback, version 0.4 truncates the file there.
+const MARKER: &[u8] = b"\ngossip ";
 
-/// The file that outlives the worker.
-pub(super) struct Handover(File);
+/// The file that outlives the worker. After [`MARKER`], it has a sealed box for each recipient.
+pub(super) struct Handover {
+    file: File,
+    own_key: PublicKey,
+    /// Other keys that the next worker may have.
+    successors: Vec<PublicKey>,
+    /// True if the file is known to have no gossip.
+    is_empty: bool,
+    /// True if the last write has failed, which was logged.
+    has_failed: bool,
+}
 
 impl Handover {
-    pub(super) fn new(file: File) -> Self {
-        Self(file)
+    pub(super) fn new(file: File, own_key: PublicKey) -> Self {
+        Self { file, own_key, successors: Vec::new(), is_empty: false, has_failed: false }
     }
 
-    /// Stores gossip for the next worker.
-    pub(super) fn save(&self, pending: &[PendingGossip]) -> io::Result<()> {
-        let (now, mut end) = (monotonic(), self.0.metadata()?.len());
-        for PendingGossip { peer, age, packet } in pending {
-            let time = now.saturating_sub(*age).as_millis();
-            let line = format!("{PREFIX}{peer} {time} {}", Base64::encode_string(packet));
-            self.0.write_all_at(line.as_bytes(), end)?;
-            end += line.len() as u64;
-        }
-        Ok(())
+    /// Returns the gossip of the previous worker. It stays in the file until the next save.
+    pub(super) fn load(&self, key: &PrivateKey) -> Vec<PendingGossip> {
+        let start = (ENDPOINTS_LEN + MARKER.len()) as u64;
+        let length = self.file.metadata().map_or(0, |file| file.len().saturating_sub(start));
+        let mut stored = vec![0; length as usize];
+        // What cannot be read does not open.
+        let _ = self.file.read_exact_at(&mut stored, start);
+        let mut rest = &stored[..];
+        let opened =
+            std::iter::from_fn(|| take_field(&mut rest)).find_map(|it| sealed_box::open(key, it));
+        let (now, mut bytes) = (monotonic(), opened.as_deref().unwrap_or_default());
+        std::iter::from_fn(|| decode(&mut bytes, now)).collect()
     }
 
-    /// Removes and returns the gossip of the previous worker.
-    pub(super) fn take(&self) -> io::Result<Vec<PendingGossip>> {
-        let (now, text) = (monotonic(), read_memfd(&self.0)?);
-        let Some((endpoints, lines)) = text.split_once(PREFIX) else { return Ok(Vec::new()) };
-        self.0.set_len(endpoints.len() as u64)?;
-        let parse = |line: &str| {
-            let mut fields = line.split(' ');
-            Some(PendingGossip {
-                peer: fields.next()?.parse().ok()?,
-                age: now.checked_sub(Duration::from_millis(fields.next()?.parse().ok()?))?,
-                packet: Base64::decode_vec(fields.next()?).ok()?,
-            })
+    /// Sets the keys that the next worker may have, besides ours.
+    pub(super) fn set_successors(&mut self, keys: Vec<PublicKey>) {
+        self.successors = keys;
+    }
+
+    /// Replaces the gossip in the file, for the case that this worker is killed. Does nothing while there is none.
+    pub(super) fn checkpoint(&mut self, gossip: &[PendingGossip]) {
+        self.store(gossip, [self.own_key].into());
+    }
+
+    /// Replaces the gossip in the file, for a successor that may have a new key.
+    pub(super) fn save(mut self, gossip: &[PendingGossip]) {
+        self.store(gossip, self.successors.iter().copied().chain([self.own_key]).collect());
+    }
+
+    fn store(&mut self, gossip: &[PendingGossip], recipients: BTreeSet<PublicKey>) {
+        let result = match gossip {
+            [] if self.is_empty => return,
+            [] => self.clear(),
+            _ => self.write(gossip, recipients),
         };
-        Ok(lines.split(PREFIX).filter_map(parse).collect())
+        if let (Err(error), false) = (&result, self.has_failed) {
+            warn!(%error, "cannot hand buffered gossip to the next worker");
+        }
+        (self.is_empty, self.has_failed) = (gossip.is_empty() && result.is_ok(), result.is_err());
     }
+
+    /// Removes the gossip, and the gap between it and the endpoints.
+    fn clear(&self) -> io::Result<()> {
+        let text = read_memfd(&self.file)?;
+        self.file.set_len(text.find('\0').unwrap_or(text.len()).min(ENDPOINTS_LEN) as u64)
+    }
+
+    fn write(&self, gossip: &[PendingGossip], recipients: BTreeSet<PublicKey>) -> io::Result<()> {
+        let (now, mut plaintext, mut stored) = (monotonic(), Vec::new(), MARKER.to_vec());
+        gossip.iter().for_each(|gossip| encode(gossip, now, &mut plaintext));
+        for recipient in recipients {
+            let mut random = [0; KEY_LEN];
+            getrandom::fill(&mut random).map_err(io::Error::other)?;
+            let sealed = sealed_box::seal(&PrivateKey::from_random(random), &recipient, &plaintext);
+            sealed.iter().for_each(|sealed| put_field(sealed, &mut stored));
+        }
+        self.file.write_all_at(&stored, ENDPOINTS_LEN as u64)?;
+        self.file.set_len((ENDPOINTS_LEN + stored.len()) as u64)
+    }
+}
+
+/// Addresses gossip to the peer that has its destination now. That peer's key may have been rotated.
+pub(super) fn readdress(gossip: PendingGossip, config: &Config) -> PendingGossip {
+    let destination = Headers::of(&gossip.packet).map(|headers| headers.destination);
+    let owner = config
+        .peers
+        .iter()
+        .find(|peer| peer.single_addresses().any(|address| Some(address.addr()) == destination));
+    PendingGossip { peer: owner.map_or(gossip.peer, |peer| peer.public_key), ..gossip }
+}
+
+/// Appends a packet: the peer's key, the monotonic time in milliseconds, and the bytes.
+fn encode(PendingGossip { peer, age, packet }: &PendingGossip, now: Duration, out: &mut Vec<u8>) {
+    out.extend(peer.as_bytes());
+    out.extend((now.saturating_sub(*age).as_millis() as u64).to_be_bytes());
+    put_field(packet, out);
+}
+
+/// Removes the first packet from the bytes.
+fn decode(bytes: &mut &[u8], now: Duration) -> Option<PendingGossip> {
+    let (peer, rest) = bytes.split_first_chunk()?;
+    let (time, rest) = rest.split_first_chunk()?;
+    *bytes = rest;
+    let packet = take_field(bytes)?;
+    let age = now.saturating_sub(Duration::from_millis(u64::from_be_bytes(*time)));
+    Some(PendingGossip { peer: PublicKey::from_bytes(*peer), age, packet: packet.to_vec() })
+}
+
+/// Appends bytes after their length.
+fn put_field(field: &[u8], out: &mut Vec<u8>) {
+    out.extend((field.len() as u32).to_be_bytes());
+    out.extend(field);
+}
+
+/// Removes and returns what [`put_field`] has appended.
+fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let (field, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+    *bytes = rest;
+    Some(field)
 }
 
 #[cfg(test)]
@@ -62,22 +149,32 @@ mod tests {
 
     use super::super::underlay::EndpointCache;
     use super::*;
-    use crate::tunnel::{KEY_LEN, PublicKey};
 
     #[test]
-    fn gossip_is_taken_once_and_leaves_the_endpoints_alone() {
+    fn gossip_is_for_the_next_worker_alone_and_leaves_the_endpoints_alone() {
         let mut file = File::from(memfd_create("endpoints", MemfdFlags::CLOEXEC).unwrap());
         let (peer, at) = (PublicKey::from_bytes([1; KEY_LEN]), "192.0.2.1:51820".parse().unwrap());
         writeln!(file, "{peer} {at}").unwrap();
-        let endpoints = EndpointCache::new(file.try_clone().unwrap());
-        let (handover, age) = (Handover::new(file), Duration::from_secs(2));
+        let keys = [2, 3, 4].map(|byte| PrivateKey::from_random([byte; KEY_LEN]));
+        let worker = || Handover::new(file.try_clone().unwrap(), keys[0].public_key());
+        let age = Duration::from_secs(2);
         let saved = [vec![b'\n'; 1400], vec![7]].map(|packet| PendingGossip { peer, age, packet });
-        handover.save(&saved).unwrap();
-        assert_eq!(endpoints.read(), [(peer, at)]);
-        let taken = handover.take().unwrap();
-        assert!(taken.iter().all(|it| it.age >= age), "{taken:?}");
-        let taken: Vec<_> = taken.into_iter().map(|it| PendingGossip { age, ..it }).collect();
-        assert_eq!(taken, saved);
-        assert_eq!((handover.take().unwrap(), endpoints.read()), (Vec::new(), vec![(peer, at)]));
+        // Returns for each key whether a worker with it gets the gossip.
+        let readers = || {
+            assert_eq!(EndpointCache::new(file.try_clone().unwrap()).read(), [(peer, at)]);
+            keys.each_ref().map(|key| {
+                let loaded = worker().load(key);
+                assert!(loaded.iter().all(|it| it.age >= age), "{loaded:?}");
+                loaded.into_iter().map(|it| PendingGossip { age, ..it }).eq(saved.clone())
+            })
+        };
+        let mut first = worker();
+        first.set_successors(vec![keys[1].public_key()]);
+        first.checkpoint(&saved);
+        assert_eq!(readers(), [true, false, false]);
+        first.save(&saved);
+        assert_eq!(readers(), [true, true, false]);
+        worker().checkpoint(&[]);
+        assert_eq!(readers(), [false; 3]);
     }
 }

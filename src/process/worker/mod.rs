@@ -116,6 +116,8 @@ impl Worker {
         let landlock = sandbox::confine(&Files::default()).map_err(Error::Sandbox)?;
         let seccomp = sandbox::refuse_calls().map_err(Error::Sandbox)?;
         let rights = Rights::read(landlock, seccomp);
+        let public_key = keys.0.private.public_key();
+        link.send(&FromWorker::PublicKey(public_key), &[]).map_err(lost)?;
         link.send(&FromWorker::Machine(config.interface.block), &[]).map_err(lost)?;
 
         let Some((ToWorker::Serve { sockets }, fds)) = link.receive().await.map_err(lost)? else {
@@ -139,11 +141,11 @@ impl Worker {
             .map(|file| OutageLog::start(file.into(), unix_time() as u64));
         let outage_log = outage_log.transpose().map_err(lost)?;
 
-        let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into());
+        let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into(), public_key);
         let endpoints = EndpointCache::new(endpoints.into());
         let mut device = configure_device(&config, &keys, &endpoints.read())?;
-        for gossip in handover.take().unwrap_or_default() {
-            device.restore_gossip(Clock::now(), gossip);
+        for gossip in handover.load(&keys.0.private) {
+            device.restore_gossip(Clock::now(), handover::readdress(gossip, &config));
         }
         let (notify, notices) = mpsc::unbounded_channel();
         let packets = packets::start(device, Some(udp.clone()), tun, notify)
@@ -212,6 +214,7 @@ impl Worker {
                 _ = heartbeat.tick() => {
                     // If the packet loop hangs, this waits, and the parent replaces the silent worker.
                     self.poll().await.map_err(|_| Error::PacketLoop)?;
+                    self.checkpoint().await.map_err(|_| Error::PacketLoop)?;
                     self.parent.notify(&FromWorker::Alive);
                 }
                 interface = netns.orphaned() => return Err(Error::Stranded(interface)),
@@ -232,10 +235,8 @@ impl Worker {
                 },
             }
         }
-        if let Ok(pending) = self.packets.with(|device, now| device.pending_gossip(now)).await
-            && let Err(error) = self.handover.save(&pending)
-        {
-            warn!(%error, "cannot hand unacknowledged gossip to the next worker");
+        if let Ok(gossip) = self.packets.finish(Device::pending_gossip).await {
+            self.handover.save(&gossip);
         }
         Ok(())
     }
@@ -246,6 +247,13 @@ impl Worker {
         self.underlay.poll(&self.config, &down).await?;
         self.monitor.poll(&self.config, &self.state, &self.clock).await?;
         self.underlay.rotate_source_port(self.monitor.is_isolated()).await;
+        Ok(())
+    }
+
+    /// Saves the gossip of an outage, in case this process is killed.
+    async fn checkpoint(&mut self) -> Result<(), Ended> {
+        let gossip = self.packets.with(|device, now| device.lost_gossip(now)).await?;
+        self.handover.checkpoint(&gossip);
         Ok(())
     }
 
@@ -293,6 +301,7 @@ impl Worker {
             ToWorker::ReloadRefused(errors) => {
                 self.servers.finish_reloads(&ReloadOutcome::Refused(errors)).await;
             }
+            ToWorker::Successor(keys) => self.handover.set_successors(keys),
             ToWorker::End => {
                 self.servers.finish_reloads(&ReloadOutcome::Done).await;
                 self.servers.shut_down();

@@ -14,6 +14,8 @@ use crate::tunnel::PublicKey;
 
 /// Bytes for each peer: its key, its endpoint, and line feeds. The longest endpoint has an IPv6 zone.
 const SLOT_LEN: usize = 128;
+/// Bytes for all slots. The gossip of handover.rs follows them, and the gap takes no memory.
+pub(crate) const ENDPOINTS_LEN: usize = 4096 * SLOT_LEN;
 
 /// The file with the last endpoints.
 pub(crate) struct EndpointCache(File);
@@ -30,7 +32,7 @@ impl EndpointCache {
             let (key, endpoint) = line.split_once(' ')?;
             Some((key.parse().ok()?, endpoint.parse().ok()?))
         };
-        text.lines().filter_map(line).collect()
+        text.split('\0').next().unwrap_or_default().lines().filter_map(line).collect()
     }
 
     /// Stores the endpoint of a peer.
@@ -44,7 +46,7 @@ impl EndpointCache {
             let line = format!("{key} {at}");
             format!("{line:\n<SLOT_LEN$}")
         };
-        let text: String = all.iter().map(slot).collect();
+        let text: String = all.iter().take(ENDPOINTS_LEN / SLOT_LEN).map(slot).collect();
         if let Err(error) = self.0.write_all_at(text.as_bytes(), 0) {
             debug!(%error, "cannot store the endpoint of a peer");
         }

@@ -26,7 +26,7 @@ use crate::sys::netlink::ChangeMonitor;
 use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Device, PublicKey};
 use dns::{Dns, Resolved};
-pub(super) use endpoint_cache::{EndpointCache, read_memfd};
+pub(super) use endpoint_cache::{ENDPOINTS_LEN, EndpointCache, read_memfd};
 use source_port::{Next, SourcePort};
 use tcp_transport::TcpTransport;
 use uplinks::Uplinks;
