@@ -1,9 +1,11 @@
 //! UDP is dropped between the machines, and TCP connections carry the gossip.
 
+use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use hushwire::tunnel::{Tcp, Trouble};
+use nix::sys::socket::{setsockopt, sockopt::RcvBufForce};
 
 use crate::names::{self, Hosts};
 use crate::support::alertmanager::{Alertmanager, members};
@@ -269,6 +271,44 @@ fn tcp_addresses_are_dialed_without_waiting_for_silent_ones() {
             (peer.up && peer.endpoint?.port() == open).then_some(())
         });
     }
+}
+
+#[test]
+fn full_resend_buffer_arrives_over_a_slow_connection() {
+    const COUNT: u16 = 500;
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    let [sender, receiver] =
+        [1, 2].map(|n| lab.machine(n).udp(&format!("10.99.0.{n}:9094")).expect("a free port"));
+    setsockopt(&receiver, RcvBufForce, &(8 << 20)).expect("it is root");
+    receiver.set_nonblocking(true).expect("a socket");
+    wait_for_transport(&tunnels[0], "machine2", false, false);
+    drop_udp(lab.machine(2));
+    crate::doctor::filter(lab.machine(2), "input", "iifname eth0 drop");
+    wait_for("machine2 to be down", seconds(30), || {
+        (!tunnels[0].peer("machine2").up).then_some(())
+    });
+    let sent = || tunnels[0].peer("machine2").counters.tx_packets;
+    let before = sent();
+    for number in 0..COUNT {
+        sender.send_to(&number.to_be_bytes().repeat(600), "10.99.0.2:9094").expect("a route");
+        // The queue of the interface is shorter.
+        if number % 100 == 99 {
+            wait_for("the worker", seconds(30), || {
+                (sent() > before + u64::from(number)).then_some(())
+            });
+        }
+    }
+    let slow = "qdisc add dev eth0 root tbf rate 2mbit burst 32kb limit 1mb";
+    lab.machine(1).run("tc", &slow.split(' ').collect::<Vec<_>>());
+    lab.machine(2).run("nft", &["delete table inet host"]);
+    let (mut missing, mut number) = ((0..COUNT).collect::<BTreeSet<_>>(), [0; 2]);
+    wait_for("all gossip", seconds(60), || {
+        while receiver.recv(&mut number).is_ok() {
+            missing.remove(&u16::from_be_bytes(number));
+        }
+        missing.is_empty().then_some(())
+    });
 }
 
 /// The peers keep their connection, and a new one finds room.
