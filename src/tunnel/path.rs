@@ -359,6 +359,19 @@ impl PathSelector {
         self.active_connection(now).is_some()
     }
 
+    /// Returns true if the peer has last reported that our UDP datagrams arrive.
+    pub(super) fn is_udp_confirmed(&self) -> bool {
+        self.tcp.report == Some(true)
+    }
+
+    /// Returns true if datagrams take UDP only until the first report on a new connection says whether they arrive.
+    pub(super) fn awaits_report(&self, now: Instant) -> bool {
+        self.tcp.connection.is_some()
+            && self.tcp.report.is_none()
+            && !self.is_stalled(now)
+            && self.receives_udp(now)
+    }
+
     /// Returns the current UDP endpoint.
     pub(super) fn udp_endpoint(&self) -> Option<Endpoint> {
         self.current
@@ -430,14 +443,17 @@ impl PathSelector {
     /// Returns the TCP connection if datagrams to the peer take it now.
     fn active_connection(&self, now: Instant) -> Option<Endpoint> {
         let connection = self.tcp.connection?;
-        let is_stalled = self.tcp.last_activity.is_none_or(|at| now >= at + SILENT_AFTER);
         let uses_udp = match self.tcp.report {
             Some(true) => true,
-            Some(false) if !is_stalled => false,
+            Some(false) if !self.is_stalled(now) => false,
             // Without a current report, assume that UDP works in both directions or in neither.
             _ => self.receives_udp(now),
         };
         (!uses_udp).then_some(connection)
+    }
+
+    fn is_stalled(&self, now: Instant) -> bool {
+        self.tcp.last_activity.is_none_or(|at| now >= at + SILENT_AFTER)
     }
 
     fn candidate(&self, address: SocketAddr) -> Option<&Candidate> {

@@ -177,6 +177,9 @@ impl Peer {
         if !self.has_session(cx.now) || !self.path.has_destination(cx.now) {
             return self.resend.postpone();
         }
+        if self.path.awaits_report(cx.now) {
+            return self.timers.batch_wanted(cx.now);
+        }
         let [lost, repeats] = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
         if !lost.is_empty() {
             debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
@@ -279,6 +282,9 @@ impl Peer {
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
             // Datagrams of the peer were lost, while ours may have arrived. A handshake tells it so.
+            self.want_handshake(cx);
+        }
+        if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
             self.want_handshake(cx);
         }
         if matches!(opened, Opened::Packet(_)) || cx.has_gossip && pause != Pause::None {
@@ -690,18 +696,25 @@ impl Peer {
     }
 
     /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have lost it.
+    ///
+    /// After a stall of the connection, UDP may still be blocked. A handshake tests that, so that no resend is wasted.
     fn check_transport(&mut self, cx: &mut Context<'_>) {
         if self.path.poll_transport_change(cx.now) {
             cx.probes.tunnel_interrupted(cx.id);
-            self.resend.rewind();
-            self.resend_lost(cx);
+            if self.path.uses_tcp(cx.now) || self.path.is_udp_confirmed() {
+                self.resend.rewind();
+                self.resend_lost(cx);
+            } else {
+                self.resend.hold();
+                self.want_handshake(cx);
+            }
         }
     }
 
-    /// Handles the end of the TCP connection, and of the gossip that may have been stuck in it.
+    /// Handles the end of the TCP connection, and holds the gossip that may have been stuck in it until a handshake.
     pub(super) fn connection_closed(&mut self) {
         if self.path.connection_closed() {
-            self.resend.rewind();
+            self.resend.hold();
         }
     }
 

@@ -135,10 +135,15 @@ impl ResendBuffer {
         self.mark_lost();
     }
 
-    /// Holds all recent and further packets until [`Self::release`], because the peer receives nothing.
+    /// Holds all recent and further packets until [`Self::release`], because the peer may receive nothing.
     pub(super) fn hold(&mut self) {
         self.rewind();
         self.state = State::Held;
+    }
+
+    /// Returns true until [`Self::release`].
+    pub(super) fn is_held(&self) -> bool {
+        self.state == State::Held
     }
 
     /// Handles the proof that the peer receives us.

@@ -107,7 +107,11 @@ fn full_buffer_is_resent_in_batches_by_either_transport() {
         net.run(seconds(2));
         (0..512).for_each(|_| _ = net.send(true));
         net.run(seconds(5));
-        if by_tcp { net.open_stream(true) } else { lose(&mut net, false, false) }
+        if by_tcp {
+            net.open_stream(true)
+        } else {
+            lose(&mut net, false, false)
+        }
         let arrivals = (0..3000).map(|_| {
             let arrived = |net: &Net| net.flows[0].delivered + net.flows[0].twice;
             let before = arrived(&net);
@@ -135,6 +139,31 @@ fn resend_goes_on_after_its_connection_was_replaced() {
     net.open_stream(true);
     net.run(seconds(1));
     assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+}
+
+/// The datagrams of B arrive all the time, and look like its return.
+#[test]
+fn no_resend_is_wasted_on_udp_that_is_blocked_in_one_direction() {
+    for dialer in [true, false] {
+        let mut net = connected(7);
+        lose(&mut net, true, false);
+        net.run(seconds(5));
+        (0..500).for_each(|_| _ = net.send(true));
+        let by_udp = net.count(true, "data");
+        net.open_stream(dialer);
+        net.run_until(seconds(1), |net| net.flows[0].delivered > 0).expect("the resend begins");
+        net.tcp_stalls = [true; 2];
+        net.run(seconds(2));
+        net.close_stream();
+        net.run(seconds(2));
+        net.tcp_stalls = [false; 2];
+        net.open_stream(dialer);
+        net.run(seconds(2));
+        assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+        // If B dials, its UDP can confirm the session some batches before the connection does.
+        let wasted = net.count(true, "data") - by_udp;
+        assert!(wasted <= if dialer { 0 } else { 250 }, "{wasted} resent by UDP, {dialer}");
+    }
 }
 
 #[test]
