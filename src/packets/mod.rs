@@ -38,7 +38,7 @@ use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 use crate::sys::scheduler;
 use crate::sys::tun::{self, Tun};
-use crate::sys::udp::{Sent, Udp};
+use crate::sys::udp::{Sent, Udp, is_no_route};
 use crate::tunnel::{Device, DropReason, Event, Snapshot};
 
 mod buffers;
@@ -142,6 +142,18 @@ impl Handle {
     /// [`Ended`].
     pub async fn snapshot(&self) -> Result<Snapshot, Ended> {
         self.with(|device, now| device.snapshot(now)).await
+    }
+
+    /// Runs a last function on the device, and stops the loop. Later packets stay in the TUN and the sockets.
+    pub(crate) async fn finish<T: Send + 'static>(
+        &self,
+        run: impl FnOnce(&Device, Instant) -> T + Send + 'static,
+    ) -> Result<T, Ended> {
+        let finish = |packets: &mut PacketLoop, now| {
+            packets.is_ended = true;
+            run(&packets.device, now)
+        };
+        self.commands.run(finish).await
     }
 
     /// Replaces the TUN, and closes the previous one.
@@ -257,6 +269,7 @@ impl PacketLoop {
             let is_alone = ready.len() == 1;
             for event in ready.drain(..) {
                 match event.data.u64() {
+                    _ if self.is_ended => {}
                     TUN => self.read(now),
                     COMMANDS => self.run_commands(now),
                     // The device has handled it.
@@ -353,12 +366,14 @@ impl PacketLoop {
     /// A datagram is dropped if the socket's buffer is full, as on a full link. Waiting would delay all other
     /// peers.
     fn send(&mut self, now: Instant) {
-        while let Some((peer, transmit)) = self.device.poll_transmit() {
+        loop {
+            let is_gossip = self.device.is_gossip_next();
+            let Some((peer, transmit)) = self.device.poll_transmit() else { break };
             trace!(to = %transmit.to.address, bytes = transmit.contents.len(), "sending datagrams");
             let closed = || Err(io::ErrorKind::NotConnected.into());
             let sent = match transmit.to.stream {
                 None => self.udp.as_ref().map_or_else(closed, |udp| udp.send(&transmit)),
-                Some(stream) => self.tcp.send(stream, &transmit),
+                Some(stream) => self.tcp.send(stream, &transmit, is_gossip),
             };
             match sent {
                 Ok(Sent::AsAsked) => {}
@@ -367,10 +382,7 @@ impl PacketLoop {
                     trace!(%error, to = %transmit.to.address, "datagrams not sent");
                     let (datagrams, bytes) = (transmit.datagrams().len(), transmit.contents.len());
                     self.device.send_failed(now, peer, datagrams, bytes);
-                    if matches!(
-                        error.raw_os_error(),
-                        Some(libc::ENETUNREACH | libc::EHOSTUNREACH | libc::ENETDOWN)
-                    ) {
+                    if is_no_route(&error) {
                         self.device.no_route(peer);
                     }
                 }

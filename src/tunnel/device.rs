@@ -22,7 +22,7 @@ use super::keys::{PresharedKey, PrivateKey, PublicKey};
 use super::leave::{LocalMember, Observed};
 use super::message::{self, COOKIE_REPLY_LEN, Message, PADDING};
 use super::outbox::{Envelope, Outbox};
-use super::path::{Candidate, Origin};
+use super::path::{Candidate, Failing, Origin};
 use super::peer::{Context, Peer};
 use super::peer_table::PeerTable;
 use super::probe::{GossipPort, Probes, Step};
@@ -490,6 +490,11 @@ impl Device {
         self.datagrams.pop()
     }
 
+    /// Returns true if the datagrams of the next [`Device::poll_transmit`] include gossip.
+    pub(crate) fn is_gossip_next(&self) -> bool {
+        self.datagrams.is_gossip_next()
+    }
+
     /// Returns the next packet to write to the TUN.
     pub fn poll_packet(&mut self) -> Option<Joined<'_>> {
         self.packets.poll()
@@ -710,6 +715,20 @@ impl Device {
 
     // TCP connections. path.rs decides which datagrams take them.
 
+    /// Sets the addresses that this host dials, by which the device recognizes refused handshakes of the peer.
+    pub(crate) fn set_tcp_endpoints(&mut self, key: &PublicKey, endpoints: Vec<SocketAddr>) {
+        if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().set_tcp_endpoints(endpoints);
+        }
+    }
+
+    /// Records whether this host had a route to any of the addresses that it has dialed.
+    pub(crate) fn set_tcp_route(&mut self, key: &PublicKey, has_route: bool) {
+        if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
+            peer.path_mut().set_tcp_route(has_route);
+        }
+    }
+
     /// Starts a handshake with a peer on a connection that this host has dialed.
     pub fn stream_dialed(&mut self, now: Instant, key: &PublicKey, connection: Endpoint) {
         if let Some(id) = self.peers.id_of(key) {
@@ -729,8 +748,11 @@ impl Device {
         if Message::parse(datagram) != Some(Message::Initiation) {
             return None;
         }
-        let initiator = self.receive_initiation(now, connection, datagram);
-        initiator.inspect_err(|reason| self.drops.count(*reason)).ok().flatten()
+        self.receive_initiation(now, connection, datagram).unwrap_or_else(|reason| {
+            self.drops.count(reason);
+            self.collect_evidence(now, connection, datagram, reason);
+            None
+        })
     }
 
     /// Returns the keys of the peers without a connection, each with the time for which it has had none.
@@ -749,6 +771,11 @@ impl Device {
     pub(crate) fn is_up_by_udp(&self, now: Instant, key: &PublicKey) -> bool {
         let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));
         peer.is_some_and(|it| it.path().receives_udp(now) && it.health(now).down_since.is_none())
+    }
+
+    /// Returns the transports that do not reach a peer; `None` if there is no such peer.
+    pub(crate) fn failing(&self, now: Instant, key: &PublicKey) -> Option<Failing> {
+        Some(self.peers.get(self.peers.id_of(key)?)?.failing(now))
     }
 
     /// Handles the end of a connection.
@@ -855,19 +882,29 @@ impl Device {
         let Some(port) = self.gossip_port() else { return };
         for (id, mut packet) in self.member.leaves(port) {
             packet.resize(message::padded_len(packet.len(), self.mtu), 0);
-            self.with_peer(now, id, |peer, cx| _ = peer.send_data(cx, &packet));
+            self.with_peer(now, id, |peer, cx| _ = peer.send_gossip(cx, &packet));
         }
     }
 
-    /// Returns the gossip that peers have not acknowledged, for [`Device::restore_gossip`] of a successor.
+    /// Returns the gossip that peers may have missed, for [`Device::restore_gossip`] of a successor.
     pub fn pending_gossip(&self, now: Instant) -> Vec<PendingGossip> {
-        let pending = self.peers.iter().flat_map(|(_, peer)| {
-            peer.resend().pending().map(move |(created, packet)| PendingGossip {
-                peer: peer.public_key(),
-                age: now.saturating_duration_since(created),
-                packet: packet.to_vec(),
-            })
-        });
+        self.gossip_where(now, |_| true)
+    }
+
+    /// Like [`Device::pending_gossip`], but only for peers that are known to have missed some. It is empty without an outage.
+    pub(crate) fn lost_gossip(&self, now: Instant) -> Vec<PendingGossip> {
+        self.gossip_where(now, |peer| peer.resend().has_lost(now))
+    }
+
+    fn gossip_where(&self, now: Instant, is_wanted: impl Fn(&Peer) -> bool) -> Vec<PendingGossip> {
+        let pending =
+            self.peers.iter().filter(|(_, peer)| is_wanted(peer)).flat_map(|(_, peer)| {
+                peer.resend().recent().map(move |(created, packet)| PendingGossip {
+                    peer: peer.public_key(),
+                    age: now.saturating_duration_since(created),
+                    packet: packet.to_vec(),
+                })
+            });
         pending.collect()
     }
 

@@ -13,7 +13,7 @@
 //! What hushwire adds, each a type that sends nothing itself:
 //!
 //! - `path`: failover between endpoints, and the TCP fallback
-//! - `resend`: gossip that a peer has missed
+//! - `resend`: gossip that a peer has missed; `sealed_box` encrypts it for the next worker
 //! - `join`: keeps an unreachable peer from delaying the start of Alertmanager
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
@@ -43,6 +43,7 @@ mod peer_table;
 mod probe;
 mod query;
 mod resend;
+pub(crate) mod sealed_box;
 mod session;
 mod sessions;
 mod snapshot;
@@ -55,8 +56,10 @@ pub use drops::{DropReason, Drops};
 pub(crate) use health::Condition;
 pub use health::{Health, Trouble};
 pub use keys::{KEY_BASE64_LEN, KEY_LEN, KeyError, PresharedKey, PrivateKey, PublicKey};
+pub(crate) use path::Failing;
 pub use path::{Candidate, Origin};
 pub use probe::GossipPort;
+pub(crate) use resend::MAX_RESENT;
 pub use resend::{Gossip, PendingGossip};
 pub use snapshot::{Counters, PeerSnapshot, SessionState, Snapshot, Tcp};
 pub(crate) use symptom::Symptom;

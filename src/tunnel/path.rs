@@ -56,6 +56,13 @@ pub enum Origin {
     Learned,
 }
 
+/// The transports that do not reach a peer at the moment, whether or not it has endpoints for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Failing {
+    pub(crate) udp: bool,
+    pub(crate) tcp: bool,
+}
+
 /// The kind of datagram for which [`PathSelector::select`] chooses a destination.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
@@ -100,6 +107,12 @@ pub(super) struct PathSelector {
 struct Fallback {
     /// The connection on which the peer was last heard.
     connection: Option<Endpoint>,
+    /// The IP address of that connection, also after its end.
+    last_ip: Option<IpAddr>,
+    /// The addresses that this host dials.
+    endpoints: Vec<SocketAddr>,
+    /// True if the host had no route to any of them when it last dialed.
+    is_unroutable: bool,
     /// When its last authenticated datagram arrived by TCP, and by UDP.
     heard_by_tcp: Option<Instant>,
     heard_by_udp: Option<Instant>,
@@ -225,6 +238,11 @@ impl PathSelector {
         self.has_no_endpoint = true;
     }
 
+    /// Sets the addresses that this host dials.
+    pub(super) fn set_tcp_endpoints(&mut self, endpoints: Vec<SocketAddr>) {
+        self.tcp.endpoints = endpoints;
+    }
+
     // Events.
 
     /// Follows the peer to the UDP source of an authenticated message.
@@ -273,6 +291,7 @@ impl PathSelector {
             return false;
         }
         (self.tcp.heard_by_tcp, self.tcp.last_activity) = (Some(now), Some(now));
+        (self.tcp.last_ip, self.tcp.is_unroutable) = (Some(from.address.ip()), false);
         let before = self.tcp.connection.replace(*from);
         before.is_none_or(|before| before.stream != from.stream)
     }
@@ -288,7 +307,7 @@ impl PathSelector {
 
     /// Returns true if datagrams have switched between UDP and TCP since the last call.
     pub(super) fn poll_transport_change(&mut self, now: Instant) -> bool {
-        let uses_tcp = self.active_connection(now).is_some();
+        let uses_tcp = self.uses_tcp(now);
         let has_changed = std::mem::replace(&mut self.tcp.was_in_use, uses_tcp) != uses_tcp;
         if has_changed {
             debug!(uses_tcp, "transport changed");
@@ -323,11 +342,34 @@ impl PathSelector {
         }
     }
 
+    /// Records whether the host had a route to one of the addresses that it has dialed.
+    pub(super) fn set_tcp_route(&mut self, has_route: bool) {
+        self.tcp.is_unroutable = !has_route;
+    }
+
     // State.
 
     /// Returns true if a datagram has anywhere to go.
     pub(super) fn has_destination(&self, now: Instant) -> bool {
         self.current.is_some() || self.active_connection(now).is_some()
+    }
+
+    /// Returns true if datagrams take the TCP connection.
+    pub(super) fn uses_tcp(&self, now: Instant) -> bool {
+        self.active_connection(now).is_some()
+    }
+
+    /// Returns true if the peer has last reported that our UDP datagrams arrive.
+    pub(super) fn is_udp_confirmed(&self) -> bool {
+        self.tcp.report == Some(true)
+    }
+
+    /// Returns true if datagrams take UDP only until the first report on a new connection says whether they arrive.
+    pub(super) fn awaits_report(&self, now: Instant) -> bool {
+        self.tcp.connection.is_some()
+            && self.tcp.report.is_none()
+            && !self.is_stalled(now)
+            && self.receives_udp(now)
     }
 
     /// Returns the current UDP endpoint.
@@ -350,14 +392,19 @@ impl PathSelector {
         self.origin(address) != Origin::Learned
     }
 
-    /// Returns true if one of the UDP endpoints has this IP address.
+    /// Returns true if an endpoint, or the last TCP connection, has this IP address.
     pub(super) fn has_ip(&self, address: IpAddr) -> bool {
         self.rotation().any(|endpoint| endpoint.address.ip() == address)
+            || self.tcp.endpoints.iter().any(|endpoint| endpoint.ip() == address)
+            || self.tcp.last_ip == Some(address)
     }
 
-    /// Returns true unless the host had no route to any endpoint.
+    /// Returns true unless the host had no route to any UDP endpoint, or without one, to any TCP endpoint.
     pub(super) fn has_route(&self) -> bool {
-        self.unroutable < self.rotation_len()
+        match self.current {
+            Some(_) => self.unroutable < self.rotation_len(),
+            None => !self.tcp.is_unroutable,
+        }
     }
 
     /// Returns true if neither this host nor the peer has an endpoint.
@@ -396,14 +443,17 @@ impl PathSelector {
     /// Returns the TCP connection if datagrams to the peer take it now.
     fn active_connection(&self, now: Instant) -> Option<Endpoint> {
         let connection = self.tcp.connection?;
-        let is_stalled = self.tcp.last_activity.is_none_or(|at| now >= at + SILENT_AFTER);
         let uses_udp = match self.tcp.report {
             Some(true) => true,
-            Some(false) if !is_stalled => false,
+            Some(false) if !self.is_stalled(now) => false,
             // Without a current report, assume that UDP works in both directions or in neither.
             _ => self.receives_udp(now),
         };
         (!uses_udp).then_some(connection)
+    }
+
+    fn is_stalled(&self, now: Instant) -> bool {
+        self.tcp.last_activity.is_none_or(|at| now >= at + SILENT_AFTER)
     }
 
     fn candidate(&self, address: SocketAddr) -> Option<&Candidate> {

@@ -17,7 +17,7 @@ use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
-use super::path::{PathSelector, Purpose};
+use super::path::{Failing, PathSelector, Purpose};
 use super::probe::Probes;
 use super::resend::{Gossip, ResendBuffer};
 use super::session::{Opened, Received, RoundTrip};
@@ -102,7 +102,8 @@ impl Peer {
         if !is_gossip && !self.path.has_destination(cx.now) {
             return self.drops.count(DropReason::NoEndpoint);
         }
-        let is_sent = self.send_data(cx, packet);
+        let is_sent =
+            if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
             self.resend.push(cx.now, packet.to_vec());
         }
@@ -135,13 +136,28 @@ impl Peer {
 
     /// Seals and queues a packet that the peer must acknowledge. Returns false without a session.
     pub(super) fn send_data(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
-        if !self.seal(cx, packet) {
-            return false;
+        let is_sent = self.seal(cx, packet);
+        if is_sent {
+            self.data_sent(cx);
         }
+        is_sent
+    }
+
+    /// Like [`Self::send_data`], but a busy TCP connection does not drop the packet.
+    pub(super) fn send_gossip(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
+        let is_sent = self.seal(cx, packet);
+        if is_sent {
+            cx.datagrams.mark_gossip();
+            self.data_sent(cx);
+        }
+        is_sent
+    }
+
+    #[inline]
+    fn data_sent(&mut self, cx: &mut Context<'_>) {
         self.counters.tx_packets += 1;
         self.timers.data_sent(cx.now, cx.rng);
         self.keep_fresh(cx, REKEY_AFTER_TIME);
-        true
     }
 
     /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
@@ -151,13 +167,32 @@ impl Peer {
 
     /// Resends the gossip that the peer has missed.
     fn resend_lost(&mut self, cx: &mut Context<'_>) {
-        let lost = self.resend.take_lost(cx.now);
+        self.resend.schedule_lost(cx.now);
+        self.resend_batch(cx);
+    }
+
+    /// Sends the next batch of the gossip that is due, unless the last one is too recent.
+    fn resend_batch(&mut self, cx: &mut Context<'_>) {
+        if !self.resend.has_due() || self.timers.is_set(Timer::Batch) {
+            return;
+        }
+        if !self.has_session(cx.now) || !self.path.has_destination(cx.now) {
+            return self.resend.postpone();
+        }
+        if self.path.awaits_report(cx.now) {
+            return self.timers.batch_wanted(cx.now);
+        }
+        let [lost, repeats] = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
         if !lost.is_empty() {
             debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
             self.timers.gossip_resent(cx.now);
+            self.counters.gossip_resent += lost.len() as u64;
         }
-        for packet in lost {
-            self.counters.gossip_resent += u64::from(self.send_data(cx, &packet));
+        for packet in lost.iter().chain(&repeats) {
+            self.send_gossip(cx, packet);
+        }
+        if self.resend.has_due() {
+            self.timers.batch_wanted(cx.now);
         }
     }
 
@@ -249,6 +284,9 @@ impl Peer {
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
             // Datagrams of the peer were lost, while ours may have arrived. A handshake tells it so.
+            self.want_handshake(cx);
+        }
+        if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
             self.want_handshake(cx);
         }
         if matches!(opened, Opened::Packet(_)) || cx.has_gossip && pause != Pause::None {
@@ -660,17 +698,25 @@ impl Peer {
     }
 
     /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have lost it.
+    ///
+    /// After a stall of the connection, UDP may still be blocked. A handshake tests that, so that no resend is wasted.
     fn check_transport(&mut self, cx: &mut Context<'_>) {
         if self.path.poll_transport_change(cx.now) {
-            self.resend.rewind();
-            self.resend_lost(cx);
+            cx.probes.tunnel_interrupted(cx.id);
+            if self.path.uses_tcp(cx.now) || self.path.is_udp_confirmed() {
+                self.resend.rewind();
+                self.resend_lost(cx);
+            } else {
+                self.resend.hold();
+                self.want_handshake(cx);
+            }
         }
     }
 
-    /// Handles the end of the TCP connection, and of the gossip that may have been stuck in it.
+    /// Handles the end of the TCP connection, and holds the gossip that may have been stuck in it until a handshake.
     pub(super) fn connection_closed(&mut self) {
         if self.path.connection_closed() {
-            self.resend.rewind();
+            self.resend.hold();
         }
     }
 
@@ -706,10 +752,10 @@ impl Peer {
                     self.path.forget_source();
                     self.want_handshake(cx);
                 }
+                Timer::Batch => self.resend_batch(cx),
                 Timer::Repeat => {
-                    for packet in self.resend.take_repeats() {
-                        self.send_data(cx, &packet);
-                    }
+                    self.resend.schedule_repeats();
+                    self.resend_batch(cx);
                 }
                 Timer::Missing => {
                     self.counters.rx_lost = self.missing.unsigned_abs();
@@ -806,6 +852,12 @@ impl Peer {
         self.path.connection().is_none().then(|| now - self.unconnected_since)
     }
 
+    /// Returns the transports by which datagrams do not reach the peer, as far as that is known.
+    pub(super) fn failing(&self, now: Instant) -> Failing {
+        let udp = self.timers.is_overdue(now) || self.path.tcp_directions(now).to;
+        Failing { udp, tcp: self.path.connection().is_none() }
+    }
+
     /// Returns true if there is a session, or a handshake in progress.
     pub(super) fn is_active(&self, now: Instant) -> bool {
         self.session_state(now) != SessionState::Idle
@@ -814,7 +866,9 @@ impl Peer {
     /// Returns the state of the tunnel to the peer. Host firewalls are the matter of [`Probes`].
     pub(super) fn health(&self, now: Instant) -> Condition {
         let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
-        let health = self.evidence.health(now, heard, unanswered, self.has_session(now));
+        let lacks_path = self.timers.has_heartbeat() && !self.path.has_destination(now);
+        let health =
+            self.evidence.health(now, heard, unanswered, lacks_path, self.has_session(now));
         // The peer's initiations arrive, so one of the two has an endpoint.
         let is_heard = health.has(Cause::OneDirection);
         let is_silent = is_heard || health.has(Cause::Silent);

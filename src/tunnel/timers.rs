@@ -67,6 +67,9 @@ const SILENT_KEEPALIVE: Duration = Duration::from_millis(250);
 const AWAY_AFTER: Duration = Duration::from_millis(2100);
 /// The time without a datagram after which a handshake tests whether the peer is there, in a device with gossip.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time without a datagram after which a peer is down although no handshake could test it. A path would have had
+/// three initiations by then.
+pub(super) const NO_PATH_TIMEOUT: Duration = SILENCE_TIMEOUT.saturating_add(SECOND_RETRY);
 /// The same for a passive peer, which only responds to handshakes. Another WireGuard has no keepalives of its own while
 /// it receives ours.
 const PASSIVE_SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,6 +84,8 @@ const REORDER_WINDOW: Duration = Duration::from_millis(100);
 /// Delay between the first and second repetition of lost gossip. After an outage, the kernel may still drop
 /// packets to a neighbour that did not answer ARP (net/core/neighbour.c, `neigh_timer_handler`).
 const REPEAT_AFTER: Duration = Duration::from_millis(1050);
+/// Interval between the batches of a resend. A full buffer takes 150 ms.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the peer to learn our new address by two keepalives. Until then, it sends to the old one.
 const SOURCE_CHANGE: Duration = Duration::from_millis(1500);
 
@@ -93,6 +98,8 @@ pub(super) enum Timer {
     Ack,
     /// Start a handshake, because our packets are unanswered: the peer may have lost the session.
     Unanswered,
+    /// Send the next batch of lost gossip.
+    Batch,
     /// Send lost gossip a second time.
     Repeat,
     /// Count missing datagrams of the peer as lost.
@@ -107,10 +114,11 @@ pub(super) enum Timer {
     Expire,
 }
 
-const TIMERS: [Timer; 9] = [
+const TIMERS: [Timer; 10] = [
     Timer::Retry,
     Timer::Ack,
     Timer::Unanswered,
+    Timer::Batch,
     Timer::Repeat,
     Timer::Missing,
     Timer::Report,
@@ -389,6 +397,11 @@ impl Timers {
         self.set_once(Timer::Repeat, now + REPEAT_AFTER);
     }
 
+    /// Handles a batch of gossip after which more is due.
+    pub(super) fn batch_wanted(&mut self, now: Instant) {
+        self.set(Timer::Batch, now + BATCH_INTERVAL);
+    }
+
     /// Restarts the interval of the persistent keepalive. A device with gossip sends more of them to a silent peer.
     pub(super) fn restart_keepalive(&mut self, now: Instant, has_session: bool) {
         let interval = match self.persistent_keepalive {
@@ -400,6 +413,11 @@ impl Timers {
     }
 
     // State.
+
+    /// Returns true if the peer is expected to be heard all the time, as in a device with gossip.
+    pub(super) fn has_heartbeat(&self) -> bool {
+        self.has_gossip
+    }
 
     pub(super) fn persistent_keepalive(&self) -> u16 {
         self.persistent_keepalive

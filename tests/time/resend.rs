@@ -100,6 +100,73 @@ fn gossip_waits_while_the_only_tcp_connection_is_replaced() {
 }
 
 #[test]
+fn full_buffer_is_resent_in_batches_by_either_transport() {
+    for by_tcp in [false, true] {
+        let mut net = connected(5);
+        lose(&mut net, true, true);
+        net.run(seconds(2));
+        (0..512).for_each(|_| _ = net.send(true));
+        net.run(seconds(5));
+        if by_tcp {
+            net.open_stream(true)
+        } else {
+            lose(&mut net, false, false)
+        }
+        let arrivals = (0..3000).map(|_| {
+            let arrived = |net: &Net| net.flows[0].delivered + net.flows[0].twice;
+            let before = arrived(&net);
+            net.run(millis(1));
+            arrived(&net) - before
+        });
+        let burst = arrivals.max();
+        assert!(burst <= Some(64), "{burst:?} packets at once");
+        assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+        assert!(!by_tcp || net.flows[0].twice <= 64, "TCP needs no repeats: {:?}", net.flows);
+    }
+}
+
+#[test]
+fn resend_goes_on_after_its_connection_was_replaced() {
+    let mut net = Net::gossiping(6, Path::GOOD);
+    (0..512).for_each(|_| _ = net.send(true));
+    net.open_stream(true);
+    net.run_until(seconds(1), |net| net.flows[0].delivered > 0).expect("the resend begins");
+    net.tcp_stalls = [true; 2];
+    net.run(millis(50));
+    net.close_stream();
+    net.run(seconds(15));
+    net.tcp_stalls = [false; 2];
+    net.open_stream(true);
+    net.run(seconds(1));
+    assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+}
+
+/// The datagrams of B arrive all the time, and look like its return.
+#[test]
+fn no_resend_is_wasted_on_udp_that_is_blocked_in_one_direction() {
+    for dialer in [true, false] {
+        let mut net = connected(7);
+        lose(&mut net, true, false);
+        net.run(seconds(5));
+        (0..500).for_each(|_| _ = net.send(true));
+        let by_udp = net.count(true, "data");
+        net.open_stream(dialer);
+        net.run_until(seconds(1), |net| net.flows[0].delivered > 0).expect("the resend begins");
+        net.tcp_stalls = [true; 2];
+        net.run(seconds(2));
+        net.close_stream();
+        net.run(seconds(2));
+        net.tcp_stalls = [false; 2];
+        net.open_stream(dialer);
+        net.run(seconds(2));
+        assert_eq!(missing_and_expired(&net), (0, 0), "{}", net.report());
+        // If B dials, its UDP can confirm the session some batches before the connection does.
+        let wasted = net.count(true, "data") - by_udp;
+        assert!(wasted <= if dialer { 0 } else { 250 }, "{wasted} resent by UDP, {dialer}");
+    }
+}
+
+#[test]
 fn gossip_leaves_a_stalled_tcp_connection() {
     // A stall in both directions ends the reports. After one from A alone, B closes the connection.
     for stalls in [[true, true], [true, false]] {
