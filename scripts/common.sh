@@ -4,7 +4,7 @@
 # Programs from crates.io; Debian has no packages of them. boringtun-cli and gotatun-cli are other implementations of
 # WireGuard, for tests and benchmark.
 readonly BORINGTUN=0.7.1 GOTATUN=0.10.2 DENY=0.20.2 AUDITABLE=0.7.7
-# Linter and type checker for tests/notifications, from PyPI.
+# Linter and type checker for the Python code in tests/, from PyPI.
 readonly RUFF=0.17.8 MYPY=2.5.0
 
 PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin:$PWD/target/tools/bin

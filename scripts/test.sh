@@ -40,7 +40,7 @@ main() {
   together lane_machines lane_slow_machines lane_small_suites lane_checks
   if [[ $mode == --all ]]; then
     together lane_systems lane_simulations
-    together lane_transfers lane_smoke
+    together lane_transfers lane_smoke lane_mistakes
     # Without builds beside them: on a busy machine, Alertmanagers behind HAProxy and socat have notified an alert twice.
     together lane_migrations lane_notifications
   fi
@@ -109,6 +109,10 @@ lane_smoke() {
   SEED=1 part 'fuzz, briefly' scripts/fuzz.sh 10
 }
 
+lane_mistakes() {
+  part "operators' mistakes" as_root scripts/mistakes.sh 279,1874,17099,17335 --actions 4 --no-reduce
+}
+
 lane_migrations() {
   part 'migrations' run_tests --test machines -- --test-threads=8 --show-output notified_once
 }
@@ -156,8 +160,8 @@ omitted() {
   fi
   if [[ $mode != --all ]]; then
     echo 'Omitted, scripts/test.sh --all runs them: tests/netns, migrations, virtual'
-    echo '  time, boringtun-cli, containers, boot, Kubernetes, fuzzing, benchmarks with'
-    echo '  their Python checks, packages, rustdoc, dependencies'
+    echo '  time, boringtun-cli, containers, boot, mistakes, Kubernetes, fuzzing,'
+    echo '  benchmarks, Python checks, packages, rustdoc, dependencies'
   fi
   echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of'
   echo '  scripts/boot.sh and scripts/unstable.sh'
@@ -183,7 +187,7 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,notifications,test,unpack-unstable}.sh \
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,unpack-unstable}.sh \
     tests/{boot,kubernetes}/*.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
 }
@@ -200,14 +204,16 @@ other_architectures() {
     TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/cross "${targets[@]/#/--target=}"
 }
 
-# Checks and tests the benchmark of notifications.
+# Checks and tests the benchmark of notifications, and the generator of operators' mistakes.
 python_checks() {
   python_tools "ruff==$RUFF" "mypy==$MYPY" || return 1
-  local tools=$PWD/target/tools/python/bin
-  (
-    cd tests/notifications &&
-      "$tools/ruff" format --check && "$tools/ruff" check && "$tools/mypy" . && python3 -B -m unittest --quiet
-  )
+  local tools=$PWD/target/tools/python/bin folder
+  for folder in tests/notifications tests/mistakes; do
+    (
+      cd "$folder" &&
+        "$tools/ruff" format --check && "$tools/ruff" check && "$tools/mypy" . && python3 -B -m unittest --quiet
+    ) || return 1
+  done
 }
 
 # One short outage for each transport, a member that crashes and returns, and a small state. A missing notification fails it.

@@ -1,0 +1,453 @@
+"""The table of what an operator does, as shell lines. To add an action, add one entry to ACTIONS.
+
+A procedure of the manual is a list of lines, which may be interrupted anywhere. A mistake or an accident has a PAUSE:
+the lines before it do the damage, and those after it undo it.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from enum import Enum, Flag, auto
+
+GATEWAY, PAGER = "10.1.0.254", "10.1.0.253"
+FILE, KEY, YML = "/etc/hushwire/hushwire.toml", "/etc/hushwire/private.key", "/etc/prometheus/alertmanager.yml"
+OWN_COMMAND = f"/usr/bin/prometheus-alertmanager --config.file={YML} --storage.path=/var/lib/prometheus/alertmanager"
+PROCESS = "$(pidof prometheus-alertmanager alertmanager)"
+
+
+class Kind(Enum):
+    """How a machine runs Alertmanager."""
+
+    DEBIAN = "Debian's unit"
+    OWN = "a unit of its own"
+    CONTAINER = "a container"
+
+
+class Part(Flag):
+    """What an action changes. Two actions overlap only if they change different parts of a machine."""
+
+    NOTHING = 0
+    FILES = auto()
+    PACKAGE = auto()
+    DAEMON = auto()
+    UNIT = auto()
+    PROCESS = auto()
+    YML = auto()
+    DISK = auto()
+    FIREWALL = auto()
+    ALL = FILES | PACKAGE | DAEMON | UNIT | PROCESS | YML | DISK | FIREWALL
+
+
+class State(Enum):
+    """What the checker must know about a machine, because the operator has caused it."""
+
+    ABSENT = "its Alertmanager is stopped or frozen"
+    REMOVED = "it is no part of the cluster"
+    CANNOT_START = "its Alertmanager would not start again"
+    OTHER_YML = "its alertmanager.yml differs"
+    NOT_MIGRATED = "its Alertmanager has not been through a quick start or a migration"
+    NO_LAUNCHER = "its Alertmanager starts without the launcher"
+    NO_STRICT = "it has no strict"
+    NO_DAEMON = "hushwire is stopped"
+    FLUSHED = "its ruleset was flushed"
+
+
+@dataclass(frozen=True)
+class Line:
+    """One command on one machine."""
+
+    number: int
+    command: str
+    # The states that begin with the attempt, and those that end with its success.
+    begins: tuple[State, ...] = ()
+    ends: tuple[State, ...] = ()
+    # True if it would restart Alertmanager without hushwire too.
+    restarts: bool = False
+    may_fail: bool = False
+
+    @property
+    def reboots(self) -> bool:
+        return self.command.startswith("reboot")
+
+    @property
+    def is_repeatable(self) -> bool:
+        """True for the commands that an operator may repeat or interrupt without a second thought."""
+        creates_key = self.command.startswith(("hushwire init", "hushwire genkey"))
+        return self.command.startswith(("hushwire ", "dpkg ", "systemctl ")) and not creates_key
+
+
+PAUSE = Line(0, "")
+
+
+@dataclass(frozen=True)
+class Host:
+    """The names, addresses and commands of one machine."""
+
+    number: int
+    kind: Kind
+    # Alertmanager's own cluster flags.
+    flags: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"machine{self.number}"
+
+    @property
+    def underlay(self) -> str:
+        return f"10.1.0.{self.number}"
+
+    @property
+    def overlay(self) -> str:
+        return f"10.99.0.{self.number}"
+
+    @property
+    def unit(self) -> str:
+        return "prometheus-alertmanager" if self.kind is Kind.DEBIAN else "alertmanager"
+
+    def do(self, *commands: str) -> list[Line]:
+        return [Line(self.number, command) for command in commands]
+
+    def begin(self, command: str, *states: State) -> list[Line]:
+        return [Line(self.number, command, begins=states)]
+
+    def end(self, command: str, *states: State) -> list[Line]:
+        return [Line(self.number, command, ends=states)]
+
+    def attempt(self, command: str) -> list[Line]:
+        return [Line(self.number, command, may_fail=True)]
+
+    def service(self, verb: str) -> str:
+        """Returns the command that starts, stops or restarts Alertmanager."""
+        if self.kind is Kind.CONTAINER:
+            return f"docker {verb} alertmanager"
+        enable = {"start": "enable --now", "stop": "disable --now"}.get(verb, verb)
+        return f"systemctl reset-failed; systemctl {enable} {self.unit}"
+
+    def restart(self, command: str = "") -> list[Line]:
+        return [Line(self.number, command or self.service("restart"), restarts=True, may_fail=True)]
+
+    def container(self, options: str | None) -> list[Line]:
+        """Replaces the container: by one with the launcher and these options, or by one without."""
+        launcher = (
+            "-v /opt/hushwire:/opt/hushwire:ro -v /var/lib/hushwire:/var/lib/hushwire:ro "
+            f"--entrypoint /opt/hushwire/hushwire prom/alertmanager exec {options} -- /bin/alertmanager"
+        )
+        command = (
+            "docker stop alertmanager; docker rm alertmanager; docker run --detach --name alertmanager --network host "
+            "--restart unless-stopped -v /etc/prometheus:/etc/prometheus:ro -v data:/alertmanager "
+            f"{'prom/alertmanager' if options is None else launcher} "
+            f"--config.file={YML} --storage.path=/alertmanager {self.flags}"
+        )
+        return [Line(self.number, command.strip(), restarts=True)]
+
+    def attach(self, options: str = "") -> list[Line]:
+        if self.kind is Kind.CONTAINER:
+            return self.do("hushwire install-launcher /opt/hushwire") + self.container(options)
+        return self.do(f"hushwire attach {self.unit} {options}".strip())
+
+    def restore(self) -> list[Line]:
+        """Gives Alertmanager its own cluster flags back."""
+        is_container = self.kind is Kind.CONTAINER
+        lines = self.container(None) if is_container else self.do(f"hushwire detach {self.unit} --restore")
+        return beginning(lines, State.NO_LAUNCHER)
+
+
+def beginning(lines: list[Line], *states: State) -> list[Line]:
+    return [replace(lines[0], begins=lines[0].begins + states), *lines[1:]]
+
+
+def ending(lines: list[Line], *states: State) -> list[Line]:
+    return [*lines[:-1], replace(lines[-1], ends=lines[-1].ends + states)]
+
+
+def on_each(hosts: list[Host], lines: Callable[[Host], list[Line]]) -> list[Line]:
+    return [line for host in hosts for line in lines(host)]
+
+
+# The procedures. The operator keeps the shared file in /srv/parts: the filter, and a block for each machine.
+
+COPY = f"cat /srv/parts/* >{FILE}"
+INSTALL = "dpkg --install /srv/hushwire.deb"
+ADD_STRICT = """grep -q ^strict /srv/parts/filter || echo 'strict = ["prometheus", 65534]' >>/srv/parts/filter"""
+
+
+def write_drop_in(path: str, settings: str) -> str:
+    return f"printf '[Service]\\n{settings}\\n' | install -Dm 644 /dev/stdin {path}"
+
+
+def roll_out(host: Host) -> list[Line]:
+    return host.do(COPY, "hushwire check", "systemctl reload hushwire")
+
+
+def init(host: Host) -> list[Line]:
+    endpoints = f"--endpoint {host.underlay}:51820 --endpoint tcp:{host.underlay}:51820"
+    return host.do(
+        INSTALL,
+        f"hushwire init --name {host.name} --address {host.overlay} {endpoints} >/srv/{host.name}",
+        rf"sed -n '/^\[\[peer/,$p' /srv/{host.name} >/srv/parts/{host.name}",
+    )
+
+
+def start(host: Host) -> list[Line]:
+    return host.do(COPY, "hushwire check", "systemctl enable --now hushwire")
+
+
+def prepare(hosts: list[Host]) -> list[Line]:
+    return on_each(hosts, init) + hosts[0].do(r"sed '/^\[\[peer/,$d' /srv/machine1 >/srv/parts/filter")
+
+
+def quick_start(_: Host, hosts: list[Host]) -> list[Line]:
+    lines = prepare(hosts) + hosts[0].do(ADD_STRICT) + on_each(hosts, start)
+    return lines + on_each(hosts, lambda host: ending(host.attach(), State.NOT_MIGRATED))
+
+
+def migration_steps(hosts: list[Host]) -> list[Line]:
+    wait = "hushwire wait --cluster --timeout 120"
+    return (
+        on_each(hosts, lambda host: ending(host.attach("--migrate listen"), State.NO_LAUNCHER))
+        + on_each(hosts, lambda host: host.attach("--migrate advertise") + host.do(wait))
+        + on_each(hosts, lambda host: host.attach() + host.do(wait))
+        + hosts[0].do(ADD_STRICT)
+        + on_each(hosts, lambda host: ending(roll_out(host), State.NOT_MIGRATED))
+    )
+
+
+def migration(_: Host, hosts: list[Host]) -> list[Line]:
+    return prepare(hosts) + on_each(hosts, start) + migration_steps(hosts)
+
+
+def migration_rollback(_: Host, hosts: list[Host]) -> list[Line]:
+    return (
+        hosts[0].do("sed -i /^strict/d /srv/parts/filter")
+        + on_each(hosts, lambda host: beginning(roll_out(host), State.NOT_MIGRATED))
+        + on_each(hosts, lambda host: host.attach("--migrate advertise"))
+        + on_each(hosts, lambda host: host.attach("--migrate listen"))
+        + on_each(hosts, Host.restore)
+        + migration_steps(hosts)
+    )
+
+
+def replace_machine(host: Host, hosts: list[Host]) -> list[Line]:
+    others = [other for other in hosts if other != host]
+    return (
+        host.begin(host.service("stop"), State.REMOVED)
+        + host.do(f"rm -f /srv/parts/{host.name}")
+        + on_each(others, roll_out)
+        + host.do("dpkg --purge hushwire")
+        + init(host)
+        + on_each(others, roll_out)
+        + start(host)
+        + host.attach()
+        + host.end(host.service("start"), State.REMOVED)
+    )
+
+
+def rotate_key(host: Host, hosts: list[Host], keys: str = r'["\1", "NEW"]') -> list[Line]:
+    def write(value: str) -> str:
+        new = value.replace("NEW", "'$(cat /srv/new.pub)'")
+        return rf"""sed -i 's|^public_key = .*"\(.*\)".*|public_key = {new}|' /srv/parts/{host.name}"""
+
+    # The machine itself refuses a file without its present key.
+    others = [other for other in hosts if other != host or r"\1" in keys]
+    return (
+        host.do("hushwire genkey --out /etc/hushwire/new.key", "hushwire pubkey </etc/hushwire/new.key >/srv/new.pub")
+        + host.do(write(keys))
+        + on_each(others, roll_out)
+        + host.do(COPY, f"mv /etc/hushwire/new.key {KEY}", "systemctl reload hushwire", write(r'"\1"'))
+        + on_each(hosts, roll_out)
+    )
+
+
+def preshared_key(host: Host, hosts: list[Host]) -> list[Line]:
+    """Adds a preshared key, and removes it again."""
+    drop_in = "/etc/systemd/system/hushwire.service.d/psk.conf"
+
+    def setting(value: str) -> list[Line]:
+        write = f"printf '[interface]\\npreshared_key_file = {value}\\n' >/srv/parts/interface"
+        return host.do(write if value else "rm -f /srv/parts/interface") + on_each(hosts, roll_out)
+
+    def install(other: Host) -> list[Line]:
+        return other.do(
+            "install -m 600 /srv/new.psk /etc/hushwire",
+            write_drop_in(drop_in, "LoadCredential=new.psk:/etc/hushwire/new.psk"),
+            "systemctl daemon-reload",
+        )
+
+    return (
+        host.do("rm -f /srv/new.psk; hushwire genpsk --out /srv/new.psk")
+        + on_each(hosts, install)
+        + [line for value in ('["none", "new.psk"]', '"new.psk"', '["new.psk", "none"]', "") for line in setting(value)]
+        + on_each(
+            hosts, lambda other: other.do(f"rm -f {drop_in}; systemctl daemon-reload", "rm -f /etc/hushwire/*.psk")
+        )
+    )
+
+
+def uninstall(host: Host, _: list[Host]) -> list[Line]:
+    return (
+        host.begin("dpkg --remove hushwire", State.NO_STRICT)
+        + [PAUSE]
+        + host.do(INSTALL)
+        + host.end("systemctl enable --now hushwire", State.NO_STRICT)
+        + (host.attach() if host.kind is not Kind.CONTAINER else [])
+    )
+
+
+# The mistakes and accidents.
+
+
+def wrong_file(command: str) -> "Script":
+    """Damages the configuration file."""
+    return lambda host, _: host.do(command) + [PAUSE] + host.do(COPY) + host.attempt("systemctl reload hushwire")
+
+
+def copied_from_another(*paths: str) -> "Script":
+    """Replaces files by those of the next machine."""
+
+    def script(host: Host, hosts: list[Host]) -> list[Line]:
+        other, names = hosts[host.number % len(hosts)], " ".join(paths)
+        return (
+            other.do(f"tar -cPf /srv/copy.tar {names}")
+            + host.do(f"cp -p {KEY} /srv/own.key", "tar -xPf /srv/copy.tar")
+            + host.attempt("systemctl restart hushwire")
+            + [PAUSE]
+            + host.do(f"cp -p /srv/own.key {KEY}", "systemctl restart hushwire")
+        )
+
+    return script
+
+
+def edited_unit(command: str, *states: State) -> "Script":
+    """Replaces ExecStart by a drop-in, and restarts the service."""
+
+    def script(host: Host, _: list[Host]) -> list[Line]:
+        path, text = f"/etc/systemd/system/{host.unit}.service.d/override.conf", command.format(OWN_COMMAND)
+        write = write_drop_in(path, f"ExecStart=\\nExecStart={text}")
+        restart = host.do("systemctl daemon-reload") + host.restart()
+        return host.begin(write, *states) + restart + [PAUSE] + host.do(f"rm -f {path}") + ending(restart, *states)
+
+    return script
+
+
+def edited_yml(host: Host, edit: str, *states: State) -> list[Line]:
+    """Edits alertmanager.yml, and makes Alertmanager reload it."""
+    reload = f"curl --silent --max-time 10 --request POST {host.underlay}:9093/-/reload"
+    return host.begin(f"sed '{edit}' /srv/alertmanager.yml >/root/yml && mv /root/yml {YML}", *states) + host.attempt(
+        reload
+    )
+
+
+def wrong_yml(edit: str, *states: State) -> "Script":
+    def script(host: Host, _: list[Host]) -> list[Line]:
+        restore = ending(edited_yml(host, ""), *states)
+        return edited_yml(host, edit, *states) + [PAUSE] + restore + host.restart()
+
+    return script
+
+
+def receiver_on_gossip_port(_: Host, hosts: list[Host]) -> list[Line]:
+    move = on_each(hosts, lambda host: edited_yml(host, f"s/{PAGER}/&:9094/"))
+    return move + [PAUSE] + on_each(hosts, lambda host: edited_yml(host, ""))
+
+
+def temporary(do: str, undo: str, *states: State) -> "Script":
+    return lambda host, _: host.begin(do, *states) + [PAUSE] + host.end(undo, *states)
+
+
+def once(command: str, restarts: bool = False) -> "Script":
+    return lambda host, _: [Line(host.number, command, restarts=restarts, may_fail=True)]
+
+
+Script = Callable[[Host, list[Host]], list[Line]]
+UNITS = (Kind.DEBIAN, Kind.OWN)
+SETUP = Part.ALL & ~Part.PROCESS & ~Part.DISK
+DEFAULT_DENY = (
+    "table inet host { chain in { type filter hook input priority 0; policy drop; ct state established accept; "
+    "iifname lo accept; th dport { 9093, 51820 } accept; }; }"
+)
+READ_ONLY = "/etc /var/lib/hushwire"
+
+
+@dataclass(frozen=True)
+class Action:
+    name: str
+    script: Script
+    # What it changes on its own machine, and on all.
+    here: Part = Part.NOTHING
+    everywhere: Part = Part.NOTHING
+    kinds: tuple[Kind, ...] = tuple(Kind)
+
+
+# Each sequence begins with one of these.
+FIRST_ACTIONS = [Action("quick start", quick_start, everywhere=SETUP), Action("migration", migration, everywhere=SETUP)]
+
+# fmt: off
+ACTIONS = [
+    # Procedures of the manual.
+    Action("roll out", lambda _, hosts: on_each(hosts, roll_out), everywhere=Part.FILES),
+    Action("migration rollback", migration_rollback, everywhere=SETUP),
+    Action("attach again", lambda host, _: host.attach(), Part.UNIT),
+    Action("detach", lambda host, _: host.do(f"hushwire detach {host.unit}") + [PAUSE] + host.attach(),
+           Part.UNIT, kinds=UNITS),
+    Action("detach --restore", lambda host, _: host.restore() + [PAUSE] + ending(host.attach(), State.NO_LAUNCHER),
+           Part.UNIT),
+    Action("remove and add a machine", replace_machine, Part.ALL, Part.FILES | Part.PACKAGE),
+    Action("rotate a key", rotate_key, everywhere=Part.FILES),
+    Action("revoke a key", lambda host, hosts: rotate_key(host, hosts, '"NEW"'), everywhere=Part.FILES),
+    Action("preshared key", preshared_key, everywhere=Part.FILES),
+    Action("rolling restart", lambda _, hosts: on_each(hosts, lambda host: host.restart() + host.attempt(
+           "hushwire wait --cluster --timeout 30")), everywhere=Part.PROCESS),
+    Action("upgrade", lambda _, hosts: on_each(hosts, lambda host: host.do(INSTALL)), everywhere=Part.PACKAGE),
+    # The previous version has faults of its own, so nothing else happens meanwhile.
+    Action("rollback", temporary("dpkg --install /srv/previous.deb", INSTALL), everywhere=Part.ALL),
+    Action("uninstall", uninstall, Part.PACKAGE | Part.DAEMON | Part.UNIT | Part.FILES),
+
+    # Mistakes.
+    Action("file missing", wrong_file(f"rm {FILE}"), Part.FILES),
+    Action("file invalid", wrong_file(f"sed -i s/^allowed_ips/allowed_ip/ {FILE}"), Part.FILES),
+    Action("file empty", wrong_file(f"truncate --size 0 {FILE}"), Part.FILES),
+    Action("file stale", lambda host, hosts: wrong_file(f"cat /srv/parts/filter /srv/parts/{host.name} >{FILE}")(
+           host, hosts), Part.FILES),
+    Action("last good copy put back", wrong_file(f"cp /var/lib/hushwire/etc-hushwire-hushwire.toml {FILE}"),
+           Part.FILES | Part.PACKAGE),
+    Action("key missing", temporary(f"mv {KEY} /root/", f"mv /root/private.key {KEY}"), Part.FILES),
+    Action("key of another machine", copied_from_another(KEY), everywhere=Part.FILES),
+    Action("cloned machine", copied_from_another("/etc/hushwire", "/var/lib/hushwire/*.toml*"), everywhere=Part.FILES),
+    Action("binary missing", temporary("mv /usr/bin/hushwire /root/", "mv /root/hushwire /usr/bin/", State.NO_DAEMON),
+           Part.PACKAGE | Part.DAEMON),
+    Action("unit gets a prefix", edited_unit("/usr/bin/env GOGC=50 {}"), Part.UNIT, kinds=UNITS),
+    Action("unit gets old flags", edited_unit("{} --cluster.listen-address=:9094 --cluster.peer=10.1.0.1:9094"),
+           Part.UNIT, kinds=UNITS),
+    Action("unit gets a shell line", edited_unit('/bin/sh -c "exec {} --cluster.peer=10.1.0.1:9094"',
+           State.NO_LAUNCHER), Part.UNIT, kinds=UNITS),
+    Action("alertmanager.yml invalid", wrong_yml("s/^route/rout/", State.CANNOT_START), Part.YML),
+    Action("alertmanager.yml differs", wrong_yml("s/pager/other/", State.OTHER_YML), Part.YML),
+    Action("receiver on port 9094", receiver_on_gossip_port, everywhere=Part.YML),
+    Action("hushwire stopped", temporary("systemctl stop hushwire", "systemctl start hushwire", State.NO_DAEMON),
+           Part.DAEMON),
+
+    # Accidents.
+    Action("reboot", once("reboot", restarts=True)),
+    Action("power cut", once("reboot --force --force", restarts=True)),
+    Action("hushwire killed", once("systemctl kill --signal KILL hushwire")),
+    Action("hushwire frozen", temporary("systemctl kill --signal STOP hushwire; true",
+           "systemctl kill --signal CONT hushwire; true", State.NO_DAEMON), Part.DAEMON),
+    Action("Alertmanager killed", once(f"kill -KILL {PROCESS}", restarts=True), Part.PROCESS),
+    Action("Alertmanager frozen", temporary(f"kill -STOP {PROCESS}; true", f"kill -CONT {PROCESS}; true", State.ABSENT),
+           Part.PROCESS),
+    Action("disk full", temporary("cat /dev/zero >/filler; true", "rm -f /filler"), Part.DISK),
+    Action("disk read-only", temporary(f"for it in {READ_ONLY}; do mount --bind -o ro $it $it; done; true",
+           f"umount --lazy {READ_ONLY}; true"), Part.DISK),
+    Action("host firewall reloaded", temporary("systemctl restart nftables", "true", State.FLUSHED), Part.FIREWALL),
+    Action("host firewall denies", temporary(f"nft '{DEFAULT_DENY}'", "nft delete table inet host; true"),
+           Part.FIREWALL),
+]
+# fmt: on
+
+# What may follow a mistake or an interruption, and make it take effect.
+SEQUELS: dict[str, Callable[[Host], list[Line]]] = {
+    "nothing": lambda _: [],
+    "reload": lambda host: host.attempt("systemctl reload hushwire"),
+    "restart of hushwire": lambda host: host.attempt("systemctl try-restart hushwire"),
+    "restart of Alertmanager": lambda host: host.restart(),
+    "reboot": lambda host: host.restart("reboot"),
+}

@@ -1,0 +1,255 @@
+"""Verifies the four properties. It believes packets, sockets, pages and Alertmanager's API, and nothing of hushwire."""
+
+import json
+import re
+import time
+import urllib.request
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from actions import Line, State
+from machine import Machine, Result, wait_until
+from underlay import Underlay, inject_silence, reads_state
+
+PROPERTIES = CLOSED, ALERTS_FIRST, HONEST, RECOVERABLE = "Closed", "Alerts first", "Honest", "Recoverable"
+# Alertmanager's --cluster.peer-timeout: the README's price for each member that is lost.
+PEER_TIMEOUT = 15
+# For a busy machine. It is less than the peer timeout, so that a late page stays visible.
+MARGIN = 10
+# For Alertmanager to start and to settle, which takes 60 s at most.
+START_TIMEOUT = 90
+# Two members that are lost together stay listed for about 90 s.
+RECOVERY_TIMEOUT = 150
+
+# The rows of the security page's table that allow plaintext, each with the states of one machine that it needs.
+EXCEPTIONS = {
+    "a [migration]": {State.NOT_MIGRATED},
+    "Alertmanager starts without the launcher, **and** `strict` is off": {State.NO_LAUNCHER, State.NO_STRICT},
+    "the ruleset is flushed while hushwire is stopped": {State.FLUSHED, State.NO_DAEMON},
+}
+# The advice that can be typed as it is printed.
+ADVICE = re.compile(r"`((?:hushwire (?:attach (?!UNIT)|reload|firewall)|systemctl (?:start|restart|enable) )[^`]*)`")
+
+
+class Violation(Exception):
+    def __init__(self, broken: str, evidence: str) -> None:
+        super().__init__(f"{broken}: {evidence}")
+        self.broken = broken
+
+
+def api(machine: Machine, path: str, body: object = None) -> Any:  # noqa: ANN401
+    """Returns the reply of a machine's Alertmanager; None if there is none."""
+    data = None if body is None else json.dumps(body).encode()
+    url = f"http://{machine.host.underlay}:9093/api/v2/{path}"
+    try:
+        request = urllib.request.Request(url, data, {"Content-Type": "application/json"})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=5) as reply:
+            return json.loads(reply.read() or "true")
+    except OSError:
+        return None
+
+
+def members(machine: Machine) -> list[str]:
+    status = api(machine, "status")
+    return sorted(peer["address"] for peer in status["cluster"].get("peers") or []) if status else []
+
+
+def is_ready(machine: Machine) -> bool:
+    status = api(machine, "status")
+    return bool(status) and status["cluster"]["status"] != "settling"
+
+
+def gossip_port(machine: Machine) -> str:
+    """Returns the address at which the gossip port is open; empty if it is closed."""
+    return " ".join(line.split()[3] for line in machine.run("ss -Hltn 'sport = 9094'").output.splitlines())
+
+
+def from_now(seconds: int) -> str:
+    return (datetime.now(UTC) + timedelta(seconds=seconds)).isoformat()
+
+
+class Checker:
+    def __init__(self, machines: list[Machine], underlay: Underlay, log: Callable[[str], None]) -> None:
+        self.machines, self.underlay, self.log = machines, underlay, log
+        self.states: dict[int, set[State]] = {machine.host.number: {State.NOT_MIGRATED} for machine in machines}
+        # The machines whose Alertmanager the operator has restarted while it could not start.
+        self.stranded: set[int] = set()
+        # True if an exception has applied since the capture was last read.
+        self.was_exempt = True
+        # The advice that was followed since the last check.
+        self.followed: set[tuple[int, str]] = set()
+        self.alerts = self.promises = 0
+
+    def test_itself(self) -> None:
+        """Fails unless the bystander and the capture succeed against an Alertmanager without hushwire."""
+        machine = self.machines[0]
+        wait_until(START_TIMEOUT, lambda: api(machine, "status"))
+        path = f"silence/{inject_silence(machine.host.underlay)}"
+        for what, works in {
+            "inject a silence": lambda: api(machine, path),
+            "read the state": lambda: reads_state(machine.host.underlay),
+            "capture gossip": lambda: self.underlay.plaintext,
+        }.items():
+            if not wait_until(MARGIN, works):
+                raise RuntimeError(f"the checker cannot {what}")
+
+    def before(self, line: Line) -> None:
+        states = self.states[line.number]
+        states.update(line.begins)
+        if self.is_exempt() and not self.was_exempt:
+            self.check_capture()
+        if line.restarts and State.CANNOT_START in states:
+            self.stranded.add(line.number)
+
+    def after(self, line: Line, result: Result) -> None:
+        states = self.states[line.number]
+        if result.status == 0 or line.may_fail:
+            states.difference_update(line.ends)
+        if line.restarts and State.CANNOT_START not in states:
+            self.stranded.discard(line.number)
+        if result.status == 0 and (untrue := self.untrue_claim(line, " ".join(result.output.split()))):
+            raise Violation(HONEST, f"`{line.command}` exits 0 on machine{line.number}, but {untrue}")
+
+    def untrue_claim(self, line: Line, said: str) -> str | None:
+        """Returns what contradicts the success of a command."""
+        machine, command = self.machines[line.number - 1], line.command
+        if re.match("hushwire (attach|detach)", command) and not re.search("next start|runs alone", said):
+            port, is_attached = gossip_port(machine), "attached to the overlay" in said
+            if is_attached and port != f"{machine.host.overlay}:9094" or "port closed" in said and port:
+                return f"the gossip port is at {port!r}, after: {said}"
+        if command.startswith("hushwire wait --cluster") and len(members(machine)) < len(self.machines):
+            is_expected = any(State.REMOVED in states for states in self.states.values())
+            named = machine.run("grep -c '^name' /var/lib/hushwire/*.toml").output.strip()
+            if not is_expected and named == str(len(self.machines)):
+                return f"Alertmanager lists only {members(machine)}"
+        if re.match("dpkg --(remove|purge)", command):
+            left = machine.run("ip -brief link show hush0 2>/dev/null; nft list tables | grep hushwire").output
+            if left or machine.host.overlay in gossip_port(machine):
+                return f"it has left {left or gossip_port(machine)}"
+        if command.startswith("dpkg --install") and "old version keeps running" not in said:
+            binary = machine.run("readlink /proc/$(systemctl show --value --property MainPID hushwire)/exe").output
+            if "(deleted)" in binary:
+                return "the old binary still runs"
+        return None
+
+    def is_exempt(self) -> bool:
+        return any(needed <= states for needed in EXCEPTIONS.values() for states in self.states.values())
+
+    def check(self, is_undone: bool) -> None:
+        """Verifies all properties after a step. `is_undone` is true if no action is left unfinished."""
+        self.followed.clear()
+        running = self.check_running()
+        self.check_closed(running)
+        self.check_page(running)
+        if is_undone:
+            self.check_recovery()
+        self.check_capture()
+
+    def check_running(self) -> list[Machine]:
+        """Returns the machines whose Alertmanager would run without hushwire, once it does."""
+        excused = {number for number, states in self.states.items() if states & {State.ABSENT, State.REMOVED}}
+        running = [machine for machine in self.machines if machine.host.number not in excused | self.stranded]
+        if not wait_until(START_TIMEOUT, lambda: all(map(is_ready, running))):
+            names = [machine.host.name for machine in running if not is_ready(machine)]
+            raise Violation(ALERTS_FIRST, f"Alertmanager does not run on {' and '.join(names)}")
+        return running
+
+    def check_capture(self) -> None:
+        if not self.underlay.capture.is_alive():
+            raise RuntimeError("the capture has ended")
+        if self.underlay.plaintext and not self.was_exempt:
+            raise Violation(CLOSED, f"gossip is readable: {self.underlay.plaintext[0]}")
+        self.underlay.plaintext.clear()
+        self.was_exempt = self.is_exempt()
+
+    def check_closed(self, running: list[Machine]) -> None:
+        self.check_capture()
+        if self.is_exempt():
+            return
+        addresses = [address for machine in running for address in (machine.host.overlay, machine.host.underlay)]
+        silences = {inject_silence(address): address for address in addresses}
+        with ThreadPoolExecutor() as pool:
+            for address, is_read in zip(addresses, pool.map(reads_state, addresses), strict=True):
+                if is_read:
+                    raise Violation(CLOSED, f"the bystander has read the state of {address}")
+        for identifier, address in silences.items():
+            if any(api(machine, f"silence/{identifier}") for machine in running):
+                raise Violation(CLOSED, f"the bystander has injected a silence at {address}")
+
+    def check_page(self, running: list[Machine]) -> None:
+        if not running:
+            return
+        is_promised = self.is_green() and not any(State.OTHER_YML in states for states in self.states.values())
+        self.alerts += 1
+        self.promises += is_promised
+        name, wait = f"alert{self.alerts}", PEER_TIMEOUT * (len(self.machines) - 1)
+        pages, fired = self.underlay.pages[name], time.monotonic()
+
+        def fire() -> bool:
+            # As Prometheus does, for a member that restarts meanwhile.
+            for machine in running:
+                api(machine, "alerts", [{"labels": {"alertname": name}, "endsAt": from_now(wait + 2 * MARGIN)}])
+            return wait_until(5, lambda: pages, 0.1)
+
+        if not wait_until(wait + MARGIN, fire, 0):
+            raise Violation(ALERTS_FIRST, f"a new alert is not paged within {wait + MARGIN} s")
+        delay = pages[0] - fired
+        if is_promised:
+            time.sleep(max(0, fired + wait + 3 - time.monotonic()))
+            if len(pages) > 1 or delay > MARGIN + 4:
+                delays = " and ".join(f"{page - fired:.0f} s" for page in pages)
+                raise Violation(HONEST, f"doctor passes everywhere, but an alert is paged after {delays}")
+        self.log(f"paged after {delay:.1f} s; doctor {'passes' if is_promised else 'promises nothing'}")
+
+    def findings(self) -> list[tuple[Machine, int, list[dict[str, Any]]]]:
+        """Returns the exit status and the findings of `doctor` on each machine of the cluster."""
+        machines = [machine for machine in self.machines if State.REMOVED not in self.states[machine.host.number]]
+
+        def ask(machine: Machine) -> tuple[Machine, int, list[dict[str, Any]]]:
+            result = machine.run("hushwire doctor --json 2>/dev/null")
+            found = json.loads(result.output) if result.output.startswith("[") else []
+            for finding in found:
+                if finding["result"] != "good" or finding.get("warning"):
+                    self.log(f"{machine.host.name}: {finding['result']}: {finding['found']} -> {finding['cure']}")
+            return machine, result.status, found
+
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(ask, machines))
+
+    def is_green(self) -> bool:
+        return all(status == 0 and not any(it.get("warning") for it in found) for _, status, found in self.findings())
+
+    def follow_advice(self) -> bool:
+        """Types the commands that `doctor` advises, each once. Returns true if there was a new one."""
+        count = len(self.followed)
+        for machine, _, found in self.findings():
+            advice = " ".join(f"{it['found']} {it['cure']}" for it in found if it["result"] == "failed")
+            for command in ADVICE.findall(advice):
+                if (machine.host.number, command) not in self.followed:
+                    self.followed.add((machine.host.number, command))
+                    self.log(f"{machine.host.name}# {command}  # doctor's advice\n{machine.run(command).output}")
+        return len(self.followed) > count
+
+    def check_recovery(self) -> None:
+        expected = sorted(f"{machine.host.overlay}:9094" for machine in self.machines)
+
+        def is_complete() -> bool:
+            return all(members(machine) == expected for machine in self.machines)
+
+        def recovers() -> bool:
+            if wait_until(5, is_complete):
+                return True
+            self.follow_advice()
+            return False
+
+        if not wait_until(RECOVERY_TIMEOUT, recovers):
+            lists = {machine.host.name: members(machine) for machine in self.machines}
+            raise Violation(RECOVERABLE, f"the cluster stays incomplete: {lists}")
+        matcher = {"name": "alertname", "value": "none", "isRegex": False}
+        silence = {"matchers": [matcher], "startsAt": from_now(0), "endsAt": from_now(3600)}
+        reply = api(self.machines[0], "silences", silence | {"createdBy": "checker", "comment": "recovery"})
+        path = f"silence/{reply['silenceID'] if reply else None}"
+        if not wait_until(START_TIMEOUT, lambda: all(api(machine, path) for machine in self.machines)):
+            raise Violation(RECOVERABLE, "a new silence does not reach all members")
