@@ -1,1 +1,152 @@
-../../../prometheus/alerts.yml
+# Prometheus alerting rules for hushwire, for `rule_files`. The scrape job must be named "hushwire".
+#
+# All are warnings, because they report causes: Alertmanager's own rules page if the cluster is partitioned. README.md in
+# this directory has the runbooks.
+groups:
+  - name: hushwire
+    rules:
+      - alert: HushwireDown
+        expr: avg_over_time(up{job="hushwire"}[5m]) < 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Prometheus cannot scrape hushwire.
+          description: >-
+            hushwire on {{ $labels.instance }} has failed most scrapes for 5 minutes. If it is down, the
+            Alertmanager there is isolated and sends duplicate notifications.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredown
+
+      - alert: HushwireOverlayNotAttached
+        # Without max_over_time, a failed scrape would reset the alert. The same applies below.
+        expr: max_over_time(hushwire_overlay_attached[2m]) == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: A machine has no overlay interface.
+          description: >-
+            hushwire is running on {{ $labels.instance }}, but its interface is not ready. The Alertmanager there is
+            isolated and sends duplicate notifications.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwireoverlaynotattached
+
+      - alert: HushwirePeerDown
+        # One alert for both machines, whichever can be scraped. Versions before 0.3 have no pairs, and get one each.
+        # A machine without a route to any peer waits for its network, as after a power cut. Its peers report it.
+        expr: |
+          min by (job, pair) (
+            (
+              max_over_time(hushwire_pair_up[2m])
+              or on (job, instance, peer)
+              label_join(max_over_time(hushwire_peer_up[2m]), "pair", " and ", "instance", "peer")
+            )
+            unless on (job, instance)
+            min by (job, instance) (max_over_time(hushwire_peer_trouble{trouble="no_route"}[2m])) == 1
+          ) == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: The tunnel between two machines is down.
+          description: >-
+            No packets pass between {{ $labels.pair }}.
+            {{- range printf "hushwire_peer_trouble == 1 and on (job, instance, peer) hushwire_pair_up{pair=%q}" $labels.pair | query }}
+            {{ .Labels.instance }} reports the cause "{{ .Labels.trouble }}".{{ end }}
+            Unless a third member relays their gossip, expect duplicate notifications.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+
+      - alert: HushwirePeerTrouble
+        expr: |
+          min_over_time(hushwire_peer_trouble[2m]) == 1
+          and on (job, instance, peer) hushwire_peer_up == 1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: The tunnel to a peer is up but degraded.
+          description: >-
+            {{ $labels.instance }} reports the problem "{{ $labels.trouble }}" for {{ $labels.peer }}.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeertrouble
+
+      - alert: HushwireTcpFallbackDown
+        expr: |
+          max_over_time(hushwire_peer_tcp_fallback_up[2m]) == 0
+          and on (job, instance, peer) min_over_time(hushwire_peer_up[2m]) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The TCP fallback to a peer does not work.
+          description: >-
+            {{ $labels.instance }} has no TCP connection with {{ $labels.peer }}. If UDP is blocked, their Alertmanagers
+            send duplicate notifications.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiretcpfallbackdown
+
+      - alert: HushwireDatagramsLost
+        # The second condition excludes large transfers, which lose some datagrams on every busy link.
+        expr: |
+          rate(hushwire_peer_lost_datagrams_total[5m]) > 0.1
+          and rate(hushwire_peer_lost_datagrams_total[5m]) > 0.05 * rate(hushwire_peer_received_packets_total[5m])
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The path between two machines has packet loss.
+          description: >-
+            {{ $value | humanize }} datagrams per second are lost from {{ $labels.peer }} to
+            {{ $labels.instance }}.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
+
+      - alert: HushwireConfigInconsistent
+        expr: count by (job) (count_values by (job) ("config_hash", hushwire_config_hash)) != 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Machines have different configurations.
+          description: hushwire runs with {{ $value }} different configurations. All machines should have the same file.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwireconfiginconsistent
+
+      - alert: HushwireFailedReload
+        expr: max_over_time(hushwire_config_last_reload_successful[5m]) == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: hushwire has rejected its configuration file.
+          description: hushwire on {{ $labels.instance }} is still running with its last good configuration.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirefailedreload
+
+      - alert: HushwireCrashlooping
+        expr: changes(process_start_time_seconds{job="hushwire"}[15m]) > 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: hushwire is restarting frequently.
+          description: hushwire on {{ $labels.instance }} has started {{ $value }} times in the last 15 minutes.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirecrashlooping
+
+      - alert: HushwirePacketsRefused
+        expr: rate(hushwire_firewall_refused_packets_total[5m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The overlay's port filter is rejecting packets.
+          description: >-
+            {{ $value | humanize }} {{ $labels.direction }} packets per second on {{ $labels.instance }} are not allowed by
+            [filter].
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
+
+      - alert: HushwireMemberOutsideOverlay
+        expr: rate(hushwire_dropped_packets_total{reason="member_outside_overlay"}[3m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: An Alertmanager has joined the cluster from outside the overlay.
+          description: >-
+            The Alertmanager on {{ $labels.instance }} gossips to an address outside the overlay. Unless [filter] has
+            strict, it sends silences there in plaintext.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
