@@ -2,6 +2,8 @@
 //!
 //! scripts/kubernetes.sh runs the examples in real clusters.
 
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use saphyr::{LoadableYamlNode, Yaml};
@@ -31,6 +33,33 @@ fn chart_and_examples_have_the_version_of_the_binary() {
         include_str!("../config/pod/kubernetes/alertmanager.yaml"),
     ] {
         assert!(example.contains(&format!("image: &image hushwire:{version} ")), "{example}");
+    }
+}
+
+#[test]
+fn pages_name_the_files_of_this_release() {
+    for page in [
+        include_str!("../config/kubernetes/README.md"),
+        include_str!("../config/kubernetes/chart/README.md"),
+    ] {
+        let mut names = page.split("hushwire").filter_map(|rest| rest.strip_prefix(['-', ':']));
+        let is_version = |it: &str| it.starts_with(|c: char| c.is_ascii_digit());
+        let stale = names.find(|it| is_version(it) && !it.starts_with(env!("CARGO_PKG_VERSION")));
+        assert_eq!(stale, None);
+    }
+}
+
+/// A symbolic link breaks in a copy of the chart, and Flux drops it.
+#[test]
+fn chart_has_copies_of_the_alerts_and_the_dashboard() {
+    let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
+    for name in ["alerts.yml", "dashboard.json"] {
+        let copy = config.join("kubernetes/chart/files").join(name);
+        assert!(!copy.is_symlink(), "{} is a link", copy.display());
+        assert!(
+            fs::read(copy).unwrap() == fs::read(config.join("prometheus").join(name)).unwrap(),
+            "run: cp config/prometheus/{name} config/kubernetes/chart/files/"
+        );
     }
 }
 

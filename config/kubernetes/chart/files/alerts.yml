@@ -1,10 +1,73 @@
 # Prometheus alerting rules for hushwire, for `rule_files`. The scrape job must be named "hushwire".
 #
-# All are warnings, because they report causes: Alertmanager's own rules page if the cluster is partitioned. README.md in
-# this directory has the runbooks.
+# A split cluster is critical, and its causes are warnings. README.md in this directory has the runbooks.
 groups:
   - name: hushwire
     rules:
+      # The members that the Alertmanager beside each hushwire lists, with the labels of hushwire's target. The two are
+      # matched by their pod, or else by the host in `instance`. With its gossip port closed, Alertmanager has no count.
+      - record: hushwire:alertmanager_members
+        expr: |
+          max without (member) (
+            label_replace(
+              label_replace(0 * up{job="hushwire"}, "member", "$1", "instance", "(.+?)(:[0-9]+)?"),
+              "member", "$1", "pod", "(.+)"
+            )
+            + on (namespace, member) group_left ()
+            max by (namespace, member) (
+              label_replace(
+                label_replace(
+                  alertmanager_cluster_members or 1 + (alertmanager_cluster_enabled == 0),
+                  "member", "$1", "instance", "(.+?)(:[0-9]+)?"
+                ),
+                "member", "$1", "pod", "(.+)"
+              )
+            )
+          )
+
+      - alert: HushwireMembersMissing
+        # Without max_over_time, a failed scrape would reset the alert. The same applies below.
+        expr: |
+          1 < max_over_time(hushwire:alertmanager_members[2m]) < max_over_time(hushwire_configured_members[2m])
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: The Alertmanager cluster has fewer members than configured.
+          description: >-
+            The Alertmanager on {{ $labels.instance }} lists only {{ $value }} members. If the others are running, they
+            send duplicate notifications and miss new silences.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiremembersmissing
+
+      - alert: HushwireMemberAlone
+        # This needs no metric of hushwire, which may be unable to start.
+        expr: |
+          max_over_time(hushwire:alertmanager_members[2m]) == 1
+          unless max_over_time(hushwire_configured_members[2m]) <= 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: An Alertmanager runs alone.
+          description: >-
+            The Alertmanager on {{ $labels.instance }} lists no other member. It may lack silences, and sends duplicate
+            notifications if the others are running.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberalone
+
+      - alert: HushwireMemberNotMonitored
+        expr: |
+          max_over_time(hushwire_configured_members[2m]) > 1
+          unless max_over_time(hushwire:alertmanager_members[2m])
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Prometheus has no metrics of an Alertmanager.
+          description: >-
+            The Alertmanager on {{ $labels.instance }} is down, or is not scraped under the same host or pod as hushwire.
+            No alert would fire if it left the cluster.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiremembernotmonitored
+
       - alert: HushwireDown
         expr: avg_over_time(up{job="hushwire"}[5m]) < 0.5
         for: 5m
@@ -18,7 +81,6 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredown
 
       - alert: HushwireOverlayNotAttached
-        # Without max_over_time, a failed scrape would reset the alert. The same applies below.
         expr: max_over_time(hushwire_overlay_attached[2m]) == 0
         for: 3m
         labels:
@@ -98,7 +160,11 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
 
       - alert: HushwireConfigInconsistent
-        expr: count by (job) (count_values by (job) ("config_hash", hushwire_config_hash)) != 1
+        # The Helm chart labels each pod with its ConfigMap, because one Prometheus may scrape several clusters.
+        expr: |
+          count without (config_hash) (
+            count_values by (job, namespace, hushwire_config) ("config_hash", hushwire_config_hash)
+          ) != 1
         for: 15m
         labels:
           severity: warning
