@@ -184,7 +184,7 @@ format() {
 # --all-targets omits the suites netns and containers.
 lints() {
   shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot_attach,boot_package,kubernetes,notifications,test,unpack-unstable}.sh \
-    tests/kubernetes/*.sh config/pod/podman/pod.sh || return 1
+    tests/kubernetes/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
 }
 

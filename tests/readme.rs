@@ -23,6 +23,7 @@ const PAGES: &[(&str, &str)] = &[
     ("config/ansible", include_str!("../config/ansible/README.md")),
     ("config/docker", include_str!("../config/docker/README.md")),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
+    ("config/kubernetes/chart", include_str!("../config/kubernetes/chart/README.md")),
     ("config/migration", include_str!("../config/migration/README.md")),
     ("config/operations", include_str!("../config/operations/README.md")),
     ("config/pod", include_str!("../config/pod/README.md")),

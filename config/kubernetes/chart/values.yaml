@@ -5,6 +5,12 @@ site: ""
 #   --set-file peers.west=west.toml,peers.east=east.toml
 peers: {}
 
+# The name of the ConfigMap and of your Secret, and the prefix of all other objects. A second Alertmanager cluster in
+# one namespace needs another name.
+name: hushwire
+# Labels for all objects of the chart.
+commonLabels: {}
+
 # The next three values go into hushwire.toml, which should be the same at all sites.
 
 # The overlay's networks, which the firewall blocks outside the tunnel. Default: the /24 or /64 around each peer.
@@ -24,8 +30,25 @@ service:
   externalTrafficPolicy: ""
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
+  # SingleStack, PreferDualStack or RequireDualStack.
+  ipFamilyPolicy: ""
+  # If set, the Service of replica N also exposes Alertmanager's API, on this port plus N, for the Prometheus of other
+  # sites. hushwire does not protect the API: anyone who reaches it can create silences.
+  apiPort: 0
 
-# The labels of the Alertmanager pods with a sidecar. The ready-made values set this one.
+# Allows only the tunnel, Alertmanager's API and the metrics into the pods. It does not restrict egress.
+networkPolicy:
+  enabled: false
+  # Who may reach the tunnel besides this site's replicas, as `from` of a NetworkPolicy. Default: anyone. Unless
+  # externalTrafficPolicy is Local, other sites arrive with the address of one of your nodes.
+  peers: []
+  # Who may reach clientPorts. Default: anyone. A Prometheus that is missing here cannot send its alerts.
+  clients: []
+  # Alertmanager, the operator's config reloader, and the sidecar's metrics.
+  clientPorts: [9093, 8080, 9586]
+
+# The labels of the Alertmanager pods with a sidecar. The ready-made values set this one. With another `name`, that
+# name replaces "member".
 podSelector:
   hushwire: member
 
@@ -43,3 +66,8 @@ dashboard:
   enabled: false
   labels:
     grafana_dashboard: "1"
+
+# `helm test` asks each Alertmanager for its members, by HTTP without a password.
+test:
+  image: busybox:1.37
+  routePrefix: ""

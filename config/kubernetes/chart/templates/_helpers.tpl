@@ -1,8 +1,27 @@
+{{/* `helm upgrade --reuse-values` has no defaults for values that are newer than the release, so all templates do without. */}}
+{{- define "hushwire.name" -}}
+{{- .Values.name | default "hushwire" }}
+{{- end }}
+
 {{- define "hushwire.labels" -}}
+{{- include "hushwire.ownLabels" . | fromYaml | merge dict (.Values.commonLabels | default dict) | toYaml }}
+{{- end }}
+
+{{- define "hushwire.ownLabels" -}}
 app.kubernetes.io/name: hushwire
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service | quote }}
+{{- end }}
+
+{{/* With another name, the default selector would match the pods of the release that has the default name. */}}
+{{- define "hushwire.selector" -}}
+{{- $selector := deepCopy .Values.podSelector }}
+{{- $name := include "hushwire.name" . }}
+{{- if and (ne $name "hushwire") (eq (get $selector "hushwire") "member") }}
+  {{- $_ := set $selector "hushwire" $name }}
+{{- end }}
+{{- toYaml $selector }}
 {{- end }}
 
 {{/* The text of all peer blocks, without what Windows editors add. */}}
@@ -52,6 +71,37 @@ pod: a new pod has no last good configuration.
   {{- end }}
 {{- end }}
 {{- toJson $peers }}
+{{- end }}
+
+{{/* This site's replicas as a JSON list, each with its name, its index, and its ports by protocol. */}}
+{{- define "hushwire.replicas" -}}
+{{- $site := required "set site to the name that you gave to `hushwire init-site`" .Values.site }}
+{{- $replicas := list }}
+{{- range $peer := include "hushwire.peers" . | fromJsonArray }}
+  {{- if regexMatch (printf "^%s-[0-9]+$" $site) $peer.name }}
+    {{- /* hushwire listens on the port of the first UDP endpoint, and on each TCP port. */}}
+    {{- $udp := list }}
+    {{- $tcp := list }}
+    {{- range include "hushwire.list" $peer.endpoint | fromJsonArray }}
+      {{- $port := splitList ":" . | last | atoi }}
+      {{- if not $port }}
+        {{- fail (printf "the endpoint %q of %s has no port" . $peer.name) }}
+      {{- else if and (eq $.Values.service.type "NodePort") (eq $port 51820) }}
+        {{- fail (printf "with NodePort, the endpoint of %s needs a node port of its own, usually from 30000 to 32767" $peer.name) }}
+      {{- else if hasPrefix "tcp:" . }}
+        {{- $tcp = append $tcp $port }}
+      {{- else if not $udp }}
+        {{- $udp = list $port }}
+      {{- end }}
+    {{- end }}
+    {{- $ports := dict "UDP" $udp "TCP" (uniq $tcp) }}
+    {{- $replicas = dict "name" $peer.name "index" (splitList "-" $peer.name | last) "ports" $ports | append $replicas }}
+  {{- end }}
+{{- end }}
+{{- if not $replicas }}
+  {{- fail (printf "peers has no block named %s-0: add --set-file peers.%s=%s.toml" $site $site $site) }}
+{{- end }}
+{{- toJson $replicas }}
 {{- end }}
 
 {{/* The networks for [filter], as a JSON list. */}}

@@ -2,14 +2,18 @@
 {{- with (fromToml $config).Error }}
   {{- fail (printf "with extraConfig, hushwire.toml is not valid TOML: %s" .) }}
 {{- end }}
-# The name is fixed, because the ready-made values for Alertmanager mount it.
+{{- $name := include "hushwire.name" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: hushwire
+  name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "hushwire.labels" . | nindent 4 }}
 data:
   hushwire.toml: |
     {{- trim $config | nindent 4 }}
+  # What differs between the sites: whose keys the pods accept, and the Services by which they reach each other.
+  hushwire-site.toml: |
+    site = {{ quote .Values.site }}
+    service_prefix = "{{ $name }}-"

@@ -1,16 +1,17 @@
+{{- $name := include "hushwire.name" . }}
 {{- if .Values.podMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: hushwire
+  name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "hushwire.labels" . | fromYaml | merge dict .Values.podMonitor.labels | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels:
-      {{- toYaml .Values.podSelector | nindent 6 }}
+      {{- include "hushwire.selector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: hushwire
       relabelings:
@@ -20,13 +21,16 @@ spec:
         - targetLabel: instance
           sourceLabels: [__meta_kubernetes_pod_label_apps_kubernetes_io_pod_index]
           replacement: {{ .Values.site }}-$1
+        # Tells the clusters of one namespace apart.
+        - targetLabel: hushwire_config
+          replacement: {{ $name }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: hushwire
+  name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "hushwire.labels" . | fromYaml | merge dict .Values.prometheusRule.labels | toYaml | nindent 4 }}
@@ -38,11 +42,11 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: hushwire-dashboard
+  name: {{ $name }}-dashboard
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "hushwire.labels" . | fromYaml | merge dict .Values.dashboard.labels | toYaml | nindent 4 }}
 data:
-  hushwire.json: |
+  {{ $name }}.json: |
     {{- .Files.Get "files/dashboard.json" | nindent 4 }}
 {{- end }}

@@ -1,0 +1,27 @@
+#!/bin/sh
+# `helm test`: fails unless this site has one pod for each of its peer blocks, and each sees all members on the overlay.
+#
+# $SERVICE resolves to the pods. $MEMBERS is a list of NAME=ADDRESS.
+status=0
+fail() {
+  echo "$*"
+  status=1
+}
+
+pods=$(nslookup "$SERVICE" | sed -n 's/^Address: //p' | sort -u)
+count=$(echo "$pods" | wc -w)
+[ "$count" = "$REPLICAS" ] || fail "podSelector matches $count pods, but this site has $REPLICAS peer blocks"
+for pod in $pods; do
+  case $pod in *:*) pod=[$pod] ;; esac
+  if ! cluster=$(wget -T 10 -qO- "http://$pod:9093$ROUTE_PREFIX/api/v2/status"); then
+    fail "the Alertmanager at $pod does not respond"
+    continue
+  fi
+  for member in $MEMBERS; do
+    case $cluster in
+      *"\"address\":\"${member#*=}:"* | *"\"address\":\"[${member#*=}]:"*) echo "$pod sees ${member%=*}" ;;
+      *) fail "$pod does not see ${member%=*}" ;;
+    esac
+  done
+done
+exit $status

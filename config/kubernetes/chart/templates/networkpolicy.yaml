@@ -1,0 +1,39 @@
+{{- if (.Values.networkPolicy).enabled }}
+{{- $policy := .Values.networkPolicy }}
+{{- $selector := include "hushwire.selector" . | fromYaml }}
+{{- $tunnel := list }}
+{{- range include "hushwire.replicas" . | fromJsonArray }}
+  {{- range $protocol, $ports := .ports }}
+    {{- range $ports }}
+      {{- $tunnel = dict "protocol" $protocol "port" . | append $tunnel }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "hushwire.name" . }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "hushwire.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{ toJson $selector }}
+  # A policy for egress would also block Alertmanager's receivers.
+  policyTypes: [Ingress]
+  ingress:
+    {{- /* A rule without ports would allow all of them. */}}
+    {{- with uniq $tunnel }}
+    - ports: {{ toJson . }}
+      {{- with $policy.peers }}
+      from: {{ dict "podSelector" (dict "matchLabels" $selector) | append . | toJson }}
+      {{- end }}
+    {{- end }}
+    - ports:
+        {{- range $policy.clientPorts | default (list 9093 8080 9586) }}
+        - {protocol: TCP, port: {{ . }}}
+        {{- end }}
+      {{- with $policy.clients }}
+      from: {{ toJson . }}
+      {{- end }}
+{{- end }}
