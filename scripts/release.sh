@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the files of a release in target/packages: packages for Debian and for RPM, a container image, a tarball and
-# their checksums. All contain the same static program.
+# Builds the files of a release in target/packages: packages for Debian and for RPM, a container image and a tarball,
+# which contain the same static program, the Helm chart, and their checksums.
 #
 # Two builds of one commit by the same tools are equal, byte for byte.
 set -euo pipefail
@@ -33,6 +33,7 @@ main() {
   committed=$(git log -1 --format=%ct)
   image
   tarball
+  chart
   (cd target/packages && sha256sum -- hushwire* | tee SHA256SUMS)
   [[ -z $verify ]] || verify
 }
@@ -74,6 +75,17 @@ tarball() {
   pack --directory "$work" "$name" | gzip --best --no-name >"target/packages/$name.tar.gz"
   rm -r "$work"
   echo "target/packages/$name.tar.gz"
+}
+
+# The format is that of `helm package`, whose archives are not reproducible.
+chart() {
+  local file=target/packages/hushwire-$VERSION.tgz work
+  work=$(mktemp -d)
+  cp --recursive config/kubernetes/chart "$work/hushwire"
+  cp LICENSE "$work/hushwire"
+  pack --directory "$work" hushwire | gzip --best --no-name >"$file"
+  rm -r "$work"
+  echo "$file"
 }
 
 verify() {
