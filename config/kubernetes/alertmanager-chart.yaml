@@ -7,9 +7,15 @@ extraArgs:
   cluster.label: hushwire
 podLabels:
   hushwire: member
+# A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
+podAnnotations:
+  traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
+  traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
+  config.linkerd.io/skip-inbound-ports: "9094,51820"
+  config.linkerd.io/skip-outbound-ports: "9094,51820"
 extraInitContainers:
   - name: hushwire-launcher
-    image: &image hushwire:0.5.0 # in your registry
+    image: &image hushwire:0.5.0 # README.md sets yours with --set
     args: [install-launcher, /opt/hushwire]
     resources: &resources
       requests: {cpu: 10m, memory: 16Mi}

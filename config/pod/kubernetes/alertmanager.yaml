@@ -88,6 +88,12 @@ spec:
     metadata:
       labels:
         app: alertmanager
+      # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
+      annotations:
+        traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
+        config.linkerd.io/skip-inbound-ports: "9094,51820"
+        config.linkerd.io/skip-outbound-ports: "9094,51820"
     spec:
       affinity:
         podAntiAffinity:
