@@ -1,0 +1,16 @@
+# Values for kube-prometheus-stack, in addition to site-label.yaml: Prometheus also sends to the other sites' members.
+prometheus:
+  prometheusSpec:
+    additionalAlertManagerConfigs:
+      # The API of each replica of the other sites. This takes `scheme`, `tls_config` and `basic_auth` too.
+      - static_configs:
+          - targets: []
+alertmanager:
+  config:
+    # Each member now has the alerts of all sites, and those of one must not inhibit those of another. This replaces your
+    # list with the stack's default rules, plus the label.
+    inhibit_rules:
+      - {source_matchers: [severity = critical], target_matchers: [severity =~ warning|info], equal: [site, namespace, alertname]}
+      - {source_matchers: [severity = warning], target_matchers: [severity = info], equal: [site, namespace, alertname]}
+      - {source_matchers: [alertname = InfoInhibitor], target_matchers: [severity = info], equal: [site, namespace]}
+      - {target_matchers: [alertname = InfoInhibitor]}
