@@ -5,28 +5,56 @@
 set -euo pipefail
 
 readonly USAGE="usage: scripts/kubernetes.sh [--kubeconfig FILE]
-  --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west and east.
+  --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east and solo.
                 It needs the image of scripts/release.sh, and this machine needs kubectl and helm."
 
-kubeconfig=''
-case "$# ${1-}" in
-  '0 ') ;;
-  '2 --kubeconfig') kubeconfig=$(realpath --canonicalize-existing "$2") ;;
-  *) echo "$USAGE" >&2 && exit 2 ;;
-esac
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
-. scripts/common.sh
+# The release from which the test upgrades.
+readonly OLD_COMMIT=1a3d5b5 OLD=target/kubernetes/0.4
 
-if [[ -n $kubeconfig ]]; then
-  programs jq:jq
-  scripts/image.sh
-  KUBECONFIG=$kubeconfig exec tests/kubernetes/steps.sh named
-fi
-if [[ ! -f /sys/fs/cgroup/memory/tasks ]] || ! command -v micromamba >/dev/null; then
-  printf 'NOT RUN: the test clusters need cgroup v1 and micromamba. Name a cluster instead.\n%s\n' "$USAGE"
-  exit 77
-fi
-programs ip:iproute2 iptables:iptables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
-scripts/release.sh --no-advisories >/dev/null
-tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 --image "target/packages/hushwire-$VERSION-image.$ARCH.tar" \
-  tests/kubernetes/steps.sh own
+main() {
+  local kubeconfig='' builder='' images
+  case "$# ${1-}" in
+    '0 ') ;;
+    '2 --kubeconfig') kubeconfig=$(realpath --canonicalize-existing "$2") ;;
+    *) echo "$USAGE" >&2 && exit 2 ;;
+  esac
+  cd "$(dirname "${BASH_SOURCE[0]}")/.."
+  . scripts/common.sh
+
+  if [[ -n $kubeconfig ]]; then
+    programs jq:jq
+    scripts/image.sh
+    KUBECONFIG=$kubeconfig exec tests/kubernetes/steps.sh named
+  fi
+  if [[ ! -f /sys/fs/cgroup/memory/tasks ]] || ! command -v micromamba >/dev/null; then
+    printf 'NOT RUN: the test clusters need cgroup v1 and micromamba. Name a cluster instead.\n%s\n' "$USAGE"
+    exit 77
+  fi
+  programs ip:iproute2 iptables:iptables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
+  images=(--image "target/packages/hushwire-$VERSION-image.$ARCH.tar")
+  # A shallow clone lacks the commit. steps.sh then reports the upgrade as not run.
+  if git cat-file -e "$OLD_COMMIT" 2>/dev/null; then
+    build_old_release &
+    builder=$!
+    images+=(--program "hushwire:0.4.0=$OLD/image/hushwire")
+    export OLD_RELEASE=$PWD/$OLD
+  fi
+  scripts/release.sh --no-advisories >/dev/null
+  tests/kubernetes/cluster.sh --download
+  [[ -z $builder ]] || wait "$builder"
+  tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/steps.sh own
+}
+
+# A debug build shares its dependencies with the other tests. As an example, it does not replace their binary.
+build_old_release() {
+  [[ ! -e $OLD/image/hushwire ]] || return 0
+  rm -rf $OLD
+  mkdir -p $OLD/examples
+  git archive $OLD_COMMIT | tar --extract --directory $OLD
+  cp $OLD/src/main.rs $OLD/examples/old_release.rs
+  cargo rustc --locked --quiet --manifest-path $OLD/Cargo.toml --target-dir target --example old_release -- \
+    -C target-feature=+crt-static -C strip=symbols
+  install -D target/debug/examples/old_release $OLD/image/hushwire
+}
+
+main "$@"

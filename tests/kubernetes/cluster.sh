@@ -4,12 +4,14 @@
 #
 # The command has kubectl and helm with one context for each cluster, and `on-node N COMMAND`. The nodes are 192.0.2.N,
 # counted through all clusters. Names below example.org come from $KUBE_WORK/hosts. Nothing is pulled: the nodes have each
-# --image, and a prom/alertmanager that is made of busybox and $KUBE_ALERTMANAGER, the binary of Debian unstable.
+# --image, an image of each static --program, and prom/alertmanager and prom/prometheus from the binaries of Debian
+# unstable. The former has busybox too, and $KUBE_ALERTMANAGER is its binary.
 #
 # The script calls itself: `main` on the host, `switch` in the namespaces of the control planes, `node` in those of a node.
 set -Eeuo pipefail
 
-readonly USAGE='usage: cluster.sh [--cluster NAME:NODES]... [--image TAR]... COMMAND [ARGUMENT...]'
+readonly USAGE='usage: cluster.sh [--cluster NAME:NODES]... [--image TAR]... [--program IMAGE=FILE]... COMMAND [ARGUMENT...]
+       cluster.sh --download'
 readonly SWITCH=192.0.2.254
 readonly CONTROLLERS=(cpu cpuacct cpuset memory devices freezer blkio pids)
 SELF=$(realpath "${BASH_SOURCE[0]}")
@@ -23,11 +25,13 @@ fail() {
 trap 'fail "line $LINENO failed"' ERR
 
 main() {
-  local clusters=() images=() program status=0
+  local clusters=() images=() programs=() program folder status=0
   while (($#)); do
     case $1 in
       --cluster) clusters+=("${2:?$USAGE}") && shift 2 ;;
       --image) images+=("$(realpath -e "${2:?$USAGE}")") && shift 2 ;;
+      --program) programs+=("${2:?$USAGE}") && shift 2 ;;
+      --download) fill_cache; exit ;;
       -*) fail "$USAGE" ;;
       *) break ;;
     esac
@@ -38,7 +42,13 @@ main() {
   for program in ip iptables jq openssl catatonit pgrep; do
     command -v "$program" >/dev/null || fail "$program is not installed"
   done
-  [[ -e $CACHE/complete ]] || fill_cache
+  fill_cache
+  for program in "${programs[@]}"; do
+    folder=$CACHE/programs/${#images[@]}
+    install -D --target-directory "$folder" "${program#*=}"
+    image "$folder" "${program%%=*}" "{\"Entrypoint\": [\"/${program##*/}\"]}"
+    images+=("$folder.tar")
+  done
 
   KUBE_WORK=$(mktemp -d -t kubernetes.XXXXXX)
   trap clean EXIT
@@ -85,11 +95,13 @@ start() {
 
 fill_cache() {
   local debian=$CACHE/debian root
+  [[ ! -e $CACHE/complete || ! -e $CACHE/images/prometheus.tar ]] || return 0
+  rm -f "$CACHE/complete"
   mkdir -p "$CACHE"/{bin,images}
   [[ -x $CACHE/conda/bin/kubelet ]] || micromamba create --quiet --yes --prefix "$CACHE/conda" --channel conda-forge \
     kubernetes-{server,node,client}=1.34 kubernetes-helm etcd coredns runc >&2
   # Debian 12's containerd is too old for this Kubernetes, and for pods with a user namespace.
-  "$ROOT/scripts/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus-alertmanager busybox-static
+  "$ROOT/scripts/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus{,-alertmanager} busybox-static
   ln -sf "$CACHE"/conda/bin/{kube*,etcd,helm,coredns} "$debian"/usr/bin/{containerd*,ctr} "$CACHE"/conda/*bin/runc "$CACHE/bin/"
 
   root=$CACHE/images/pause
@@ -105,6 +117,11 @@ fill_cache() {
   install -d -o 65534 -g 65534 "$root/alertmanager"
   image "$root" prom/alertmanager:latest '{"User": "65534:65534", "Entrypoint": ["/bin/alertmanager"],
     "Env": ["PATH=/bin"], "WorkingDir": "/alertmanager"}'
+
+  root=$CACHE/images/prometheus
+  install -D "$debian/usr/bin/prometheus" "$root/bin/prometheus"
+  ldd "$root/bin/prometheus" | grep -o '/[^ ]*' | xargs cp --parents --dereference --target-directory "$root"
+  image "$root" prom/prometheus:latest '{"User": "65534:65534", "Entrypoint": ["/bin/prometheus"]}'
   touch "$CACHE/complete"
 }
 

@@ -1,14 +1,16 @@
-# What each test site has beside hushwire: a webhook receiver, Alertmanager's configuration, and its web Service.
+# What each test site has beside hushwire: a webhook receiver, the metrics that fire alerts, and Alertmanager's web Service.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: receiver}
 data:
-  alertmanager.yml: |
-    route: {receiver: webhook, group_by: [alertname], group_wait: 0s}
-    receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook"}]}]
+  metrics: |
+    #!/bin/sh
+    printf 'Content-Type: text/plain\r\n\r\n'
+    cat /alertmanager/metrics
   hook: |
     #!/bin/sh
-    head -c "$CONTENT_LENGTH" >>/alertmanager/notifications
+    body=$(head -c "$CONTENT_LENGTH")
+    printf '{"time": %s, "body": %s}\n' "$(date +%s)" "$body" >>/alertmanager/notifications
     printf 'Content-Type: text/plain\r\n\r\n'
 ---
 apiVersion: v1

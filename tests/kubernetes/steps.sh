@@ -1,37 +1,59 @@
 #!/usr/bin/env bash
 # The steps of scripts/kubernetes.sh. With `own`, each site is a cluster of cluster.sh. With `named`, both are in the cluster
 # of $KUBECONFIG, and the steps that need the nodes are not run. A site's namespace has the site's name.
+#
+# Alertmanager and Prometheus have their default timers, so a step that starts them is checked several steps later. The
+# steps in between must not cause a duplicate. Those for a single cluster run beside the two sites, in the namespace solo.
 set -euo pipefail
 
-readonly MODE=$1 ROOT=$PWD PAGE=$PWD/config/kubernetes/README.md
+readonly MODE=$1 ROOT=$PWD
 # Only to detect a hang.
 readonly TIMEOUT=180
 : "${KUBECONFIG:?}"
 PATH=$ROOT/target/image:$PATH
+VERSION=$(hushwire --version | cut -d ' ' -f 2)
 
 main() {
   prepare
   step 'the first site, while the second does not exist' first_site
-  step 'the second site' second_site
+  step 'the second site' at east second_site
   step 'a 40 kB silence crosses' large_silence
-  step 'an alert is notified once' notified_once
-  step 'a pod is deleted' pod_deleted
-  step 'a rolling update' rolling_update
-  step 'key rotation' key_rotation
+  if [[ -n ${OLD_RELEASE-} ]]; then
+    step 'the second site upgrades from 0.4' at east upgrade
+  else
+    echo 'NOT RUN in a named cluster or a shallow clone: the upgrade from 0.4'
+  fi
+  step 'the checks of the page pass' until_true page 'Two clusters' 3
+
+  step 'each Prometheus fires alerts for its own site' fire own
+  step 'key rotation, and a rollback across it' key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
-  on_nodes step 'the sidecar is killed' sidecar_killed
-  step 'an invalid key' fault k patch secret hushwire --patch '{"stringData": {"0.private.key": "?", "1.private.key": "?"}}'
-  step 'a missing key' fault k patch secret hushwire --patch '{"data": {"0.private.key": null, "1.private.key": null}}'
+  step 'the chart refuses invalid values' invalid_values
+  step 'the optional objects of the chart' optional_objects
+  step "each site's alerts are paged once" first_pages
+  step 'the plain manifest' at solo plain_manifest
+  step 'no page is repeated by the next flush' no_repeats
+
+  step 'scaling from 2 to 3' scale_up
+  on_nodes step 'a VM joins' vm
+  step 'the replica and the VM are removed' scale_down
+  step 'a restart by hand' at east restart
+
+  step 'each Prometheus fires alerts for all members' send_to_all
+  step "one cluster, with the community's chart" at solo one_cluster
+  step 'a second Alertmanager in its namespace' at solo second_alertmanager
+  step "each site's alerts reach all members, and are paged once" all_members_page_once
+
+  on_nodes step 'the sites are cut apart' cut_sites
+  step 'an invalid and a missing key' fault break_keys
+  step "the other site's Secret" foreign_secret
   step 'a missing Secret' fault k delete secret hushwire
   step 'a typo in the ConfigMap' fault break_config
   step 'a missing ConfigMap' fault k delete configmap hushwire
-  step 'scaling from 2 to 3' scale
-  on_nodes step 'a VM joins' vm
-  step 'the chart: monitoring, and invalid values' chart
-  step 'the plain manifest' plain_manifest
-  step "one cluster, with the community's chart" one_cluster
+  on_nodes step 'the sidecar is killed' sidecar_killed
   on_nodes step 'no plaintext on the nodes' no_plaintext
-  step 'migrating a live cluster' migration
+  step 'migrating a live cluster' at solo migration
+  on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
   printf '\n%d passed, 0 failed\n' "$passed"
 }
 
@@ -53,7 +75,7 @@ note() {
 }
 
 prepare() {
-  passed=0 current=prepare started=()
+  passed=0 current=prepare started=() cut_at=''
   work=$(mktemp -d)
   exec 3>&1
   trap 'finish $? >&3 2>&3' EXIT
@@ -62,9 +84,12 @@ prepare() {
   touch log
   # Helm keeps nothing in the user's home.
   export HELM_CACHE_HOME=$work/helm HELM_CONFIG_HOME=$work/helm HELM_DATA_HOME=$work/helm
-  for site in west east; do
+  # The page's variable. Another tag shows that it replaces the image of the values.
+  export image=hushwire:$VERSION
+  [[ $MODE != own ]] || image=hushwire:latest
+  for site in west east solo; do
     if [[ $MODE == own ]]; then
-      kubectl config view --minify --flatten --context "$site" >"$site.kubeconfig"
+      kubectl config view --minify --flatten --context "${site/solo/west}" >"$site.kubeconfig"
     else
       kubectl config view --minify --flatten >"$site.kubeconfig"
       node_address=$(k get nodes --output 'jsonpath={.items[0].status.addresses[0].address}')
@@ -72,10 +97,12 @@ prepare() {
     # This fails for an existing namespace, which the test must not delete.
     k create namespace "$site" >/dev/null
     created+=("$site")
+    # A pod needs the namespace's service account, which is created a moment later.
+    [[ $site == solo ]] || until_true k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"
   done
   [[ $MODE == own ]] || return 0
-  printf '%s\n' '192.0.2.1 west.example.org' '192.0.2.3 east.example.org' '192.0.2.254 vm.example.org' >"$KUBE_WORK/hosts"
   for node in 1 2 3; do
+    on-node "$node" ctr --namespace k8s.io images tag docker.io/{prom/alertmanager:latest,library/busybox:1.37} >/dev/null
     on-node "$node" tcpdump -Z root -lni any 'port 9094 or net 172.29.94.0/24' >"plaintext$node" 2>"tcpdump$node" &
     until_true grep --quiet listening "tcpdump$node"
   done
@@ -88,7 +115,7 @@ finish() {
     tail -n 30 "$work/log"
     for site in "${created[@]}"; do
       k get pods --output wide
-      k logs --selector app=alertmanager --all-containers --prefix --tail 15
+      k logs --selector 'app in (alertmanager, prometheus)' --all-containers --prefix --tail 15
     done
   fi
   ((${#started[@]} == 0)) || kill "${started[@]}"
@@ -120,14 +147,14 @@ at() {
   "${@:2}"
 }
 
-# block SECTION NUMBER: prints a shell block of the page.
+# block SECTION NUMBER: prints a shell block of the page, which is that of $release if set.
 block() {
   awk -v section="## $1" -v number="$2" '
     /^## / { in_section = $0 == section }
     /^ *```$/ { in_block = 0 }
     in_block { print; found = 1 }
     in_section && /^ *```sh$/ && ++count == number { in_block = 1 }
-    END { exit !found }' "$PAGE"
+    END { exit !found }' "${release:-$ROOT}/config/kubernetes/README.md"
 }
 
 # Runs commands at the current site, with its names and the stand-ins for the community's charts.
@@ -179,7 +206,7 @@ everywhere() {
 # sees POD COUNT: succeeds if the pod's cluster has this many members, all on the overlay.
 sees() {
   api "$1" api/v2/status |
-    jq --exit-status "[.cluster.peers[]?.address] | length == $2 and all(startswith(\"172.29.94.\"))"
+    jq --exit-status "[.cluster.peers[]?.address] | length == $2 and all(startswith(\"172.29.9\"))"
 }
 
 # metric POD NAME
@@ -206,39 +233,56 @@ has_silence() {
 # post ALERT HOST: sends an alert from the receiver's pod.
 post() {
   k exec receiver -- wget -T 5 -qO- --header 'Content-Type: application/json' \
-    --post-data "[{\"labels\": {\"alertname\": \"$1\"}}]" "http://$2:9093/api/v2/alerts"
+    --post-data "[{\"labels\": {\"alertname\": \"$1\", \"posted\": \"yes\"}}]" "http://$2:9093/api/v2/alerts"
 }
 
 post_to_pod() {
   post "$2" "$(k get "$1" --output 'jsonpath={.status.podIP}')"
 }
 
-# notifications ALERT: prints how many the receivers of both sites have.
-notifications() {
+# Prints each alert that the receivers of both sites were notified of, with the seconds since it began.
+notified() {
   local site
   for site in west east; do
     k exec receiver -- sh -c 'cat /alertmanager/notifications 2>/dev/null || true'
-  done | jq --slurp "map(select(.groupLabels.alertname == \"$1\")) | length"
+  done | jq --slurp 'map(.time as $time | .body.alerts[] | .labels + {$time,
+    from: .generatorURL | split("/")[2], after: ($time - (.startsAt[:19] + "Z" | fromdate))})'
 }
 
+# is_notified ALERT [SITE]
 is_notified() {
-  (($(notifications "$1") > 0))
+  notified | jq --exit-status "any(.alertname == \"$1\"${2:+ and .from == \"$2\"})"
 }
 
 rolled_out() {
   k rollout status statefulset --timeout "${TIMEOUT}s"
 }
 
-install_site() {
-  k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"
-  page 'Two clusters' 2
-  rolled_out
+# Prints the command that installs the stack.
+stack_command() {
+  block 'Two clusters' 2 | sed -n '/^spec=/,$p'
+}
+
+has_image() {
+  k get "$1" --output json |
+    jq --exit-status "[.spec | .initContainers[], .containers[] | select(.name != \"alertmanager\").image] == [\"$2\", \"$2\"]"
+}
+
+# helm_test_fails TEXT
+helm_test_fails() {
+  if run <<<'helm -n alerting test hushwire'; then fail 'helm test passes'; fi
+  k logs hushwire-test | grep --fixed-strings "$1"
 }
 
 first_site() {
   page 'Two clusters' 1
-  install_site
+  page 'Two clusters' 2
+  rolled_out
+  each has_image "$image" || fail 'the value does not set the image'
+  # The endpoints do not resolve yet, so the replicas have only their Services.
   until_true each sees 2
+  [[ $MODE != own ]] ||
+    printf '%s\n' '192.0.2.1 west.example.org' '192.0.2.3 east.example.org' '192.0.2.254 vm.example.org' >"$KUBE_WORK/hosts"
   until_true post first web
   until_true is_notified first
   k exec alertmanager-main-0 --container alertmanager -- sh -c 'find /etc /opt /var /proc/*/root/etc || true' >files
@@ -246,12 +290,15 @@ first_site() {
   if grep private.key files; then fail "Alertmanager's container sees a key"; fi
   if hush alertmanager-main-0 doctor >doctor.out; then fail 'doctor does not miss the second site'; fi
   grep "kubectl -n west " doctor.out || fail "no kubectl command in: $(<doctor.out)"
+  helm_test_fails 'does not see east-0'
 }
 
 second_site() {
-  at east install_site
+  local edit=''
+  [[ -z ${OLD_RELEASE-} ]] || edit="s#config/kubernetes/\(chart\|kube-\)#$OLD_RELEASE/&#"
+  release=${OLD_RELEASE-} block 'Two clusters' 2 | sed "$edit" | run
+  rolled_out
   until_true everywhere sees 4
-  until_true page 'Two clusters' 3
 }
 
 large_silence() {
@@ -259,25 +306,112 @@ large_silence() {
   until_true everywhere has_silence
 }
 
-notified_once() {
-  everywhere post_to_pod once
-  until_true is_notified once
+has_site_files() {
+  (($(on-node 3 find /var/lib/kubelet/pods -type l -name hushwire-site.toml | wc -l) == 2))
+}
+
+# This also installs the packaged chart.
+upgrade() {
+  local before left
+  each has_image hushwire:0.4.0 || fail 'the site does not run 0.4'
+  before=$(everywhere disruptions) left=$(at west metric alertmanager-main-0 alertmanager_cluster_peers_left_total)
+  block 'Two clusters' 2 | sed -n "/^helm/,/set-file/{s#config/kubernetes/chart#$ROOT/target/packages/hushwire-$VERSION.tgz#;p}
+    /set-file/q" | run
+  until_true has_site_files
+  add_silence alertmanager-main-1 'between the two upgrades'
+  until_true everywhere has_silence
+  each status_has .configuration.reload_successful || fail '0.4 rejects the files of the new chart'
+  [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
+  stack_command | run
+  rolled_out
+  each has_image "$image" || fail 'the site was not upgraded'
+  until_true everywhere sees 4
+  until_true everywhere has_silence
+  (($(at west metric alertmanager-main-0 alertmanager_cluster_peers_left_total) <= left + 2)) ||
+    fail 'more members have left than were replaced'
+}
+
+# fire ROUND: at each site, one alert has the same labels as at the other, and one has labels of its own.
+fire() {
+  for site in west east; do
+    k rollout status deployment/prometheus --timeout "${TIMEOUT}s"
+    printf 'failing{namespace="%s-%s",pod="%s"} 1\n' "$1" same web "$1" different "dns-$site" |
+      k exec --stdin receiver -- tee -a /alertmanager/metrics
+  done
+}
+
+# pages ROUND
+pages() {
+  notified | jq "map(select(.namespace // \"\" | startswith(\"$1-\")))"
+}
+
+all_are_paged() {
+  pages "$1" | jq --exit-status 'map([.from, .namespace]) | unique | debug | length == 4'
+}
+
+paged_once() {
+  until_true all_are_paged "$1"
+  pages "$1" | jq --exit-status 'debug | length == 4' || fail 'a page was repeated'
+}
+
+note_delays() {
+  note "$(pages "$1" | jq --raw-output 'group_by(.from) | map("\(.[0].from) after \(map(.after) | max) s") | join(", ")')," \
+    'with a group_wait of 30 s'
+}
+
+# A member queries the notification log when it has waited for its turn.
+queries() {
+  metric "$1" alertmanager_nflog_queries_total
+}
+
+# A reload flushes each group again, as group_interval would after five minutes.
+reload() {
+  queried[$site/$1]=$(queries "$1")
+  k exec "$1" --container alertmanager -- wget -qO- --post-data '' http://127.0.0.1:9093/-/reload
+}
+
+first_pages() {
+  paged_once own
+  note_delays own
+  everywhere reload
+}
+
+has_flushed() {
+  (($(at "${1%%/*}" queries "${1#*/}") >= queried[$1] + 2))
+}
+
+no_repeats() {
+  local pod
+  for pod in "${!queried[@]}"; do until_true has_flushed "$pod"; done
+  paged_once own
+}
+
+send_to_all() {
+  page 'Send alerts to all members' 1
+  block 'Send alerts to all members' 1 | sed 's/=31920/=31930/; s/east\(.example.org\):3193/west\1:3192/g' | at east run
+  fire all
+}
+
+has_all_alerts() {
+  api "$1" api/v2/alerts | jq --exit-status 'map(select(.labels.namespace // "" | startswith("all-"))) | length == 4'
+}
+
+all_members_page_once() {
+  until_true everywhere has_all_alerts
+  until_true all_are_paged all
   # The last of four members waits for three peer timeouts.
-  sleep 18
-  (($(notifications once) == 1)) || fail "$(notifications once) notifications"
+  sleep "$(pages all | jq '[(map(.time) | max) + 50 - now, 0] | max')"
+  paged_once all
+  note_delays all
 }
 
 # The pods have no persistent volume, so a silence survives only by gossip.
-pod_deleted() {
-  k delete pod alertmanager-main-0
-  rolled_out
-  until_true everywhere sees 4
-  until_true everywhere has_silence
-}
-
-rolling_update() {
-  for site in west east; do k rollout restart statefulset; done
-  for site in west east; do rolled_out; done
+restart() {
+  local before
+  before=$(k get pods --selector app=alertmanager --output 'jsonpath={.items[*].metadata.uid}')
+  stack_command | sed 's/replicas=2/&,alertmanager.alertmanagerSpec.updateStrategy.type=OnDelete/' | run
+  block 'Restart Alertmanager' 1 | sed "s/--alert-resend/& 1/; s/sleep 2/&; ((SECONDS < 2 * $TIMEOUT))/" | run
+  if k get pods --output yaml | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
   until_true everywhere sees 4
   until_true everywhere has_silence
 }
@@ -304,8 +438,8 @@ deliver_peers() {
 }
 
 key_rotation() {
-  local before
-  before=$(everywhere disruptions)
+  local before revision
+  before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
   page 'Rotate keys' 1
   deliver_peers
   page 'Change the peers' 2
@@ -313,6 +447,10 @@ key_rotation() {
   page 'Rotate keys' 2
   deliver_peers
   page 'Change the peers' 2
+  run <<<"helm -n alerting rollback hushwire $revision"
+  until_true each status_has '.configuration.reload_successful | not'
+  page 'Change the peers' 1
+  until_true each status_has .configuration.reload_successful
   add_silence alertmanager-main-1 'after the rotation'
   until_true everywhere has_silence
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
@@ -355,7 +493,8 @@ sidecar_killed() {
   on-node "${node#node}" ctr --namespace k8s.io task kill --signal KILL "${id#*//}"
   post_to_pod $pod killed
   until_true is_notified killed
-  until_true hush $pod wait --cluster --timeout 5
+  until_true hush $pod wait --peers 1 --timeout 5
+  until_true each sees 2
   [[ $(container $pod hushwire restartCount)/$(container $pod alertmanager restartCount) == 1/0 ]] ||
     fail 'not only the sidecar was restarted'
 }
@@ -381,18 +520,77 @@ fault() {
   rolled_out
   each has_no_gossip_port || fail 'a gossip port is open'
   repair
-  until_true everywhere sees 4
-  until_true everywhere has_silence
+  if [[ -n $cut_at ]]; then
+    until_true each sees 2
+  else
+    until_true everywhere sees 4
+    until_true everywhere has_silence
+  fi
   each has_not_restarted || fail 'a container was restarted'
 }
 
-scale() {
-  page 'Add a replica' 1
+break_keys() {
+  k patch secret hushwire --patch '{"stringData": {"0.private.key": "?"}, "data": {"1.private.key": null}}'
+}
+
+use_keys_of_east() {
+  block 'Change the peers' 2 | sed 's/--from-file west/--from-file east/' | run
+}
+
+foreign_secret() {
+  fault use_keys_of_east
+  k logs alertmanager-main-0 --container hushwire | grep 'east-0.*west-0'
+}
+
+scale_up() {
+  page 'Add or remove a replica' 1
   update_peers
   page 'Change the peers' 2
-  block 'Two clusters' 2 | tail -n 2 | sed s/replicas=2/replicas=3/ | run
+  stack_command | sed s/replicas=2/replicas=3/ | run
   rolled_out
   until_true everywhere sees 5
+  until_true everywhere has_silence
+}
+
+scale_down() {
+  stack_command | run
+  rolled_out
+  until_true everywhere sees 4
+  page 'Two clusters' 1
+  update_peers
+  [[ $MODE != own ]] || for site in west east; do page 'Add or remove a replica' 2; done
+  until_true everywhere status_has '.peers | length == 3'
+}
+
+# cut_rules -I|-D: drops all traffic between the node of east and those of west, or stops doing so.
+cut_rules() {
+  on-node 3 iptables -t raw "$1" PREROUTING -s 192.0.2.1,192.0.2.2 -j DROP
+  on-node 3 iptables -t raw "$1" PREROUTING -d 192.0.2.1,192.0.2.2 -j DROP
+}
+
+# query EXPRESSION: prints the values from the Prometheus of the current site.
+query() {
+  k exec receiver -- wget -qO- "http://prometheus:9090/api/v1/query?query=$1" | jq --compact-output '[.data.result[].value[1]]'
+}
+
+rule_counts_four() {
+  [[ $(query hushwire:alertmanager_members) == '["4","4"]' ]]
+}
+
+cut_sites() {
+  until_true at east rule_counts_four
+  if is_notified HushwireMembersMissing east; then fail 'our rule pages for a healthy cluster'; fi
+  cut_rules -I
+  cut_at=$EPOCHSECONDS
+}
+
+cut_is_paged() {
+  local time
+  until_true is_notified HushwireMembersMissing east
+  time=$(notified | jq 'map(select(.alertname == "HushwireMembersMissing"))[0].time')
+  note "paged $((time - cut_at)) s after the cut"
+  cut_rules -D
+  until_true everywhere sees 4
   until_true everywhere has_silence
 }
 
@@ -412,13 +610,16 @@ vm() {
   started+=("$!")
   until_true everywhere sees 6
   until_true hushwire doctor "${config[@]}"
-  kill "${started[@]}"
+  # Alertmanager leaves while it has the tunnel.
+  kill "${started[1]}"
+  wait "${started[1]}" || true
+  kill "${started[0]}"
   started=()
 }
 
 # render ARGUMENT...
 render() {
-  helm template hushwire config/kubernetes/chart --kube-version 1.30.0 --set site=west \
+  helm template hushwire "${chart:-config/kubernetes/chart}" --kube-version 1.30.0 --set site=west \
     --set-file peers.west=west.toml "$@"
 }
 
@@ -433,7 +634,7 @@ serves_metrics() {
     grep '^hushwire_peer_up'
 }
 
-chart() {
+monitoring() {
   local kind
   for kind in PodMonitor PrometheusRule; do
     k get "customresourcedefinition/${kind,,}s.monitoring.coreos.com" || k create --filename - <<END
@@ -451,9 +652,28 @@ END
   until_true page Monitoring 1
   until_true each serves_metrics
   k get podmonitors,prometheusrules --selector release=monitoring --output json |
-    jq --exit-status '.items | length == 2 and .[1].spec.groups[0].rules[0].alert == "HushwireDown"'
+    jq --exit-status '.items | length == 2 and .[1].spec.groups[0].name == "hushwire"'
   k get configmaps --selector grafana_dashboard=1 --output json | jq --exit-status '.items[0].data[] | fromjson | .panels[0]'
+}
 
+optional_objects() {
+  at west monitoring
+  at east monitoring
+  # Prometheus loads this at its next start. The rule waits for one scrape, not five minutes: tests/alerts.yml has its timing.
+  at east k get prometheusrule hushwire --output json | jq '.spec | .groups[0].rules |=
+    map(select(.record or .alert == "HushwireMembersMissing") | del(.for) | .expr |= gsub("2m"; "35s"))' >rules.yml
+  at east k create configmap rules --from-file rules.yml
+
+  run <<<'helm -n alerting upgrade hushwire config/kubernetes/chart --reset-then-reuse-values \
+    --set commonLabels.team=sre,service.ipFamilyPolicy=PreferDualStack,networkPolicy.enabled=true'
+  k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
+    --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
+  k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
+  k get networkpolicy hushwire --output json | jq --exit-status '[.spec.ingress[].ports[] | "\(.protocol)/\(.port)"] | sort ==
+    ["TCP/31820", "TCP/31821", "TCP/8080", "TCP/9093", "TCP/9586", "UDP/31820", "UDP/31821"]'
+}
+
+invalid_values() {
   { printf '\xef\xbb\xbf' && sed 's/$/\r/' west.toml; } >windows.toml
   [[ $(render --set-file peers.west=windows.toml) == "$(render)" ]] || fail 'a file from Windows gives another result'
   sed 's/^name = "west-0"/name = west-0/' west.toml >typo.toml
@@ -463,22 +683,26 @@ END
   refused '172.29.94.10/32 is both in peers.east and in peers.west' --set-file peers.east=overlap.toml
   refused 'peers has no block named east-0' --set site=east
   refused 'sevice' --set sevice.type=NodePort
+  # `helm upgrade --reuse-values` renders the new templates with the old defaults.
+  if [[ -n ${OLD_RELEASE-} ]]; then
+    cp -r config/kubernetes/chart reused
+    cp "$OLD_RELEASE/config/kubernetes/chart/values.yaml" reused
+    [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
+  fi
 }
 
 # Removes Alertmanager and hushwire from the current site.
 clear_site() {
-  local release
-  for release in $(run <<<'helm -n alerting list --short'); do run <<<"helm -n alerting uninstall $release"; done
+  local name
+  for name in $(run <<<'helm -n alerting list --short'); do run <<<"helm -n alerting uninstall $name"; done
   k delete statefulsets,secrets --all
-  k delete configmap/hushwire service/alertmanager --ignore-not-found
+  k delete configmap/{hushwire,alertmanager} service/alertmanager --ignore-not-found
   k wait pods --selector app=alertmanager --for delete --timeout "${TIMEOUT}s"
 }
 
 plain_manifest() {
   local manifest key index examples
-  at east clear_site
-  clear_site
-  manifest=$(sed 's/alerting/west/' config/pod/kubernetes/alertmanager.yaml)
+  manifest=$(sed "s/alerting/$site/" config/pod/kubernetes/alertmanager.yaml)
   k apply --filename - <<<"$manifest"
   rolled_out
   each has_no_gossip_port || fail 'a gossip port is open'
@@ -495,10 +719,30 @@ plain_manifest() {
 
 one_cluster() {
   page 'One cluster' 1
-  rolled_out
+  each has_image "$image" || fail 'the value does not set the image'
   until_true each sees 2
   until_true hush alertmanager-0 wait --cluster --timeout 30
-  until_true hush alertmanager-1 doctor
+}
+
+# notes RELEASE: runs the checks that the chart has printed.
+notes() {
+  run <<<"helm -n alerting get notes $1" | grep -E '^  (helm|kubectl .* exec) ' | run
+}
+
+has_three_endpoints() {
+  k get endpointslices --selector kubernetes.io/service-name=hushwire-pods --output json |
+    jq --exit-status '[.items[].endpoints[]] | length == 3'
+}
+
+second_alertmanager() {
+  page 'One cluster' 2
+  rolled_out
+  until_true each sees 2
+  until_true notes team
+  until_true notes hushwire
+  k label pod team-alertmanager-0 --overwrite hushwire=member
+  until_true has_three_endpoints
+  helm_test_fails 'matches 3 pods'
   clear_site
 }
 
@@ -532,4 +776,5 @@ migration() {
 }
 
 created=()
+declare -A queried
 main

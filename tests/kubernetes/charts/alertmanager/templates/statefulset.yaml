@@ -1,13 +1,14 @@
+{{- $name := .Release.Name }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: alertmanager}
+metadata: {name: {{ $name }}}
 spec:
-  serviceName: alertmanager-headless
+  serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicaCount }}
-  selector: {matchLabels: {app: alertmanager}}
+  selector: {matchLabels: {app: alertmanager, release: {{ $name }}}}
   template:
     metadata:
-      labels: {{ merge (dict "app" "alertmanager") (default dict .Values.podLabels) | toJson }}
+      labels: {{ merge (dict "app" "alertmanager" "release" $name) (default dict .Values.podLabels) | toJson }}
     spec:
       securityContext: {fsGroup: 65534}
       initContainers: {{ toJson .Values.extraInitContainers }}
@@ -21,7 +22,7 @@ spec:
             - --cluster.advertise-address=[$(POD_IP)]:9094
             - --cluster.listen-address=0.0.0.0:9094
             {{- range until (int .Values.replicaCount) }}
-            - --cluster.peer=alertmanager-{{ . }}.alertmanager-headless:9094
+            - --cluster.peer={{ $name }}-{{ . }}.{{ $name }}-headless:9094
             {{- end }}
             {{- range $flag, $value := .Values.extraArgs }}
             - --{{ $flag }}={{ $value }}
@@ -41,13 +42,19 @@ spec:
         - {{ toJson . }}
         {{- end }}
       volumes:
-        - {name: config, configMap: {name: receiver}}
+        - {name: config, configMap: {name: {{ $name }}}}
         - {name: storage, emptyDir: {}}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
 ---
 apiVersion: v1
+kind: ConfigMap
+metadata: {name: {{ $name }}}
+data:
+  alertmanager.yml: "{route: {receiver: none}, receivers: [{name: none}]}"
+---
+apiVersion: v1
 kind: Service
-metadata: {name: alertmanager-headless}
-spec: {clusterIP: None, selector: {app: alertmanager}}
+metadata: {name: {{ $name }}-headless}
+spec: {clusterIP: None, selector: {app: alertmanager, release: {{ $name }}}}

@@ -8,7 +8,6 @@ args:
   - --storage.path=/alertmanager
   - --cluster.listen-address=[$(POD_IP)]:9094
   - --web.listen-address=:9093
-  - --cluster.peer-timeout=5s
   - --cluster.peer-name=$(POD_NAME)
   - --cluster.label={{ .clusterLabel }}
   {{- range until (int .replicas) }}
@@ -41,19 +40,27 @@ spec:
   serviceName: alertmanager-operated
   replicas: {{ $spec.replicas }}
   podManagementPolicy: Parallel
+  updateStrategy: {{ toJson $spec.updateStrategy }}
   selector: {matchLabels: {app: alertmanager}}
   template:
     metadata:
       labels: {{ merge (dict "app" "alertmanager") $spec.podMetadata.labels | toJson }}
+      annotations: {{ toJson $spec.podMetadata.annotations }}
     spec:
       # The stack's default.
       securityContext: {runAsUser: 1000, runAsGroup: 2000, fsGroup: 2000, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       initContainers: {{ toJson $spec.initContainers }}
       containers: {{ toJson $containers }}
       volumes:
-        - {name: config-out, configMap: {name: receiver}}
+        - {name: config-out, configMap: {name: {{ $name }}}}
         - {name: db, emptyDir: {}}
         {{- toYaml $spec.volumes | nindent 8 }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: {{ $name }}}
+data:
+  alertmanager.yml: {{ toJson .Values.alertmanager.config | quote }}
 ---
 apiVersion: v1
 kind: Service

@@ -1,0 +1,71 @@
+{{- define "pods" }}
+{{- range until 2 }}
+  - targets: ["alertmanager-main-{{ . }}.alertmanager-operated:{{ $.port }}"]
+    labels: {namespace: {{ $.root.Release.Namespace }}, pod: alertmanager-main-{{ . }}}
+{{- end }}
+{{- end }}
+{{- /* As the operator writes it: the same labels at each site, and only this site's Alertmanagers. */}}
+{{- define "prometheus.yml" }}
+{{- $spec := .Values.prometheus.prometheusSpec }}
+global:
+  scrape_interval: 30s
+  evaluation_interval: 30s
+  external_labels: {{ tpl (toYaml $spec.externalLabels) . | fromYaml | merge (dict "prometheus" "alerting/monitoring") | toJson }}
+rule_files: [test.yml, /rules/*.yml]
+alerting:
+  alertmanagers:
+    - static_configs: {{ include "pods" (dict "root" . "port" 9093) | fromYamlArray | toJson }}
+    {{- range $spec.additionalAlertManagerConfigs }}
+    - {{ toJson . }}
+    {{- end }}
+scrape_configs:
+  - job_name: alertmanager
+    static_configs: {{ include "pods" (dict "root" . "port" 9093) | fromYamlArray | toJson }}
+  - job_name: hushwire
+    static_configs: {{ include "pods" (dict "root" . "port" 9586) | fromYamlArray | toJson }}
+  - job_name: failures
+    scrape_interval: 2s
+    metrics_path: /cgi-bin/metrics
+    fallback_scrape_protocol: PrometheusText0.0.4
+    static_configs: [{targets: ["receiver:8080"]}]
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: prometheus}
+data:
+  prometheus.yml: {{ include "prometheus.yml" . | quote }}
+  test.yml: |
+    groups: [{name: test, rules: [{alert: Failing, expr: "last_over_time(failing[5m])"}]}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: prometheus}
+spec:
+  strategy: {type: Recreate}
+  selector: {matchLabels: {app: prometheus}}
+  template:
+    metadata:
+      labels: {app: prometheus}
+      annotations: {checksum: {{ include "prometheus.yml" . | sha256sum | quote }}}
+    spec:
+      containers:
+        - name: prometheus
+          image: prom/prometheus
+          args:
+            - --config.file=/config/prometheus.yml
+            - --storage.tsdb.path=/data
+            # Tells the test which site an alert is from, whatever its labels.
+            - --web.external-url=http://{{ .Release.Namespace }}
+          volumeMounts:
+            - {name: config, mountPath: /config}
+            - {name: rules, mountPath: /rules}
+            - {name: data, mountPath: /data}
+      volumes:
+        - {name: config, configMap: {name: prometheus}}
+        - {name: rules, configMap: {name: rules, optional: true}}
+        - {name: data, emptyDir: {}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: prometheus}
+spec: {selector: {app: prometheus}, ports: [{port: 9090}]}
