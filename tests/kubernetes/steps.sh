@@ -3,7 +3,8 @@
 # of $KUBECONFIG, and the steps that need the nodes are not run. A site's namespace has the site's name.
 #
 # Alertmanager and Prometheus have their default timers, so a step that starts them is checked several steps later. The
-# steps in between must not cause a duplicate. Those for a single cluster run beside the two sites, in the namespace solo.
+# steps in between must not reload a sidecar while a page is due, which on a busy machine causes a duplicate. So they are
+# those for a single cluster, which run beside the two sites in the namespace solo.
 set -euo pipefail
 
 readonly MODE=$1 ROOT=$PWD
@@ -26,12 +27,13 @@ main() {
   step 'the checks of the page pass' until_true page 'Two clusters' 3
 
   step 'each Prometheus fires alerts for its own site' fire own
+  step 'the chart refuses invalid values' invalid_values
+  step 'the plain manifest' at solo plain_manifest
+  step "one cluster, with the community's chart" at solo one_cluster
+  step "each site's alerts are paged once" first_pages
   step 'key rotation, and a rollback across it' key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
-  step 'the chart refuses invalid values' invalid_values
   step 'the optional objects of the chart' optional_objects
-  step "each site's alerts are paged once" first_pages
-  step 'the plain manifest' at solo plain_manifest
   step 'no page is repeated by the next flush' no_repeats
 
   step 'scaling from 2 to 3' scale_up
@@ -40,7 +42,6 @@ main() {
   step 'a restart by hand' at east restart
 
   step 'each Prometheus fires alerts for all members' send_to_all
-  step "one cluster, with the community's chart" at solo one_cluster
   step 'a second Alertmanager in its namespace' at solo second_alertmanager
   step "each site's alerts reach all members, and are paged once" all_members_page_once
 
