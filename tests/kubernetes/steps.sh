@@ -757,7 +757,7 @@ has_two_members() {
 
 # This step begins in plaintext, and so comes last. It also proves that the capture works.
 migration() {
-  local values=config/kubernetes/alertmanager-chart.yaml option
+  local values=config/kubernetes/alertmanager-chart.yaml option silence
   run <<<'helm -n alerting install alertmanager prometheus-community/alertmanager --set replicaCount=2'
   rolled_out
   until_true each has_two_members
