@@ -188,7 +188,7 @@ format() {
 # --all-targets omits the suites netns and containers.
 lints() {
   shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,unpack-unstable}.sh \
-    tests/{boot,kubernetes}/*.sh config/pod/podman/pod.sh || return 1
+    tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
 }
 
