@@ -85,10 +85,10 @@ lane_checks() {
 
 lane_systems() {
   part 'packages' scripts/release.sh --no-advisories
+  part 'Kubernetes' kubernetes
   part 'containers' containers
   part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
   part 'booted system' as_root scripts/boot.sh --short
-  part 'Kubernetes' kubernetes
 }
 
 lane_simulations() {
