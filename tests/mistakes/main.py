@@ -102,14 +102,19 @@ def explain(options: argparse.Namespace, seed: int, only: list[int], report: Rep
     print(f"replay: scripts/mistakes.sh {seed} --actions {options.actions} --only {','.join(map(str, only))}")
 
 
+def terminate(*_: object) -> None:
+    """Exits, which removes the machines. The signal comes again for each thread of a parent that has ended."""
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    sys.exit("terminated")
+
+
 def main() -> None:
     options = parse()
     if not options.play_in:
         # Ctrl-C must not wait for the queued sequences. The running ones end with this process.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         sys.exit(0 if run(options) else 1)
-    # Unlike the default action of this signal, an exit removes the machines.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    signal.signal(signal.SIGTERM, terminate)
     whole = generate(options.seeds[0], options.actions)
     player = Player(Sequence(whole.hosts, [whole.steps[index] for index in options.only]), options.play_in)
     print(json.dumps(asdict(player.play(options.tree, options.package, options.previous))))
