@@ -264,6 +264,12 @@ impl<'a> LocalAlertmanager<'a> {
             listed,
         };
         let mut checks = local.check_listed(self.config);
+        // An unknown address may be that of a peer whose failure is reported already.
+        if healthy.len()
+            < self.config.peers.iter().filter(|it| self.config.gossips_with(it)).count()
+        {
+            checks.retain(|check| check.cause != Some(Cause::UnknownMember));
+        }
         let listed: Vec<_> = listed.iter().map(|(address, _)| address.ip()).collect();
         let (mut present, mut missing) = (Vec::new(), Vec::new());
         for PeerResult { peer, .. } in healthy {
