@@ -1,5 +1,6 @@
 //! Checks the clusters on the further gossip ports, such as Grafana's. Not every machine needs a member there.
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -47,16 +48,25 @@ fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
     };
     let (joined, others): (Vec<_>, Vec<_>) =
         peers.iter().partition(|(_, peer)| listed.iter().any(|(address, _)| address == peer));
-    let listening = parallel::map(&others, |(name, address)| {
-        TcpStream::connect_timeout(address, TIMEOUT).is_ok().then_some(*name)
-    });
-    let apart: Vec<_> = listening.into_iter().flatten().collect();
+    let connect = |address| {
+        TcpStream::connect_timeout(address, TIMEOUT).map(drop).map_err(|error| error.kind())
+    };
+    let replies = parallel::map(&others, |(name, address)| (*name, connect(address)));
+    let apart: Vec<_> =
+        replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(name, _)| *name).collect();
     if !apart.is_empty() {
         let (peer, detail) = (&apart.join(" and "), &own.to_string());
         return Some(Check::failed(
             Cause::PortNotJoined,
             Context { machine: THIS_MACHINE, peer, detail },
         ));
+    }
+    if let Some((name, _)) =
+        replies.iter().find(|(_, reply)| *reply != Err(ErrorKind::ConnectionRefused))
+    {
+        return Some(Check::skipped(format!(
+            "{name} is no member, and does not answer on this port: if it should be one, check the firewalls"
+        )));
     }
     let joined: Vec<_> = joined.iter().map(|(name, _)| *name).collect();
     Some(Check::passed(match &joined[..] {

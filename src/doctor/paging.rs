@@ -44,7 +44,13 @@ pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
         Err(error) => unchecked("alerts", error),
     });
     if checks.is_empty() {
-        checks.push(Check::passed("its routes, receivers and alerts show no cause of duplicates"));
+        let passed = "its routes, receivers and alerts show no cause of duplicates";
+        checks.push(Check::passed(match observed.flags {
+            Some(_) => passed.to_owned(),
+            None => format!(
+                "{passed}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}"
+            ),
+        }));
     }
     checks
 }

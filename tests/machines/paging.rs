@@ -4,7 +4,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::alerts::{self, Alerts};
-use crate::doctor::{all_healthy, assert_says, diagnosed, healthy};
+use crate::doctor::{all_healthy, assert_says, diagnosed, filter, healthy};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::stopwatch::Stopwatch;
@@ -210,6 +210,9 @@ fn further_gossip_port_whose_members_are_apart_is_named() {
     };
     let _first = grafana(1, &[]);
     all_healthy(&tunnels);
+    filter(lab.machine(2), "input", "th dport 9095 drop");
+    diagnosed(&tunnels[0], "a firewall", &["gossip port 9095: not checked"]);
+    lab.machine(2).run("nft", &["delete table inet host"]);
     let second = grafana(2, &[]);
     let text = diagnosed(&tunnels[0], "no peers", &["gossip port 9095: Further gossip port"]);
     assert_says(&text, "the cluster at 10.99.0.1:9095 lacks machine2, where");
