@@ -42,12 +42,8 @@ impl Config {
         if !self.interface.has_alertmanager {
             return 0;
         }
-        // Rules for one peer exclude it on purpose. A `[filter]` that refuses gossip is a mistake, and must not hide itself.
-        let is_member = |peer: &&Peer| {
-            peer.has_alertmanager
-                && self.address_of(peer).is_some()
-                && (peer.allow.is_none() || self.gossips_with(peer))
-        };
+        // Rules that refuse gossip are a mistake, and must not hide the member that they cut off.
+        let is_member = |peer: &&Peer| peer.has_alertmanager && self.address_of(peer).is_some();
         1 + self.peers.iter().filter(is_member).count()
     }
 
@@ -128,7 +124,7 @@ mod tests {
         ];
         for filter in ["", "[filter]\nallow = ['icmp']\n"] {
             let all = parse_for_all(&(file(&machines) + filter), Path::new("t.toml")).unwrap();
-            assert_eq!([0, 2].map(|own| all.clone().for_block(Some(own)).member_count()), [2, 0]);
+            assert_eq!([0, 2].map(|own| all.clone().for_block(Some(own)).member_count()), [3, 0]);
         }
     }
 
