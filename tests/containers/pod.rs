@@ -117,7 +117,7 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     assert_has_timers(podman.pid("alertmanager-app"));
 
     for container in ["alertmanager-app", "hushwire"] {
-        podman.run(&["restart", "--time", "2", container]);
+        podman.run(&["restart", container]);
         let ping = ["-n", "-c", "1", "-W", "1", "10.99.0.1"];
         wait_for("an echo", seconds(20), || {
             lab.machine(2).attempt("ping", &ping).status.success().then_some(())
@@ -125,7 +125,7 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
         member.alertmanager.wait_for_members(&members(2, Family::V4), seconds(40));
     }
 
-    podman.run(&["pod", "stop", "--time", "2", "alertmanager"]);
+    podman.run(&["pod", "stop", "alertmanager"]);
     // podman-restart.service runs this at boot.
     member.sees_joining("a boot", || {
         podman.run(&["start", "--all", "--filter", "restart-policy=always"])
