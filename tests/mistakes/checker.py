@@ -117,7 +117,9 @@ class Checker:
         machine, command = self.machines[line.number - 1], line.command
         if re.match("hushwire (attach|detach)", command) and not re.search("next start|runs alone", said):
             port, is_attached = gossip_port(machine), "attached to the overlay" in said
-            if is_attached and port != f"{machine.host.overlay}:9094" or "port closed" in said and port:
+            # With the key of another machine, it has that machine's address.
+            is_on_overlay = any(port == f"{other.host.overlay}:9094" for other in self.machines)
+            if is_attached and not is_on_overlay or "port closed" in said and port:
                 return f"the gossip port is at {port!r}, after: {said}"
         if command.startswith("hushwire wait --cluster") and len(members(machine)) < len(self.machines):
             is_expected = any(State.REMOVED in states for states in self.states.values())
