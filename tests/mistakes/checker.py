@@ -2,6 +2,7 @@
 
 import json
 import re
+import threading
 import time
 import urllib.request
 from collections.abc import Callable
@@ -190,10 +191,15 @@ class Checker:
         pages, fired = self.underlay.pages[name], time.monotonic()
 
         def fire() -> bool:
-            # As Prometheus does, for a member that restarts meanwhile.
+            # Like Prometheus, it sends to all members, repeats that, and waits for none.
+            alerts = [{"labels": {"alertname": name}, "endsAt": from_now(wait + 2 * MARGIN)}]
+            for machine in self.machines:
+                threading.Thread(target=api, args=[machine, "alerts", alerts], daemon=True).start()
+            if wait_until(5, lambda: pages, 0.1):
+                return True
             for machine in running:
-                api(machine, "alerts", [{"labels": {"alertname": name}, "endsAt": from_now(wait + 2 * MARGIN)}])
-            return wait_until(5, lambda: pages, 0.1)
+                self.log(f"no page yet; {machine.host.name}: {(api(machine, 'status') or {}).get('cluster')}")
+            return False
 
         if not wait_until(wait + MARGIN, fire, 0):
             raise Violation(ALERTS_FIRST, f"a new alert is not paged within {wait + MARGIN} s")
