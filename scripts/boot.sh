@@ -119,7 +119,7 @@ collect_packages() {
 run_steps() {
   local name
   # Each step mounts a file system of its own here.
-  mkdir "$run/work"
+  mkdir "$run/scratch"
   for name in "${chosen[@]}"; do
     [[ ${schedule[$name]} != alone ]] || wait_for_fewer_than 1
     start "$name"

@@ -17,7 +17,7 @@ set -Eeuo pipefail
 main() {
   local step=$1 file
   lower=$2 run=$3 group=$4
-  hushwire=$run/hushwire work=$run/work tree=$run/work/tree reason=$run/$step.reason
+  hushwire=$run/hushwire work=$run/scratch tree=$run/scratch/tree reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false
   for file in checks fixtures attach containers package service; do
