@@ -1,4 +1,4 @@
-//! The one observation of a local Alertmanager, which `doctor`, `wait` and `attach` share: sockets, flags and API.
+//! Observes the sockets, flags and API of a local Alertmanager, for `doctor`, `wait` and `attach`.
 //!
 //! It changes nothing. Each function must run in Alertmanager's network namespace.
 
@@ -18,7 +18,7 @@ use crate::config::{Config, DEFAULT_GOSSIP_PORT};
 const DEFAULT_API_PORT: u16 = 9093;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What this process can see of an Alertmanager.
+/// The visible state of an Alertmanager.
 pub(crate) struct Observed {
     /// All listening sockets of the namespace.
     pub(crate) listeners: Vec<Listener>,

@@ -14,7 +14,7 @@ const TIMEOUT: f64 = 6.0;
 /// Ends the wait if the clock is set back meanwhile.
 const MAX_POLLS: usize = 24;
 
-/// What the running hushwire knows.
+/// The state of the running hushwire.
 pub(crate) struct Running {
     pub(crate) state: DaemonState,
     /// `None` if it cannot query the other machines.

@@ -19,7 +19,7 @@ use crate::tunnel::Symptom;
 /// The time without a connection after which the fallback counts as down. It covers a dial that times out.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What one machine observes of its peers, by their public keys in base64.
+/// The symptoms that one machine observes, by the public key of each peer in base64.
 pub(crate) type Symptoms = BTreeMap<String, Symptom>;
 
 /// The state of a running hushwire at one moment.

@@ -172,7 +172,7 @@ impl ResendBuffer {
         !self.due.is_empty() || !self.due_repeats.is_empty()
     }
 
-    /// Returns the next lost packets, and the next repeats. What is resent on a reliable path is not repeated.
+    /// Returns the next lost packets, and the next repeats. Gossip that is resent on a reliable path is not repeated.
     pub(super) fn take_batch(&mut self, now: Instant, is_reliable: bool) -> [Vec<Vec<u8>>; 2] {
         let mut lost = Vec::new();
         for entry in self.due.drain(..self.due.len().min(BATCH_LEN)) {

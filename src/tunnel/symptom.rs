@@ -1,4 +1,4 @@
-//! What the tunnel observes of a peer: a row of the table of causes, the end that has it, and the evidence.
+//! A symptom of a peer: a row of the table of causes, the end that has it, and the evidence.
 //!
 //! Nothing here lists causes. A row with `trouble:` in [`crate::cause`] and its detector are enough for a symptom to reach
 //! the log, the status, the metrics, the outage log and the other machines.

@@ -19,7 +19,7 @@ use crate::net::ip::Headers;
 use crate::process::clock::monotonic;
 use crate::tunnel::{KEY_LEN, PendingGossip, PrivateKey, PublicKey, sealed_box};
 
-/// What precedes the gossip. After a rollback, version 0.4 truncates the file there.
+/// The bytes before the gossip. After a rollback, version 0.4 truncates the file there.
 const MARKER: &[u8] = b"\ngossip ";
 
 /// The file that outlives the worker. After [`MARKER`], it has a sealed box for each recipient.
@@ -44,7 +44,7 @@ impl Handover {
         let start = (ENDPOINTS_LEN + MARKER.len()) as u64;
         let length = self.file.metadata().map_or(0, |file| file.len().saturating_sub(start));
         let mut stored = vec![0; length as usize];
-        // What cannot be read does not open.
+        // After a failed read, decryption fails too.
         let _ = self.file.read_exact_at(&mut stored, start);
         let mut rest = &stored[..];
         let opened =

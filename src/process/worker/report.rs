@@ -12,7 +12,7 @@ use crate::process::clock::Clock;
 use crate::sys::sandbox::Rights;
 use crate::tunnel::{Condition, Device, Drops, PeerSnapshot, PublicKey, Snapshot};
 
-/// What a report needs from the device, read at one moment.
+/// The state of the device for a report, read at one moment.
 pub(in crate::process) struct Reading {
     snapshot: Snapshot,
     symptoms: Symptoms,

@@ -121,7 +121,7 @@ impl Dns {
         self.names.iter().map(|name| name.peer).collect()
     }
 
-    /// Resolves the names again, at growing intervals, whose transport fails or whose peer is down.
+    /// Resolves a name again, at growing intervals, while its transport fails or its peer is down.
     pub(super) fn refresh(&mut self, failing: &[Option<Failing>], down: &[PublicKey]) {
         for (name, failing) in self.names.iter_mut().zip(failing) {
             let is_failing = failing.is_some_and(|failing| match name.protocol {
