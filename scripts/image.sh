@@ -33,9 +33,13 @@ main() {
   # Paths in messages do not depend on the directory of the build.
   RUSTFLAGS="${RUSTFLAGS-} --remap-path-prefix=$cargo_home=/cargo --remap-path-prefix=$PWD=/hushwire" \
     cargo auditable build --release --locked --quiet --target "$triple" --target-dir target/static
+  # Each file is replaced by a rename, because a test may be running the old binary.
   mkdir -p target/image
-  cp "target/static/$triple/release/hushwire" config/docker/Dockerfile target/image/
-  licences >target/image/copyright
+  staged=$(mktemp -d target/image.XXXXXX)
+  trap 'rm -r "$staged"' EXIT
+  cp "target/static/$triple/release/hushwire" config/docker/Dockerfile "$staged"
+  licences >"$staged/copyright"
+  mv "$staged"/* target/image/
   echo "target/image/hushwire: $(stat --format %s target/image/hushwire) bytes"
   if [[ -n $name ]]; then
     # podman's own format has no health check.
