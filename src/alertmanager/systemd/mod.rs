@@ -1,8 +1,14 @@
 //! The systemd services that run an Alertmanager: their commands, files and processes.
 //!
 //! The operator's files are only read. A unit changes through its [`record`] alone.
+//!
+//! hushwire's own service is in [`unit`](mod@unit), [`unit_sandbox`] and [`service_hooks`].
 
+mod file_access;
 pub(crate) mod record;
+pub(crate) mod service_hooks;
+pub(crate) mod unit;
+pub(crate) mod unit_sandbox;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -6,10 +6,9 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use super::unit::Unit;
-use super::unit_sandbox;
 use super::{Environment, Failure, remark, running_with};
 use crate::alertmanager::strict;
+use crate::alertmanager::systemd::{unit::Unit, unit_sandbox};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::strict::Strict;
 use crate::config::{

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{Environment, Failure, check, history, interface_name, start_command, unit_sandbox};
+use super::{Environment, Failure, check, history, interface_name, start_command};
+use crate::alertmanager::systemd::unit_sandbox;
 use crate::cli;
 use crate::config::{self, AllKeys};
 use crate::control::uapi::ClientError;

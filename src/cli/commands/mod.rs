@@ -10,7 +10,6 @@ mod container;
 mod device;
 mod doctor;
 mod exec;
-mod file_access;
 mod firewall;
 mod history;
 mod init;
@@ -20,16 +19,14 @@ mod keys;
 mod package;
 mod reload;
 mod resolve;
-mod service_hooks;
 mod status;
-mod unit;
-mod unit_sandbox;
 mod up;
 mod wait;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
+use crate::alertmanager::systemd::unit::Unit;
 use crate::cli::additions::{AddedCommand, InitOptions, ResolveOptions, UpOptions, WaitOptions};
 use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
@@ -40,7 +37,6 @@ use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::text::wrap;
 
 pub use device::{DeviceEnvironment, run as run_device};
-use unit::Unit;
 
 /// The environment variables of the process, which main.rs reads once.
 #[derive(Clone, Debug, Default)]

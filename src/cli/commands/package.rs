@@ -3,13 +3,10 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::{
-    Environment, Failure, alertmanager_flags, firewall, read_or_last_known_good, remark,
-    service_hooks,
-};
+use super::{Environment, Failure, alertmanager_flags, firewall, read_or_last_known_good, remark};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::systemd::record::{self, Mode};
-use crate::alertmanager::systemd::{self, Service, systemctl};
+use crate::alertmanager::systemd::{self, Service, service_hooks, systemctl};
 use crate::alertmanager::uninstall::{self, Plan};
 use crate::alertmanager::{debian, flags};
 use crate::cli::DEFAULT_CONFIG;
@@ -31,7 +28,7 @@ pub(super) fn run(
             service_hooks::leave_private_directories().unwrap_or_else(warn);
             record::update_scripts()
         }
-        Script::PreStart { unit } => service_hooks::pre_start(unit, environment),
+        Script::PreStart { unit } => service_hooks::pre_start(unit, &environment.config),
         Script::LinkSockets => service_hooks::link_sockets(),
         Script::PostStop { unit } => service_hooks::post_stop(unit),
         Script::PreRemove => pre_remove(),

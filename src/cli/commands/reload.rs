@@ -8,8 +8,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use super::unit::Unit;
 use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
+use crate::alertmanager::systemd::unit::Unit;
 use crate::cli::Running;
 use crate::config;
 use crate::control::uapi::{

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use rustix::thread::CapabilitySet;
 
-use super::unit::KEY_COPIES;
 use super::{Environment, Failure};
+use crate::alertmanager::systemd::unit::KEY_COPIES;
 use crate::cli::additions::ResolveOptions;
 use crate::process::resolver;
 use crate::sys::sandbox;

@@ -11,15 +11,15 @@ const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
 const TEMPORARY_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
 
 /// A reason why the service cannot read a file.
-pub(super) struct Obstacle {
+pub(crate) struct Obstacle {
     /// The problem and its fix.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// False if a command of the unit may still create the file before the start.
-    pub(super) is_certain: bool,
+    pub(crate) is_certain: bool,
 }
 
 /// Returns the obstacles for the service that runs with a configuration file. `key_files` are named as in that file.
-pub(super) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obstacle> {
+pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obstacle> {
     let Some(unit) = Unit::find(configuration) else { return Vec::new() };
     // systemd reads the credentials itself, outside the sandbox.
     let credentials = unit.user().credentials;

@@ -9,7 +9,7 @@ use crate::config::ServiceUser;
 use crate::sys::file;
 
 /// Holds a directory of key files for each unit, if systemd has no `LoadCredential=`.
-pub(super) const KEY_COPIES: &str = "/run/hushwire-keys";
+pub(crate) const KEY_COPIES: &str = "/run/hushwire-keys";
 
 /// Returns the directory into which a unit copies its keys.
 pub(super) fn key_copies(unit: &str) -> PathBuf {
@@ -17,15 +17,15 @@ pub(super) fn key_copies(unit: &str) -> PathBuf {
 }
 
 /// A unit file and its drop-ins.
-pub(super) struct Unit {
+pub(crate) struct Unit {
     /// Its name, without `.service`.
-    pub(super) name: String,
+    pub(crate) name: String,
     text: String,
 }
 
 impl Unit {
     /// Returns the unit that runs with a configuration file.
-    pub(super) fn find(configuration: &Path) -> Option<Self> {
+    pub(crate) fn find(configuration: &Path) -> Option<Self> {
         let path = std::path::absolute(configuration).ok()?;
         let name = match path.file_stem()?.to_str()? {
             "hushwire" => "hushwire".to_owned(),
@@ -48,7 +48,7 @@ impl Unit {
     }
 
     /// Returns the user who must be able to read the files.
-    pub(super) fn user(&self) -> ServiceUser {
+    pub(crate) fn user(&self) -> ServiceUser {
         ServiceUser {
             name: self.name.clone(),
             is_dynamic: self.values("DynamicUser").last() == Some("yes")
@@ -58,7 +58,7 @@ impl Unit {
     }
 
     /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.
-    pub(super) fn has_new_key(&self, pid: u32) -> bool {
+    pub(crate) fn has_new_key(&self, pid: u32) -> bool {
         // systemd creates new copies for `systemctl reload`, which only that command sees.
         let unit = format!("{}.service", self.name);
         let of_systemd = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
@@ -76,7 +76,7 @@ impl Unit {
     ///
     /// `systemctl reload` runs this process as part of the service, so systemd kills it as well. The command must not wait
     /// for that, and ignores the signal: otherwise, the service would count as failed.
-    pub(super) fn restart(&self) -> io::Error {
+    pub(crate) fn restart(&self) -> io::Error {
         let script = "trap '' TERM; exec systemctl --no-block restart \"$0\"";
         Command::new("sh").args(["-c", script, &self.name]).exec()
     }
@@ -91,7 +91,7 @@ impl Unit {
     }
 
     /// Returns the capabilities that the service may have, to which drop-ins add. `None` if the unit does not limit them.
-    pub(super) fn capabilities(&self) -> Option<Vec<String>> {
+    pub(crate) fn capabilities(&self) -> Option<Vec<String>> {
         let lines: Vec<_> = self.values("CapabilityBoundingSet").collect();
         // A list of excluded ones allows all others.
         let is_limited = !lines.is_empty() && !lines.iter().any(|line| line.starts_with('~'));

@@ -7,16 +7,16 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown};
 use std::path::Path;
 
-use super::Environment;
 use super::unit::{Unit, key_copies};
+use crate::config::Environment;
 use crate::control::uapi::{self, SERVICE_DIRECTORY};
 use crate::sys::file;
 
 /// Copies the files of `LoadCredential=` for the service, unless systemd has: it ignores that setting before version 247.
-pub(super) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()> {
+pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()> {
     let copies = key_copies(unit);
     remove_key_copies(unit)?;
-    if environment.config.credentials_directory.as_ref().is_some_and(|it| *it != copies) {
+    if environment.credentials_directory.as_ref().is_some_and(|it| *it != copies) {
         return Ok(());
     }
     let user = fs::metadata(SERVICE_DIRECTORY)?.uid();
@@ -33,13 +33,13 @@ pub(super) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
 }
 
 /// Makes the control sockets of the service visible to `wg`.
-pub(super) fn link_sockets() -> io::Result<()> {
+pub(crate) fn link_sockets() -> io::Result<()> {
     // The unit's commands see its runtime directory as a mount of its own, and a hard link cannot cross mounts.
     uapi::link_service_sockets(Path::new("/proc/1/root"))
 }
 
 /// Deletes what [`pre_start`] and [`link_sockets`] have created.
-pub(super) fn post_stop(unit: &str) -> io::Result<()> {
+pub(crate) fn post_stop(unit: &str) -> io::Result<()> {
     remove_key_copies(unit).and(link_sockets())
 }
 
@@ -54,7 +54,7 @@ fn remove_key_copies(unit: &str) -> io::Result<()> {
 ///
 /// systemd does not move /run/wireguard back, which the unit no longer names, and old versions move nothing back. After
 /// a rollback, it makes them private again automatically.
-pub(super) fn leave_private_directories() -> io::Result<()> {
+pub(crate) fn leave_private_directories() -> io::Result<()> {
     for (parent, name) in [("/var/lib", "hushwire"), ("/run", "hushwire"), ("/run", "wireguard")] {
         let public = Path::new(parent).join(name);
         let private = Path::new(parent).join("private").join(name);
