@@ -34,11 +34,7 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
         let rest = args.strip_prefix("--cluster.listen-address=");
         args = rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args);
     }
-    let mut given: Vec<OsString> = match words::split(args) {
-        Ok(words) => words.iter().map(|word| word.text().into()).collect(),
-        // systemd tolerates an unclosed quote.
-        Err(_) => args.split_whitespace().map(OsString::from).collect(),
-    };
+    let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
     given.extend(Service::load(UNIT).iter().flat_map(Service::command).map(OsString::from));
     if !Flags::parse(&given).addresses().is_empty() {
         return Ok(());

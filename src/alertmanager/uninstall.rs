@@ -13,6 +13,7 @@ use super::discover::{self, Process};
 use super::flags::LISTEN;
 use super::membership::Membership;
 use super::systemd::record::{self, Mode};
+use super::systemd::settings::Settings;
 use super::systemd::{Service, systemctl};
 use super::{debian, edit};
 use crate::config;
@@ -166,9 +167,10 @@ fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
 
 /// Returns true if a line of a unit keeps it from starting once hushwire's units are gone.
 fn requires_unit(line: &str) -> bool {
-    let (key, units) = line.split_once('=').unwrap_or_default();
-    ["Requires", "Requisite", "BindsTo"].contains(&key.trim_end())
-        && units.split_whitespace().any(|unit| unit.starts_with("hushwire"))
+    let settings = Settings::parse(line);
+    let mut units =
+        ["Requires", "Requisite", "BindsTo"].iter().flat_map(|name| settings.words(name));
+    units.any(|unit| unit.starts_with("hushwire"))
 }
 
 /// Returns true if a line of a unit or script fails without the binary. The launch script stands in for `exec`.

@@ -38,6 +38,14 @@ pub(super) fn split(text: &str) -> Result<Vec<Word>, Unclosed> {
     split_chars(&text.char_indices().map(|(at, c)| (c, at..at + c.len_utf8())).collect::<Vec<_>>())
 }
 
+/// Returns the text of each word. With an unclosed quote, which systemd tolerates, it splits at whitespace.
+pub(super) fn unquoted(text: &str) -> Vec<String> {
+    match split(text) {
+        Ok(words) => words.iter().map(Word::text).collect(),
+        Err(_) => text.split_whitespace().map(str::to_owned).collect(),
+    }
+}
+
 fn split_chars(mut rest: &[Char]) -> Result<Vec<Word>, Unclosed> {
     let (mut words, mut is_line_start) = (Vec::<Word>::new(), true);
     while let [(c, span), tail @ ..] = rest {

@@ -7,6 +7,7 @@
 mod file_access;
 pub(crate) mod record;
 pub(crate) mod service_hooks;
+pub(crate) mod settings;
 pub(crate) mod unit;
 pub(crate) mod unit_sandbox;
 
@@ -23,6 +24,7 @@ use super::{rehearsal, words};
 use crate::sys::command::run;
 use crate::sys::file;
 use record::{LAUNCH, Mode};
+use settings::Settings;
 
 const UNIT_DIRECTORIES: [&str; 3] =
     ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/lib/systemd/system"];
@@ -52,14 +54,15 @@ impl fmt::Display for Line {
 }
 
 /// A snapshot of a service's properties in systemd.
-pub(crate) struct Service(String);
+pub(crate) struct Service(Settings);
 
 impl Service {
     pub(crate) fn load(name: &str) -> io::Result<Self> {
-        let service = Self(systemctl(&["show", PROPERTIES, "--", name])?);
+        let service =
+            Self(Settings::parse_properties(&systemctl(&["show", PROPERTIES, "--", name])?));
         match service.get("LoadState") {
             "loaded"
-                if service.name().ends_with(".service") && service.values("Id").count() == 1 =>
+                if service.name().ends_with(".service") && service.0.values("Id").count() == 1 =>
             {
                 Ok(service)
             }
@@ -155,10 +158,8 @@ impl Service {
     fn words(&self) -> Vec<String> {
         // systemd shows no quotes, and so makes the inside of `sh -c '…'` look like words. The unit has them.
         let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();
-        let text = text.join("\n").replace("\\\n", " ");
-        let is_command = |line: &&str| line.split('=').next().map(str::trim) == Some("ExecStart");
-        let written = words::split(text.lines().rfind(is_command).unwrap_or_default());
-        let phrases: Vec<_> = written.iter().flatten().map(words::Word::text).collect();
+        let written = Settings::parse(&text.join("\n"));
+        let phrases = words::unquoted(written.value("ExecStart").unwrap_or_default());
         let mut command = self.command().join("\0");
         for phrase in phrases.iter().filter(|word| word.contains(' ')) {
             // systemd has expanded the specifiers, so only the text before them is the same.
@@ -217,7 +218,7 @@ impl Service {
 
     /// Returns the operator's files that decide its command: unit, drop-ins, environment files, script and `@file`.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        let units = self.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
+        let units = self.0.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
         let command = self.command();
         let is_script = |word: &&str| {
             word.ends_with(".sh")
@@ -248,7 +249,7 @@ impl Service {
             for (text, number) in
                 read_text(&file).unwrap_or_default().lines().map(str::trim).zip(1..)
             {
-                if !text.starts_with(['#', ';']) {
+                if !settings::is_comment(text) {
                     lines.push(Line {
                         file: file.clone(),
                         number,
@@ -322,15 +323,11 @@ impl Service {
     }
 
     fn environment_files(&self) -> impl Iterator<Item = &str> {
-        self.values("EnvironmentFiles").filter_map(|line| Some(line.rsplit_once(" (")?.0))
+        self.0.values("EnvironmentFiles").filter_map(|line| Some(line.rsplit_once(" (")?.0))
     }
 
     fn get(&self, property: &'static str) -> &str {
-        self.values(property).next().unwrap_or_default()
-    }
-
-    fn values(&self, property: &'static str) -> impl Iterator<Item = &str> {
-        self.0.lines().filter_map(move |line| line.strip_prefix(property)?.strip_prefix('='))
+        self.0.values(property).next().unwrap_or_default()
     }
 }
 

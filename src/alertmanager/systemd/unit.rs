@@ -5,6 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::settings::Settings;
 use crate::config::ServiceUser;
 use crate::sys::file;
 
@@ -20,7 +21,7 @@ pub(super) fn key_copies(unit: &str) -> PathBuf {
 pub(crate) struct Unit {
     /// Its name, without `.service`.
     pub(crate) name: String,
-    text: String,
+    pub(super) settings: Settings,
 }
 
 impl Unit {
@@ -32,10 +33,8 @@ impl Unit {
             instance => format!("hushwire@{instance}"),
         };
         let unit = Self::load(&name)?;
-        let is_started_with =
-            |command: &str| command.split(' ').any(|word| Path::new(word) == path);
-        let is_for_this_file = unit.values("ExecStart").any(is_started_with);
-        is_for_this_file.then_some(unit)
+        let command = unit.settings.words("ExecStart");
+        command.iter().any(|word| Path::new(word) == path).then_some(unit)
     }
 
     /// Returns the unit with a name, which may end in `.service`.
@@ -43,16 +42,16 @@ impl Unit {
         let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
         let text = Command::new("systemctl").args(["cat", &name]).output().ok()?.stdout;
         let instance = name.split('@').next_back()?;
-        let text = String::from_utf8_lossy(&text).replace("%i", instance);
-        Some(Self { name, text })
+        let settings = Settings::parse(&String::from_utf8_lossy(&text).replace("%i", instance));
+        Some(Self { name, settings })
     }
 
     /// Returns the user who must be able to read the files.
     pub(crate) fn user(&self) -> ServiceUser {
         ServiceUser {
             name: self.name.clone(),
-            is_dynamic: self.values("DynamicUser").last() == Some("yes")
-                || self.values("User").last() == Some("hushwire"),
+            is_dynamic: self.settings.value("DynamicUser") == Some("yes")
+                || self.settings.value("User") == Some("hushwire"),
             credentials: self.credentials(),
         }
     }
@@ -87,25 +86,15 @@ impl Unit {
             let (name, source) = value.split_once(':').unwrap_or((value, value));
             (name.into(), source.into())
         };
-        self.values("LoadCredential").map(pair).collect()
+        self.settings.values("LoadCredential").map(pair).collect()
     }
 
     /// Returns the capabilities that the service may have, to which drop-ins add. `None` if the unit does not limit them.
     pub(crate) fn capabilities(&self) -> Option<Vec<String>> {
-        let lines: Vec<_> = self.values("CapabilityBoundingSet").collect();
+        let names = self.settings.words("CapabilityBoundingSet");
         // A list of excluded ones allows all others.
-        let is_limited = !lines.is_empty() && !lines.iter().any(|line| line.starts_with('~'));
-        let names = || lines.iter().flat_map(|line| line.split_whitespace()).map(str::to_owned);
-        is_limited.then(|| names().collect())
-    }
-
-    /// Returns the values of a setting. An empty value resets the list.
-    pub(super) fn values(&self, setting: &str) -> impl Iterator<Item = &str> {
-        let lines = self.text.lines();
-        let values = lines.filter_map(|line| line.strip_prefix(setting)?.strip_prefix('='));
-        let values: Vec<_> = values.collect();
-        let removed = values.iter().rposition(|value| value.is_empty()).map_or(0, |last| last + 1);
-        values.into_iter().skip(removed)
+        let is_limited = !names.is_empty() && !names.iter().any(|name| name.starts_with('~'));
+        is_limited.then_some(names)
     }
 }
 
@@ -121,7 +110,7 @@ mod tests {
             include_str!("../../../config/systemd/hushwire.service.d/docker-plugin.conf"),
             &format!("LoadCredential={name}:{source}\n"),
         ];
-        let unit = Unit { name: "hushwire".into(), text: text.concat() };
+        let unit = Unit { name: "hushwire".into(), settings: Settings::parse(&text.concat()) };
         assert_eq!(unit.credentials(), [(name.into(), source.into())]);
         assert!(!unit.user().is_dynamic);
     }

@@ -55,12 +55,13 @@ fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
         Some(format!("{setting}= hides {directory}; move the file to /etc/hushwire"))
     };
     let is_on = |setting| {
-        let value = unit.values(setting).last();
+        let value = unit.settings.value(setting);
         matches!(value, Some("yes" | "true" | "on" | "1" | "tmpfs" | "disconnected"))
     };
     let hiding_if_on =
         |setting, directories| hiding(setting, directories).filter(|_| is_on(setting));
-    let inaccessible: Vec<_> = listed_paths(unit, "InaccessiblePaths").collect();
+    let inaccessible = listed_paths(unit, "InaccessiblePaths");
+    let inaccessible: Vec<_> = inaccessible.iter().map(String::as_str).collect();
     let certain = hiding_if_on("ProtectHome", &HOME_DIRECTORIES)
         .or_else(|| hiding("InaccessiblePaths", &inaccessible))
         .or_else(|| denied_by_mode(unit, &paths));
@@ -74,21 +75,26 @@ fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
 fn is_bound(unit: &Unit, path: &Path) -> bool {
     let mut mounts =
         ["BindPaths", "BindReadOnlyPaths"].into_iter().flat_map(|it| listed_paths(unit, it));
-    mounts.any(|mount| path.starts_with(mount.split(':').nth(1).unwrap_or(mount)))
+    mounts.any(|mount| path.starts_with(mount.split(':').nth(1).unwrap_or(&mount)))
 }
 
-fn listed_paths<'a>(unit: &'a Unit, setting: &'a str) -> impl Iterator<Item = &'a str> {
-    let paths = unit.values(setting).flat_map(str::split_whitespace);
-    paths.map(|path| path.trim_start_matches(['-', '+']))
+fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
+    let paths = unit.settings.words(setting);
+    paths.iter().map(|path| path.trim_start_matches(['-', '+']).to_owned()).collect()
 }
 
 /// Returns the reason if the mode of a file, or of a directory above it, denies access to the service's user.
 fn denied_by_mode(unit: &Unit, paths: &[PathBuf]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
-    let user = unit.values("User").last().unwrap_or(default);
-    let supplementary = unit.values("SupplementaryGroups").flat_map(str::split_whitespace);
-    let group = unit.values("Group").last();
-    let account = Account::find(user, unit.user().is_dynamic, group, supplementary);
+    let user = unit.settings.value("User").unwrap_or(default);
+    let supplementary = unit.settings.words("SupplementaryGroups");
+    let group = unit.settings.value("Group");
+    let account = Account::find(
+        user,
+        unit.user().is_dynamic,
+        group,
+        supplementary.iter().map(String::as_str),
+    );
     let overrides_modes = |all: Vec<String>| all.iter().any(|it| it.starts_with("CAP_DAC_"));
     if unit.capabilities().map_or(account.uid == Some(0), overrides_modes) {
         return None;
