@@ -177,8 +177,13 @@ fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
     let root = Root::new();
     fs::create_dir_all(root.path("run/systemd/system")).unwrap();
     let file = root.path("etc/hushwire/hushwire.toml").display().to_string();
+    let show = |option: &str| {
+        let command = format!("path=/usr/bin/hushwire ; argv[]=/usr/bin/hushwire up {option}");
+        let unit = "Id=hushwire.service\nLoadState=loaded";
+        root.write("show", &format!("{unit}\nExecStart={{ {command} ; ignore_errors=no }}"));
+    };
     root.write("list-units", "hushwire.service loaded active running A text\n");
-    root.write("show", &format!("ExecStart={{ argv[]=/usr/bin/hushwire up --config {file} ; }}"));
+    show(&format!("--config {file}"));
     let upgrade = || {
         let _ = fs::remove_file(root.path("asked"));
         let output = root.run(include_str!("../config/debian/postinst"), &["configure"], "");
@@ -204,6 +209,13 @@ fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
     fs::create_dir_all(root.path("var/lib/hushwire")).unwrap();
     root.write(&format!("var/lib/hushwire/{copy}"), &good);
     assert!(upgrade().0);
+    show(&format!("--config={file}"));
+    assert!(upgrade().0);
+    // The default path has no such copy.
+    show("");
+    let (is_restarted, said) = upgrade();
+    let names_default = said.lines().any(|line| line.starts_with("/etc/hushwire/hushwire.toml:"));
+    assert!(!is_restarted && names_default, "{said}");
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::systemd::{Service, systemctl};
 use super::{debian, edit};
 use crate::config;
 
-const CONFIG_DIRECTORY: &str = "/etc/hushwire";
+pub(crate) const CONFIG_DIRECTORY: &str = "/etc/hushwire";
 const STATE_DIRECTORY: &str = "/var/lib/hushwire";
 const EXEC_MARGIN: Duration = Duration::from_millis(500);
 

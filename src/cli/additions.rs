@@ -265,6 +265,8 @@ fn site_name(text: &str) -> Result<String, &'static str> {
 pub(crate) enum Script {
     /// Migrate the directories of older versions, and update the scripts of attached services
     PostInstall,
+    /// Fail unless this version accepts the configuration of a service, or its last good one
+    CheckRestart { unit: String },
     /// Take every Alertmanager off the overlay, and stop hushwire
     PreRemove,
     /// Prepare for a version before 0.3, and print the overlay addresses

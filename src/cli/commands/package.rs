@@ -3,17 +3,20 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::{Environment, Failure, alertmanager_flags, firewall, read_or_last_known_good, remark};
+use super::{
+    Environment, Failure, alertmanager_flags, check, firewall, read_or_last_known_good, remark,
+};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, service_hooks, systemctl};
 use crate::alertmanager::uninstall::{self, Plan};
 use crate::alertmanager::{debian, flags};
-use crate::cli::DEFAULT_CONFIG;
 use crate::cli::additions::Script;
+use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config;
 use crate::container::driver::client as docker;
 use crate::overlay;
+use crate::process::LastKnownGood;
 use crate::sys::command;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
@@ -28,6 +31,7 @@ pub(super) fn run(
             service_hooks::leave_private_directories().unwrap_or_else(warn);
             record::update_scripts()
         }
+        Script::CheckRestart { unit } => return check_restart(unit, environment),
         Script::PreStart { unit } => service_hooks::pre_start(unit, &environment.config),
         Script::LinkSockets => service_hooks::link_sockets(),
         Script::PostStop { unit } => service_hooks::post_stop(unit),
@@ -39,6 +43,22 @@ pub(super) fn run(
         }
     }
     .map_err(Failure::failed)
+}
+
+/// Fails with the errors of a service's configuration, unless this version would start with it or with the last good one.
+fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
+    let service = Service::load(unit);
+    let words = service.iter().flat_map(Service::command).flat_map(|word| word.splitn(2, '='));
+    let path = words.skip_while(|word| *word != "--config").nth(1).unwrap_or(DEFAULT_CONFIG);
+    let check = |path: &Path, environment: &Environment| {
+        check::run(&ConfigFile { config: Some(path.to_owned()) }, environment, &mut io::sink())
+    };
+    check(Path::new(path), environment).or_else(|failure| {
+        // The keys are not beside the copy.
+        let mut environment = environment.clone();
+        environment.config.credentials_directory = Some(uninstall::CONFIG_DIRECTORY.into());
+        check(LastKnownGood::of(Path::new(path), None).path(), &environment).map_err(|_| failure)
+    })
 }
 
 /// Takes every Alertmanager off the overlay and stops hushwire, or fails before it has changed anything.
