@@ -592,7 +592,7 @@ fn check_reports_files_that_the_sandbox_of_the_service_hides() {
     run("install", &["/dev/stdin", &scratch.path("systemctl")], script.as_bytes());
     // The file is a link into a directory that only this check sees, with a copy of it.
     std::fs::rename(&config, scratch.path("original")).unwrap();
-    let check = |place: &str, setup: &str, drop_in: &str| {
+    let check = |namespace: &[&str], place: &str, setup: &str, drop_in: &str| {
         std::fs::write(scratch.path("unit"), format!("{unit}[Service]\nPrivateTmp=no\n{drop_in}"))
             .unwrap();
         let script = format!(
@@ -604,12 +604,16 @@ fn check_reports_files_that_the_sandbox_of_the_service_hides() {
             "cd {directory}; exec 3<\"$0\"; {}",
             script.replace("\"$0\"", "/proc/self/fd/3")
         );
-        let arguments =
-            ["--map-root-user", "--mount", "sh", "-ec", &script, env!("CARGO_BIN_EXE_hushwire")];
-        let output = run("unshare", &arguments, b"");
+        let arguments = ["--mount", "sh", "-ec", &script, env!("CARGO_BIN_EXE_hushwire")];
+        let output = run("unshare", &[namespace, &arguments].concat(), b"");
         (output.status.code(), format!("{}{}", text(&output.stdout), text(&output.stderr)))
     };
     let (good, closed) = ("hushwire.toml: good", "chmod 700 /mnt");
+    let is_real_root = run("setpriv", &["--reuid=65519", "true"], b"").status.success();
+    if !is_real_root {
+        // The test harness captures the output of `eprintln!`.
+        writeln!(std::io::stderr(), "not tested without root: check reports a file mode").unwrap();
+    }
     for (place, setup, drop_in, code, expected) in [
         ("/mnt", "", "", 0, good),
         ("/home", "", "", 2, "a link to /home/f: ProtectHome= hides /home"),
@@ -622,11 +626,23 @@ fn check_reports_files_that_the_sandbox_of_the_service_hides() {
         ("/mnt", "chmod 750 /mnt", "", 2, "the mode of /mnt denies that user"),
         ("/mnt", "chmod 750 /mnt", "Group=root", 0, good),
         ("/mnt", "chmod 750 /mnt", "SupplementaryGroups=7 0", 0, good),
-        ("/mnt", "chmod 0 /mnt/f", "User=root", 2, "the mode of"),
+        ("/mnt", "chmod 750 /mnt", "SupplementaryGroups=no-such-group", 0, good),
+        ("/mnt", "chmod 0 /mnt/f", "User=root", 2, "the mode of /mnt/f denies"),
         ("/mnt", "", "LoadCredential=a.psk:/mnt/a.psk", 0, "does not start without"),
     ] {
-        let (status, said) = check(place, setup, drop_in);
-        assert!(status == Some(code) && said.contains(expected), "{setup} {drop_in}: {said}");
+        let assert_result = |namespace, (code, expected): (i32, &str)| {
+            let (status, said) = check(namespace, place, setup, drop_in);
+            assert!(status == Some(code) && said.contains(expected), "{setup} {drop_in}: {said}");
+        };
+        if is_real_root {
+            assert_result(&[], (code, expected));
+        }
+        // Here, check cannot assume the ids of the service, and so does not judge modes.
+        let is_about_mode = expected.contains("the mode of");
+        assert_result(
+            &["--map-root-user"],
+            if is_about_mode { (0, good) } else { (code, expected) },
+        );
     }
 }
 

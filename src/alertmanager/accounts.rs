@@ -1,12 +1,19 @@
-//! The users of this machine, by name and by uid.
+//! The users and groups of this machine, by name and by id.
+//!
+//! The static binary has no NSS, so `getent` and `id` find dynamic and directory users.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::RangeInclusive;
-use std::process::{Command, Stdio};
+
+use crate::sys::command::run;
 
 /// The uids that systemd lends to a service with `DynamicUser=`. The next start may get another one.
 pub(super) const DYNAMIC: RangeInclusive<u32> = 61_184..=65_519;
+
+/// The seconds to wait for a directory service. The parent looks up users, and must not stall.
+const USER_TIMEOUT: &str = "0.5";
+const GROUP_TIMEOUT: &str = "2";
 
 /// Returns the uid for a name or a number, if there is such a user now.
 pub(crate) fn uid(user: &str) -> Option<u32> {
@@ -18,23 +25,34 @@ pub(crate) fn name(uid: u32) -> String {
     find(&uid.to_string()).map_or(uid.to_string(), |(name, _)| name)
 }
 
+/// Returns the gid for a name or a number, if there is such a group.
+pub(super) fn gid(group: &str) -> Option<u32> {
+    let by_name = || getent("group", group, GROUP_TIMEOUT)?.split(':').nth(2)?.parse().ok();
+    group.parse().ok().or_else(by_name)
+}
+
+/// Returns the gids of a user, the primary one first.
+pub(super) fn gids_of(user: &str) -> Option<Vec<u32>> {
+    let output = run("timeout", &[GROUP_TIMEOUT, "id", "-G", user]).ok()?;
+    output.split_whitespace().map(|gid| gid.parse().ok()).collect()
+}
+
 /// Returns the uids in `/etc/passwd`.
 pub(super) fn local_uids() -> BTreeSet<u32> {
     entries(&passwd()).map(|(_, uid)| uid).collect()
 }
 
-/// Looks up a user by name or uid. The static binary has no NSS, so `getent` finds dynamic and directory users.
+/// Looks up a user by name or uid.
 fn find(user: &str) -> Option<(String, u32)> {
     let find = |passwd: String| {
         let entry = entries(&passwd).find(|(name, uid)| *name == user || uid.to_string() == user);
         entry.map(|(name, uid)| (name.to_owned(), uid))
     };
-    find(passwd()).or_else(|| {
-        // An unreachable directory must not stall the parent.
-        let mut getent = Command::new("timeout");
-        getent.args(["0.5", "getent", "passwd", user]).stdin(Stdio::null());
-        find(String::from_utf8(getent.output().ok()?.stdout).ok()?)
-    })
+    find(passwd()).or_else(|| find(getent("passwd", user, USER_TIMEOUT)?))
+}
+
+fn getent(database: &str, key: &str, timeout: &str) -> Option<String> {
+    run("timeout", &[timeout, "getent", database, key]).ok()
 }
 
 fn passwd() -> String {

@@ -12,7 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::command;
 use super::flags::{Flags, LISTEN};
-use crate::sys::impersonate::Surroundings;
+use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
@@ -111,7 +111,7 @@ impl Process {
         let surroundings = Surroundings {
             mount_namespace: is_elsewhere.then(|| File::open(self.path("ns/mnt"))).transpose()?,
             directory: File::open(self.path("cwd"))?,
-            ids: is_other_user.then(|| (uid, gid, self.ids("Groups:"))),
+            ids: is_other_user.then(|| Ids::new(uid, gid, &self.ids("Groups:"))),
         };
         surroundings.apply_to(&mut command);
         Ok(command)

@@ -4,7 +4,6 @@
 //!
 //! hushwire's own service is in [`unit`](mod@unit), [`unit_sandbox`] and [`service_hooks`].
 
-mod file_access;
 pub(crate) mod record;
 pub(crate) mod service_hooks;
 pub(crate) mod settings;

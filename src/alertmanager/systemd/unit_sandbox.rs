@@ -4,8 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::file_access::Account;
 use super::unit::Unit;
+use crate::alertmanager::accounts;
+use crate::sys::impersonate::Ids;
 
 const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];
 const TEMPORARY_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
@@ -84,24 +85,40 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 }
 
 /// Returns the reason if the mode of a file, or of a directory above it, denies access to the service's user.
-fn denied_by_mode(unit: &Unit, paths: &[PathBuf]) -> Option<String> {
+///
+/// A refusal stops `check`, so whatever is unknown counts as allowed. Only root can find out.
+fn denied_by_mode(unit: &Unit, [named, real]: &[PathBuf; 2]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
-    let supplementary = unit.settings.words("SupplementaryGroups");
-    let group = unit.settings.value("Group");
-    let account = Account::find(
-        user,
-        unit.user().is_dynamic,
-        group,
-        supplementary.iter().map(String::as_str),
-    );
-    let overrides_modes = |all: Vec<String>| all.iter().any(|it| it.starts_with("CAP_DAC_"));
-    if unit.capabilities().map_or(account.uid == Some(0), overrides_modes) {
+    let overrides_modes = |all: Vec<String>| all.iter().any(|name| name.starts_with("CAP_DAC_"));
+    if unit.capabilities().map_or_else(|| accounts::uid(user) == Some(0), overrides_modes) {
         return None;
     }
-    let part = paths.iter().flat_map(|path| path.ancestors()).find(|it| !account.may_read(it))?;
+    let ids = ids_of(unit, user)?;
+    // The kernel also denies all that is below the part at fault, and each link to it.
+    let denied = |path: &Path| {
+        path.ancestors().filter(|part| ids.is_denied(part)).last().map(Path::to_owned)
+    };
+    let part = denied(real).or_else(|| denied(named))?;
     Some(format!(
         "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
         part.display()
     ))
+}
+
+/// Returns the ids with which systemd starts the service, if all of them can be looked up.
+fn ids_of(unit: &Unit, user: &str) -> Option<Ids> {
+    // A dynamic user does not exist before the start, and owns no file.
+    let unused = *accounts::DYNAMIC.end();
+    let (uid, mut gids) = match accounts::uid(user) {
+        Some(uid) => (uid, accounts::gids_of(user)?),
+        None => unit.user().is_dynamic.then(|| (unused, vec![unused]))?,
+    };
+    if let Some(group) = unit.settings.value("Group") {
+        *gids.first_mut()? = accounts::gid(group)?;
+    }
+    for group in unit.settings.words("SupplementaryGroups") {
+        gids.push(accounts::gid(&group)?);
+    }
+    Some(Ids::new(uid, *gids.first()?, &gids))
 }
