@@ -1,10 +1,11 @@
-//! The listening sockets of a network namespace, and the processes that own them.
+//! Finds the process that owns each listening socket, which takes a walk through all processes.
 
 use std::collections::HashMap;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use super::discover::{self, Process};
+use super::sockets::{self, Sockets};
 
 /// A socket that receives connections or datagrams from any address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +19,7 @@ pub(crate) struct Listener {
 impl Listener {
     /// Returns true if it receives what is sent to this address.
     pub(crate) fn accepts(&self, address: SocketAddr) -> bool {
-        self.address == address
-            || self.address.ip().is_unspecified() && self.address.port() == address.port()
+        sockets::accepts(self.address, address)
     }
 }
 
@@ -32,37 +32,15 @@ pub(super) fn local(listener: SocketAddr) -> SocketAddr {
 
 /// Returns the listening sockets in the namespace of the calling thread.
 pub(crate) fn all() -> Vec<Listener> {
-    let owners = owners();
-    let mut all = Vec::new();
-    // The states are `TCP_LISTEN` and, for an unconnected UDP socket, `TCP_CLOSE`.
-    for (file, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
-        let table = fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default();
-        let listening = table.lines().filter_map(|line| socket(line, state));
-        all.extend(listening.map(|(address, inode)| Listener {
-            address,
-            is_tcp: file.starts_with("tcp"),
-            process: owners.get(&format!("socket:[{inode}]")).copied(),
-        }));
-    }
-    all
-}
-
-/// Reads address and inode from a line, such as
-/// `0: 0100007F:2386 00000000:0000 0A 00000000:00000000 00:00000000 00000000  0  0 4711 …`.
-fn socket<'a>(line: &'a str, state: &str) -> Option<(SocketAddr, &'a str)> {
-    let fields: Vec<_> = line.split_whitespace().collect();
-    let (address, port) = fields.get(1)?.split_once(':')?;
-    // Each word is in native byte order.
-    let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
-    let address = match (word(0)?, word(8), word(16), word(24)) {
-        (a, Some(b), Some(c), Some(d)) => {
-            IpAddr::from(<[u8; 16]>::try_from([a, b, c, d].concat()).ok()?).to_canonical()
-        }
-        (ipv4, ..) => IpAddr::from(ipv4),
-    };
-    let port = u16::from_str_radix(port, 16).ok()?;
-    let inode = fields.get(9).filter(|_| fields.get(3) == Some(&state))?;
-    Some((SocketAddr::new(address, port), inode))
+    let (owners, Sockets { tcp, udp }) = (owners(), Sockets::list_all());
+    let all =
+        tcp.iter().map(|socket| (socket, true)).chain(udp.iter().map(|socket| (socket, false)));
+    all.map(|(socket, is_tcp)| Listener {
+        address: socket.address,
+        is_tcp,
+        process: owners.get(&format!("socket:[{}]", socket.inode)).copied(),
+    })
+    .collect()
 }
 
 /// Returns the owner of each socket, by the target of its link in `/proc`.

@@ -13,7 +13,7 @@
 //! - [`edit`]: removes the overlay's flags from a file, which [`words`] tokenizes
 //! - [`strict`]: the users whose gossip must stay in the tunnel, which [`accounts`] looks up
 //! - [`observed`]: what `doctor`, `wait` and `attach` see of the local Alertmanager, through the modules below
-//! - [`discover`], [`listeners`]: the running Alertmanagers and their sockets; [`sockets`]: what the daemon sees of them
+//! - [`discover`]: the running processes; [`sockets`]: the listening sockets; [`listeners`]: which process has which
 //! - [`api`], [`memberlist`]: clients of its HTTP API and its gossip port
 //! - [`convergence`]: whether the next member may restart
 

@@ -1,24 +1,38 @@
 //! The listening sockets of a network namespace with their users, as the kernel lists them for any process.
 //!
-//! Unlike `/proc/net/tcp`, this does not walk through all connections of the machine, so the daemon can poll it.
+//! The source is sock_diag, which does not walk through all connections of the machine, so the daemon can poll it.
+//! Commands fall back to `/proc/net` where the kernel or a sandbox has no sock_diag.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::{fs, io};
 
 use crate::sys::netlink::{Netlink, bytes_at, message};
 
 /// From `linux/sock_diag.h` and `net/tcp_states.h`. An unconnected UDP socket is in the state `TCP_CLOSE`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
-const TCP_CLOSE: u32 = 7;
-const TCP_LISTEN: u32 = 10;
+const TCP: Protocol = Protocol { name: "tcp", number: libc::IPPROTO_TCP, listening: 10 };
+const UDP: Protocol = Protocol { name: "udp", number: libc::IPPROTO_UDP, listening: 7 };
+
+struct Protocol {
+    name: &'static str,
+    number: i32,
+    /// The state of its listening sockets.
+    listening: u32,
+}
 
 /// A socket that receives connections or datagrams from any address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Socket {
     pub(crate) address: SocketAddr,
     pub(crate) uid: u32,
-    /// A number that no other socket gets until the next boot.
+    /// A number that no other socket gets until the next boot. `/proc/net` has none, and gives the inode.
     pub(crate) cookie: u64,
+    pub(super) inode: u32,
+}
+
+/// Returns true if a socket that is bound to one address receives what is sent to another.
+pub(super) fn accepts(bound: SocketAddr, address: SocketAddr) -> bool {
+    bound == address || bound.ip().is_unspecified() && bound.port() == address.port()
 }
 
 /// All TCP listeners of a network namespace, and its UDP sockets on the gossip port.
@@ -32,18 +46,24 @@ impl Sockets {
     /// Lists the sockets in the namespace of the calling thread.
     pub(crate) fn list(gossip_port: u16) -> io::Result<Self> {
         let kernel = Netlink::sockets()?;
-        let tcp = dump(&kernel, libc::IPPROTO_TCP, TCP_LISTEN, 0)?;
+        let tcp = dump(&kernel, &TCP, 0)?;
         // A kernel may lack the module udp_diag.
-        let udp = dump(&kernel, libc::IPPROTO_UDP, TCP_CLOSE, gossip_port).unwrap_or_default();
+        let udp = dump(&kernel, &UDP, gossip_port).unwrap_or_default();
         Ok(Self { tcp, udp })
+    }
+
+    /// Lists them with the UDP sockets of all ports, on any kernel. This may be too slow to poll.
+    pub(super) fn list_all() -> Self {
+        let list = |protocol| {
+            let dumped = Netlink::sockets().and_then(|kernel| dump(&kernel, protocol, 0));
+            dumped.unwrap_or_else(|_| read_proc(protocol))
+        };
+        Self { tcp: list(&TCP), udp: list(&UDP) }
     }
 
     /// Returns the listeners that accept connections to an address.
     pub(crate) fn accepting(&self, address: SocketAddr) -> impl Iterator<Item = &Socket> {
-        self.tcp.iter().filter(move |socket| {
-            let bound = socket.address;
-            bound == address || bound.ip().is_unspecified() && bound.port() == address.port()
-        })
+        self.tcp.iter().filter(move |socket| accepts(socket.address, address))
     }
 
     /// Returns the gossip ports that other machines can reach. Unlike a receiver or Kafka, they have TCP and UDP.
@@ -53,14 +73,14 @@ impl Sockets {
     }
 }
 
-/// Returns the sockets of a protocol that are in a state. Port 0 stands for all.
-fn dump(kernel: &Netlink, protocol: i32, state: u32, port: u16) -> io::Result<Vec<Socket>> {
+/// Returns the listening sockets of a protocol. Port 0 stands for all.
+fn dump(kernel: &Netlink, protocol: &Protocol, port: u16) -> io::Result<Vec<Socket>> {
     let mut sockets = Vec::new();
     for family in [libc::AF_INET, libc::AF_INET6] {
         // `inet_diag_req_v2`, of whose socket id only the source port is set.
-        let head = [family as u8, protocol as u8, 0, 0];
+        let head = [family as u8, protocol.number as u8, 0, 0];
         let parts: [&[u8]; 4] =
-            [&head, &(1u32 << state).to_ne_bytes(), &port.to_be_bytes(), &[0; 46]];
+            [&head, &(1u32 << protocol.listening).to_ne_bytes(), &port.to_be_bytes(), &[0; 46]];
         // Each is an `inet_diag_msg`.
         for socket in kernel.request(&message(SOCK_DIAG_BY_FAMILY, libc::NLM_F_DUMP, &parts))? {
             let ip = match family {
@@ -71,8 +91,63 @@ fn dump(kernel: &Netlink, protocol: i32, state: u32, port: u16) -> io::Result<Ve
                 address: SocketAddr::new(ip, u16::from_be_bytes(bytes_at(&socket, 4)?)),
                 uid: u32::from_ne_bytes(bytes_at(&socket, 64)?),
                 cookie: u64::from_ne_bytes(bytes_at(&socket, 44)?),
+                inode: u32::from_ne_bytes(bytes_at(&socket, 68)?),
             });
         }
     }
     Ok(sockets)
+}
+
+/// Returns the listening sockets of a protocol from `/proc/net`.
+fn read_proc(protocol: &Protocol) -> Vec<Socket> {
+    let read =
+        |family| fs::read_to_string(format!("/proc/thread-self/net/{}{family}", protocol.name));
+    let tables: String = ["", "6"].into_iter().flat_map(read).collect();
+    tables.lines().filter_map(|line| parse_line(line, protocol.listening)).collect()
+}
+
+/// Parses a line if its socket is in this state. An example:
+/// `0: 0100007F:2386 00000000:0000 0A 00000000:00000000 00:00000000 00000000  0  0 4711 …`.
+fn parse_line(line: &str, state: u32) -> Option<Socket> {
+    let fields: Vec<_> = line.split_whitespace().collect();
+    let (address, port) = fields.get(1)?.split_once(':')?;
+    // Each word is in native byte order.
+    let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
+    let address = match (word(0)?, word(8), word(16), word(24)) {
+        (a, Some(b), Some(c), Some(d)) => {
+            IpAddr::from(<[u8; 16]>::try_from([a, b, c, d].concat()).ok()?).to_canonical()
+        }
+        (ipv4, ..) => IpAddr::from(ipv4),
+    };
+    let address = SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?);
+    let (uid, inode) = (fields.get(7)?.parse().ok()?, fields.get(9)?.parse().ok()?);
+    let socket = Socket { address, uid, cookie: u64::from(inode), inode };
+    (u32::from_str_radix(fields.get(3)?, 16) == Ok(state)).then_some(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, UdpSocket};
+    use std::os::fd::AsFd;
+
+    use super::*;
+
+    #[test]
+    fn both_sources_list_a_socket_with_its_user_and_inode() {
+        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+        let udp = UdpSocket::bind("[::1]:0").unwrap();
+        for (protocol, address, socket) in [
+            (&TCP, tcp.local_addr().unwrap(), tcp.as_fd()),
+            (&UDP, udp.local_addr().unwrap(), udp.as_fd()),
+        ] {
+            let file = rustix::fs::fstat(socket).unwrap();
+            let dumped = || dump(&Netlink::sockets().unwrap(), protocol, 0).unwrap();
+            for list in [&dumped as &dyn Fn() -> _, &|| read_proc(protocol)] {
+                // A listing can skip a socket while other tests close theirs.
+                let mut listed = (0..10).flat_map(|_| list());
+                let found = listed.find(|found| found.address == address).unwrap();
+                assert_eq!((found.uid, u64::from(found.inode)), (file.st_uid, file.st_ino));
+            }
+        }
+    }
 }
