@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::{fs, io};
 
-use super::flags::Flags;
+use super::flags::{Flags, LISTEN};
 use super::systemd::Service;
 use super::words;
 use crate::sys::file;
@@ -31,7 +31,7 @@ fn has_marker() -> bool {
 /// Writes `$ARGS` with these flags in front, unless the operator has set address flags.
 pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
     if has_marker() {
-        let rest = args.strip_prefix("--cluster.listen-address=");
+        let rest = args.strip_prefix(&format!("{LISTEN}="));
         args = rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args);
     }
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();

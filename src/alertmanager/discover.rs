@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::command;
-use super::flags::{Flags, LISTEN};
+use super::flags::{Flags, is_listen_flag};
 use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 
@@ -57,8 +57,7 @@ impl Process {
 
     /// Returns true if it is an Alertmanager, or has the listen flag of one.
     pub(crate) fn may_gossip(&self) -> bool {
-        let has_flag =
-            self.words("cmdline").iter().any(|word| word.as_bytes().starts_with(LISTEN.as_bytes()));
+        let has_flag = self.words("cmdline").iter().any(is_listen_flag);
         self.is_alertmanager() || has_flag && self.name() != "hushwire"
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::flags::{ADDRESS_FLAGS, LISTEN};
+use super::flags::{address_flag, is_listen_flag, mentions_address_flag};
 use super::words::{self, Unclosed, Word};
 use crate::sys::file;
 
@@ -50,7 +50,7 @@ pub(super) fn backup_path(path: &Path) -> PathBuf {
 /// Returns the text without the overlay's flags, and those flags.
 fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal> {
     let (flags, spans) = find_flags(text)?;
-    let is_ours = |flag: &String| flag.starts_with(LISTEN) && ["", host(own)].contains(&host(flag));
+    let is_ours = |flag: &String| is_listen_flag(flag) && ["", host(own)].contains(&host(flag));
     // An Alertmanager that listens elsewhere has a cluster of its own.
     if !flags.iter().any(is_ours) {
         return Ok((text.to_owned(), Vec::new()));
@@ -74,18 +74,20 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
 /// Returns the address flags, and the spans of their words.
 fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
     let (mut flags, mut spans, mut all) = (Vec::new(), Vec::new(), Vec::new());
-    if has_flag(text) {
+    if mentions_address_flag(text) {
         let split = words::split(text).and_then(|words| flatten(words, &mut all));
         split.map_err(|Unclosed(at)| (at, "a quote is not closed"))?;
     }
-    for (index, word) in all.iter().enumerate().filter(|(_, word)| has_flag(&word.text())) {
+    for (index, word) in
+        all.iter().enumerate().filter(|(_, word)| mentions_address_flag(&word.text()))
+    {
         let count = if word.text().contains('=') { 1 } else { 2 };
         let words = all.get(index..index + count).unwrap_or_default();
         let flag = words.iter().map(Word::text).collect::<Vec<_>>().join(" ");
         let (name, value) = flag.split_once(['=', ' ']).unwrap_or_default();
         let is_address = |c: char| c.is_ascii_alphanumeric() || ".:[]_-%${}".contains(c);
         let is_yaml_item = all[..index].last().is_some_and(|previous| previous.text() == "-");
-        if !ADDRESS_FLAGS.contains(&name) || is_yaml_item {
+        if address_flag(name).is_none() || is_yaml_item {
             return Err((word.span.start, "a cluster flag is not a plain argument with a value"));
         }
         let has_own_quotes = |word: &Word| words::split(&text[word.span.clone()]).is_ok();
@@ -107,19 +109,14 @@ fn flatten(words: Vec<Word>, all: &mut Vec<Word>) -> Result<(), Unclosed> {
         let text = word.text();
         let is_list =
             word.is_quoted_value || text.contains(char::is_whitespace) || !text.starts_with('-');
-        let inner = if is_list && has_flag(&text) { word.split()? } else { Vec::new() };
+        let inner =
+            if is_list && mentions_address_flag(&text) { word.split()? } else { Vec::new() };
         match inner.first() {
             Some(first) if first.span != word.span => flatten(inner, all)?,
             _ => all.push(word),
         }
     }
     Ok(())
-}
-
-fn has_flag(text: &str) -> bool {
-    ADDRESS_FLAGS
-        .iter()
-        .any(|flag| text.split(flag).skip(1).any(|rest| !rest.starts_with(['-', 's'])))
 }
 
 /// Returns the host in a flag, without the port that the operator may have chosen. `:9094` stays as it is.
@@ -131,6 +128,7 @@ fn host(flag: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alertmanager::flags::LISTEN;
 
     const OWN: &str = "--cluster.listen-address=10.99.0.1:9094";
 

@@ -13,14 +13,16 @@ use clap::ValueEnum;
 
 use super::membership::Membership;
 pub(crate) use super::membership::{LISTEN, PEER};
+use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::sys::file;
 
 /// From Alertmanager 0.30 on, a new process notifies nothing for this long, although it reports `ready`.
 pub(crate) const START_DELAY: &str = "--dispatch.start-delay";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
 const PEER_NAME: &str = "--cluster.peer-name";
+pub(super) const WEB_LISTEN: &str = "--web.listen-address";
 /// The flags that decide where gossip goes.
-pub(crate) const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
+const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
 
 /// The maximum number of `@file` arguments to expand, since a file can include itself.
 const MAX_FILES: usize = 64;
@@ -100,7 +102,7 @@ impl Flags {
             return true;
         }
         let (name, value) = word.split_once('=').unwrap_or((&word, ""));
-        let Some(flag) = ADDRESS_FLAGS.into_iter().find(|flag| *flag == name) else { return false };
+        let Some(flag) = address_flag(name) else { return false };
         *awaits_value = flag == word;
         self.addresses.push((flag, value.to_owned()));
         true
@@ -124,6 +126,12 @@ impl Flags {
     /// Returns the cluster label, which is empty if there is none.
     pub(crate) fn label(&self) -> String {
         self.value("--cluster.label").unwrap_or_default()
+    }
+
+    /// Returns the gossip port; `None` if that is closed.
+    pub(super) fn gossip_port(&self) -> Option<u16> {
+        let Some(address) = self.value(LISTEN) else { return Some(DEFAULT_GOSSIP_PORT) };
+        address.rsplit_once(':')?.1.parse().ok()
     }
 
     /// Returns true if the gossip uses TLS.
@@ -205,6 +213,33 @@ impl Flags {
 /// Returns the address flags of an Alertmanager without a cluster, whose gossip port is closed.
 pub(crate) fn alone() -> Vec<String> {
     vec![format!("{LISTEN}=")]
+}
+
+/// Returns true if an argument is the listen flag, with or without its value.
+pub(super) fn is_listen_flag(argument: impl AsRef<OsStr>) -> bool {
+    argument.as_ref().as_bytes().starts_with(LISTEN.as_bytes())
+}
+
+/// Returns the first address flag that is a word in a line of a unit or script.
+pub(super) fn address_flag_in(line: &str) -> Option<&'static str> {
+    line.split([' ', '=', '"', '\'']).find_map(address_flag)
+}
+
+/// Returns true if a text has an address flag anywhere, also within a word. `--cluster.peer-timeout` is none.
+pub(super) fn mentions_address_flag(text: &str) -> bool {
+    let is_in_text =
+        |flag: &&str| text.split(flag).skip(1).any(|rest| !rest.starts_with(['-', 's']));
+    ADDRESS_FLAGS.iter().any(is_in_text)
+}
+
+/// Returns the address flag with this name.
+pub(super) fn address_flag(name: &str) -> Option<&'static str> {
+    ADDRESS_FLAGS.into_iter().find(|flag| *flag == name)
+}
+
+/// Returns the text between `--web.listen-address` and the next flag in a line of a unit or script.
+pub(super) fn web_address_in(line: &str) -> Option<&str> {
+    line.split_once(WEB_LISTEN)?.1.split("--").next()
 }
 
 /// Returns true for a single IP address with a port. Go also accepts IPv4 in brackets.

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use super::api::{self, Api};
 use super::discover::Process;
-use super::flags::{Flags, LISTEN};
+use super::flags::Flags;
 use super::listeners::{self, Listener};
 use super::memberlist::{self, Alive, Error};
-use crate::config::{Config, DEFAULT_GOSSIP_PORT};
+use crate::config::Config;
 
 /// The API port to try if the process is in another container.
 const DEFAULT_API_PORT: u16 = 9093;
@@ -52,14 +52,11 @@ impl Observed {
     /// Observes the Alertmanager of this process.
     pub(crate) fn of(process: Process) -> Self {
         let (listeners, flags) = (listeners::all(), process.flags());
-        let port = flags
-            .value(LISTEN)
-            .map_or(Some(DEFAULT_GOSSIP_PORT), |address| address.rsplit_once(':')?.1.parse().ok());
         let own = || listeners.iter().filter(|listener| listener.process == Some(process));
         // With TLS, it has no UDP socket.
         let is_gossip = |tcp: &&Listener| {
             own().any(|udp| !udp.is_tcp && udp.address == tcp.address)
-                || flags.has_tls() && Some(tcp.address.port()) == port
+                || flags.has_tls() && Some(tcp.address.port()) == flags.gossip_port()
         };
         let gossip = own().filter(|it| it.is_tcp).find(is_gossip).map(|it| it.address);
         Self::new(listeners, Some(process), gossip)

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::api;
 use super::discover::Process;
-use super::flags::{Flags, LISTEN};
+use super::flags::{Flags, LISTEN, WEB_LISTEN};
 use crate::sys::end_with_starter;
 
 /// How often to poll the copy. A copy that has not failed by then counts as able to start.
@@ -53,10 +53,10 @@ fn start_copy(
     has_cluster: bool,
 ) -> io::Result<(Child, SocketAddr)> {
     let web = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-    let replaced = ["--storage.path", "--web.listen-address", "--web.systemd-socket"];
+    let replaced = ["--storage.path", WEB_LISTEN, "--web.systemd-socket"];
     let changed = [
         format!("--storage.path={}", storage.display()),
-        format!("--web.listen-address={web}"),
+        format!("{WEB_LISTEN}={web}"),
         format!("{LISTEN}={}", if has_cluster { "127.0.0.1:0" } else { "" }),
     ];
     let mut command = process.duplicate()?;

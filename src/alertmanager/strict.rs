@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 
 use super::accounts;
 use super::discover;
-use super::flags::LISTEN;
 use super::sockets::{Socket, Sockets};
 use crate::config::Config;
 use crate::config::strict::Strict;
@@ -183,10 +182,7 @@ pub(crate) fn live_cluster_warning(strict: &Strict, config: &Config) -> Option<S
     // On another port, or with TLS, only its process tells that a listener is an Alertmanager's.
     let processes = discover::alertmanagers().filter(discover::Process::is_in_this_namespace);
     let ports: Vec<u16> = processes
-        .filter_map(|process| {
-            let address = process.flags().value(LISTEN);
-            address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
-        })
+        .filter_map(|process| process.flags().gossip_port())
         .filter(|port| !other_ports.contains(port))
         .collect();
     let by_process = sockets.tcp.iter().filter(|socket| ports.contains(&socket.address.port()));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::discover::{self, Process};
-use super::flags::LISTEN;
+use super::flags::{LISTEN, web_address_in};
 use super::membership::Membership;
 use super::systemd::record::{self, Mode};
 use super::systemd::settings::Settings;
@@ -69,14 +69,13 @@ impl Plan {
         let (name, obeys) = (service.name(), service.obeys_record());
         let mut is_dependent = false;
         for line in service.lines() {
-            let web = line.text.split("--").find(|flag| flag.starts_with("web.listen-address"));
             let calls_binary = ["hushwire exec ", "hushwire alertmanager-flags"]
                 .iter()
                 .any(|it| line.text.contains(it));
             // A container has a copy of the launcher.
             let depends =
                 calls_binary && !service.is_container() || mentions(&line.text, addresses);
-            if web.is_some_and(|flag| mentions(flag, addresses)) {
+            if web_address_in(&line.text).is_some_and(|web| mentions(web, addresses)) {
                 self.obstacles
                     .push(format!("{line}\nGive its API an address outside the overlay."));
             } else if requires_unit(&line.text) {

@@ -18,7 +18,7 @@ use std::{fs, io};
 
 use super::command::binary_in_line;
 use super::discover::{self, Process};
-use super::flags::ADDRESS_FLAGS;
+use super::flags::address_flag_in;
 use super::{rehearsal, words};
 use crate::sys::command::run;
 use crate::sys::file;
@@ -262,13 +262,7 @@ impl Service {
 
     /// Returns the first address flag that the operator has given it, and its line.
     pub(crate) fn address_flag(&self) -> Option<(&'static str, Line)> {
-        self.lines().into_iter().find_map(|line| {
-            let mut words = line.text.split([' ', '=', '"', '\'']);
-            Some((
-                words.find_map(|word| ADDRESS_FLAGS.into_iter().find(|flag| *flag == word))?,
-                line,
-            ))
-        })
+        self.lines().into_iter().find_map(|line| Some((address_flag_in(&line.text)?, line)))
     }
 
     /// Returns the line in which a wrapper seems to start Alertmanager, and the position of its binary there.
