@@ -18,6 +18,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use ipnet::IpNet;
 
 use crate::config::{PeerEndpoint, ValueError, values};
+use crate::net::ip::is_single;
 
 pub use additions::CommandLine;
 
@@ -571,7 +572,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
 
 fn single_address(text: &str) -> Result<IpNet, ValueError> {
     let net = values::overlay_address(text)?;
-    if net.prefix_len() == net.max_prefix_len() {
+    if is_single(&net) {
         return Ok(net);
     }
     let problem = format!("{net} is an address with a prefix length");

@@ -11,6 +11,7 @@ use super::error::ValueError;
 use super::preshared::{self, Preshared};
 use super::section::{Section, boolean, number};
 use super::{Peer, PeerEndpoint, Protocol, Rule, endpoint, values};
+use crate::net::ip::is_single;
 use crate::tunnel::PublicKey;
 
 const ALLOWED_IPS: &str =
@@ -96,7 +97,7 @@ impl<'a> Block<'a> {
     /// Returns the allowed IPs that are single addresses.
     pub(super) fn single_addresses(&self) -> Vec<(usize, IpNet)> {
         let nets = self.allowed_ips.iter().copied();
-        nets.filter(|(_, net)| net.prefix_len() == net.max_prefix_len()).collect()
+        nets.filter(|(_, net)| is_single(net)).collect()
     }
 }
 

@@ -42,6 +42,7 @@ use std::path::PathBuf;
 
 use ipnet::IpNet;
 
+use crate::net::ip::is_single;
 use crate::tunnel::{Gossip, PresharedKey, PrivateKey, PublicKey};
 
 pub use endpoint::{Host, PeerEndpoint, Protocol};
@@ -100,7 +101,7 @@ impl Config {
     /// Returns the name of a peer, or its public key if it has none.
     pub(crate) fn peer_label(&self, key: &PublicKey) -> String {
         let peer = self.peers.iter().find(|peer| peer.public_key == *key);
-        peer.and_then(|peer| peer.name.clone()).unwrap_or_else(|| key.to_string())
+        peer.map_or_else(|| key.to_string(), Peer::label)
     }
 
     /// Narrows the configuration for all machines to one machine.
@@ -283,6 +284,11 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// Returns its name, or its public key if it has none.
+    pub(crate) fn label(&self) -> String {
+        self.name.clone().unwrap_or_else(|| self.public_key.to_string())
+    }
+
     /// Returns true if the machine may use this key.
     pub fn has_key(&self, key: &PublicKey) -> bool {
         self.public_key == *key || self.other_key.as_ref() == Some(key)
@@ -313,8 +319,4 @@ impl Peer {
         };
         self.allowed_ips.iter().copied().filter(move |net| !is_single(net) && has_address(net))
     }
-}
-
-fn is_single(network: &IpNet) -> bool {
-    network.prefix_len() == network.max_prefix_len()
 }

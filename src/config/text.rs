@@ -51,8 +51,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 ///
 /// It has 48 bits, because Prometheus stores it as a floating-point number.
 pub(crate) fn hash(text: &str) -> u64 {
-    let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, hash) & 0xffff_ffff_ffff
+    crate::text::fnv::hash64(text) & 0xffff_ffff_ffff
 }
 
 /// Returns a value with look-alikes replaced by ASCII, and nested quotes stripped.

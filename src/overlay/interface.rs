@@ -10,6 +10,7 @@ use ipnet::IpNet;
 
 use super::routing::{ipsec, policy_rules};
 use super::{Error, Overlay, group};
+use crate::net::ip::is_single;
 use crate::sys::namespace::Namespace;
 use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets, text, value};
 
@@ -238,8 +239,7 @@ impl<'k> Interface<'k> {
             let Some(has_changed) = corrected else { continue };
             self.has_changed.set(self.has_changed() | has_changed);
             // Subnet routes stay in the main table, where a longer prefix of another interface takes precedence.
-            let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
-            let singles = overlay.routes.iter().filter(is_single);
+            let singles = overlay.routes.iter().filter(|route| is_single(route));
             let singles = singles.filter(|it| family(it.addr()) == its);
             let table = policy_rules::table(&overlay.interface);
             wanted.extend(singles.map(|address| (route(address, table), *address)));

@@ -42,6 +42,7 @@ pub use reconciler::Reconciler;
 
 use crate::config::Rule;
 use crate::sys::namespace::Process;
+use crate::text::fnv;
 
 /// The declared state of one overlay interface and its firewall.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,9 +70,8 @@ pub struct Overlay {
 
 /// Returns the interface group that the firewall matches: a hash of the declared name.
 fn group(interface: &str) -> u32 {
-    // FNV-1a. Other interfaces have group 0.
-    let hash = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    interface.bytes().fold(0x811c_9dc5, hash) >> 8 | 1
+    // Other interfaces have group 0.
+    fnv::hash32(interface) >> 8 | 1
 }
 
 /// The network namespace in which the interface belongs.

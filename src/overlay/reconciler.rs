@@ -15,6 +15,7 @@ use super::foreign;
 use super::routing::{ipsec, policy_rules};
 use super::{Confined, Error, NetnsTarget, Overlay, State};
 use crate::health::status::Refused;
+use crate::net::ip::is_single;
 use crate::sys::namespace::{self, Namespace};
 use crate::sys::netlink::Netlink;
 use crate::sys::tun::Tun;
@@ -312,8 +313,7 @@ impl Reconciler {
 
     /// Returns the peers' overlay addresses that are routed through another interface, each with its name.
     pub fn misrouted(&self) -> Vec<(IpAddr, String)> {
-        let is_single = |it: &&IpNet| it.prefix_len() == it.max_prefix_len();
-        let singles = self.overlay.routes.iter().filter(is_single).map(IpNet::addr);
+        let singles = self.overlay.routes.iter().filter(|route| is_single(route)).map(IpNet::addr);
         self.in_its_namespace(|| foreign::misrouted(singles, &self.overlay.interface))
             .unwrap_or_default()
     }

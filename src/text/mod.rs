@@ -1,4 +1,5 @@
 //! Human-readable text: line wrapping, durations and timestamps.
 
+pub(crate) mod fnv;
 pub(crate) mod time;
 pub mod wrap;

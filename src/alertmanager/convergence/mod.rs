@@ -169,7 +169,7 @@ impl Convergence {
             Vec::from_iter(self.own_address().map(|address| Member { name, address }));
         let mut missing = Vec::new();
         for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
-            let name = peer.name.clone().unwrap_or_else(|| peer.public_key.to_string());
+            let name = peer.label();
             let is_same =
                 |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
             match (status.peers.iter().find(is_same), config.address_of(peer)) {

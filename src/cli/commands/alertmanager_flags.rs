@@ -71,8 +71,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
         );
     }
     for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
-        let key = peer.public_key.to_string();
-        let name = peer.name.as_deref().unwrap_or(&key);
+        let name = peer.label();
         match config.address_of(peer) {
             Some(address) => {
                 if address.is_ipv4() != own.is_ipv4() {

@@ -12,7 +12,7 @@ use crate::alertmanager::systemd::{unit::Unit, unit_sandbox};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::strict::Strict;
 use crate::config::{
-    self, Additions, AllKeys, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Peer, Rule,
+    self, Additions, AllKeys, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Rule,
 };
 use crate::doctor::drift::Drift;
 use crate::doctor::{find_conflicts, missing_forwarding};
@@ -121,14 +121,14 @@ fn one_sided_key(
         return Some(format!(
             "the [[peer]] blocks of this machine and of {} name different preshared keys: with these files on both \
              ends, their tunnel stays down; name the same key in both, or move it to [interface]",
-            name_of(for_all.peers.get(other)?)
+            for_all.peers.get(other)?.label()
         ));
     }
     let blocks = for_all.peers.iter().zip(additions.block_key_files.iter().map(has_own_key));
     let (own, own_has_key) = blocks.clone().nth(config.interface.block?)?;
-    let others = blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(it, _)| name_of(it));
+    let others = blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(it, _)| it.label());
     let others = others.reduce(|all, name| format!("{all} and {name}"))?;
-    let (with, without) = if own_has_key { (name_of(own), others) } else { (others, name_of(own)) };
+    let (with, without) = if own_has_key { (own.label(), others) } else { (others, own.label()) };
     Some(format!(
         "preshared_key_file is in the [[peer]] block of {with}, but not in that of {without}: with this file on both \
          ends, their tunnel stays down; add it to both blocks, or move it to [interface]"
@@ -143,14 +143,10 @@ fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
     (gossips && !refused.is_empty()).then(|| {
         format!(
             "with this file, the other machines refuse gossip from {}; add {} to allow in its [[peer]] block",
-            name_of(own),
+            own.label(),
             list(&refused)
         )
     })
-}
-
-fn name_of(peer: &Peer) -> String {
-    peer.name.clone().unwrap_or_else(|| peer.public_key.to_string())
 }
 
 /// Returns the error with which hushwire would refuse a network namespace, because it may not enter another one.
@@ -202,7 +198,7 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
         text += &row("namespace", netns);
     }
     for peer in &config.peers {
-        let name = name_of(peer);
+        let name = peer.label();
         let endpoint = match &peer.endpoints[..] {
             [] if interface.is_unreachable() => "no endpoint".to_owned(),
             [] => "no endpoint: the peer must connect first".to_owned(),

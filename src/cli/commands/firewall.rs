@@ -14,6 +14,7 @@ use crate::cli;
 use crate::config::{self, strict::Strict, values};
 use crate::container::engine;
 use crate::control::uapi;
+use crate::net::ip::is_single;
 use crate::overlay;
 use crate::process::{LastKnownGood, Removed, blocked_while_stopped, declared_for_all};
 
@@ -91,7 +92,7 @@ fn block_addresses_in_invalid_file(path: &Path, last_known_good: &LastKnownGood)
     let text = config::plain(&text);
     let networks = text.split('"').filter_map(|word| values::allowed_ip(word.trim()).ok());
     // Leave networks out: with a wrong prefix length, the table would cut the machine off.
-    let addresses = networks.filter(|network| network.prefix_len() == network.max_prefix_len());
+    let addresses = networks.filter(is_single);
     if let Err(error) =
         overlay::close_addresses(addresses.chain(Removed::listed(last_known_good)).collect())
     {

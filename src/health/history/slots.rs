@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
+use crate::text::fnv;
+
 /// Bytes of a slot. A disk sector, which is written atomically, has 512 or more.
 const SLOT_LEN: usize = 256;
 /// Bytes of text in a slot. A space, the checksum and a newline follow.
@@ -86,8 +88,6 @@ fn text(slot: &[u8]) -> Option<&str> {
     (u32::from_str_radix(sum, 16) == Ok(checksum(text))).then_some(text)
 }
 
-/// Returns the FNV-1a hash of a text.
 fn checksum(text: &str) -> u32 {
-    let hash = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    text.trim_end().bytes().fold(0x811c_9dc5, hash)
+    fnv::hash32(text.trim_end())
 }

@@ -26,8 +26,9 @@ use super::nftables::{
     SADDR, SPORT, Table, goto, is, is_between, is_later_fragment, is_remembered, jump,
     opens_no_connection, remember,
 };
-use super::{is_single, own_addresses};
+use super::own_addresses;
 use crate::config::Rule;
+use crate::net::ip::is_single;
 use crate::overlay::Overlay;
 
 /// The sets of UDP requests that left through the interface, and how long a reply is accepted.

@@ -58,6 +58,7 @@ use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
 use super::{Overlay, group};
 use crate::health::status::Refused;
+use crate::net::ip::is_single;
 use crate::sys::netlink::Netlink;
 use allowed::UdpReplies;
 use egress::Egress;
@@ -400,10 +401,6 @@ fn multicast() -> [IpNet; 2] {
 /// Returns the address as a host prefix, /32 or /128.
 fn single(address: &IpNet) -> IpNet {
     address.addr().into()
-}
-
-pub(super) fn is_single(network: &IpNet) -> bool {
-    network.prefix_len() == network.max_prefix_len()
 }
 
 #[cfg(test)]

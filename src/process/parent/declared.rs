@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 
 use crate::config::{Config, Mtu, Peer, Rule, UsedAddress};
+use crate::net::ip::is_single;
 use crate::overlay::{self, Overlay};
 use crate::sys::tun::Tun;
 
@@ -40,8 +41,7 @@ pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
     let foreign = LazyCell::new(|| foreign_addresses(config, tun, |_, _| true));
     let is_usable = |route: &IpNet| {
-        route.prefix_len() == route.max_prefix_len()
-            || !foreign.iter().any(|(address, _)| route.contains(address))
+        is_single(route) || !foreign.iter().any(|(address, _)| route.contains(address))
     };
     routes(config).filter(is_usable).collect()
 }
