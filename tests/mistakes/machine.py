@@ -79,10 +79,12 @@ class Machine:
         if not wait_until(BOOT_TIMEOUT, self._has_booted):
             raise RuntimeError(f"{self.host.name} does not boot: {(self.folder / 'console').read_text()[-2000:]}")
 
-    def boot_again(self) -> None:
-        """Completes a reboot that a command has begun."""
-        if self.nspawn:
-            self.nspawn.wait(BOOT_TIMEOUT)
+    def reboot(self, is_power_cut: bool) -> None:
+        if self.nspawn and not is_power_cut:
+            result = self.run("reboot")
+            nspawn = self.nspawn
+            if not wait_until(BOOT_TIMEOUT, lambda: nspawn.poll() is not None):
+                raise RuntimeError(f"{self.host.name} does not shut down: {result}")
         self._stop()
         self.boot()
 

@@ -156,10 +156,10 @@ class Player:
         self.report.commands.append(f"{machine.host.name}# {line.command}")
         self.log(self.report.commands[-1])
         self.checker.before(line)
-        result = machine.run(line.command)
         if line.reboots:
-            machine.boot_again()
-        elif result.status:
+            machine.reboot(is_power_cut="--force" in line.command)
+        result = Result(0, "") if line.reboots else machine.run(line.command)
+        if result.status:
             self.report.commands[-1] += f"  # exits with {result.status}"
         if result.output or result.status:
             self.log(f"{result.output}(exit status {result.status})")
