@@ -110,7 +110,8 @@ lane_smoke() {
 }
 
 lane_mistakes() {
-  part "operators' mistakes" as_root scripts/mistakes.sh 279,1874,17099,17335 --actions 4 --no-reduce
+  PACKAGE=target/packages/hushwire_$VERSION-1_$(debian_arch).deb \
+    part "operators' mistakes" as_root scripts/mistakes.sh 279,1874,17099,17335 --actions 4 --no-reduce
 }
 
 lane_migrations() {
