@@ -20,8 +20,6 @@ pub(crate) mod impersonate;
 pub mod inherit;
 pub mod locked;
 pub mod log;
-#[cfg(all(target_arch = "x86_64", any(target_env = "musl", test)))]
-mod memcpy;
 mod message;
 pub mod namespace;
 pub mod netlink;
