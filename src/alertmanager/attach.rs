@@ -301,8 +301,8 @@ pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
 
 /// Explains why no Alertmanager of this machine is on the overlay, with the command or the line that fixes it.
 pub(crate) fn explain() -> Option<String> {
-    let mut here = discover::alertmanagers().filter(Process::is_in_this_namespace);
-    if let Some(advice) = here.find_map(|process| process.wrapper_advice()) {
+    let here: Vec<_> = discover::alertmanagers().filter(Process::is_in_this_namespace).collect();
+    if let Some(advice) = here.iter().find_map(Process::wrapper_advice) {
         return Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"));
     }
     let explain = |service: &Service| {
@@ -331,6 +331,11 @@ pub(crate) fn explain() -> Option<String> {
     services.retain(|service| !service.is_container());
     if services.iter().any(Service::should_run) {
         services.retain(Service::should_run);
+    } else if let Some((process, container)) = here.iter().find_map(|it| Some((it, it.container()?))) {
+        // An unused unit would start a second Alertmanager beside this one.
+        let (engine, id) = container;
+        let restart = format!("run `{engine} restart {id:.12}`, and read the container's log");
+        return process.launch_mode().map(|_| restart);
     }
     (!services.is_empty()).then(|| services.iter().map(explain).collect::<Vec<_>>().join("\n"))
 }

@@ -31,7 +31,9 @@ EXCEPTIONS = {
     "the ruleset is flushed while hushwire is stopped": {State.FLUSHED, State.NO_DAEMON},
 }
 # The advice that can be typed as it is printed.
-ADVICE = re.compile(r"`((?:hushwire (?:attach (?!UNIT)|reload|firewall)|systemctl (?:start|restart|enable) )[^`]*)`")
+ADVICE = re.compile(
+    r"`((?:hushwire (?:attach (?!UNIT)|reload|firewall)|systemctl (?:start|restart|enable) |docker restart )[^`]*)`"
+)
 
 
 class Violation(Exception):
