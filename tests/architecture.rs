@@ -9,14 +9,14 @@ use std::path::Path;
 /// An entry that ends in `::` allows a whole module. Before you add one, check what its code reads.
 const PARENT_MAY_USE: &str = "
     process::parent:: process::channel:: process::clock:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
-    process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
+    process::notifications:: process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
     config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
     config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::Site config::netns:: config::strict::
     alertmanager::leave::is_turned_off alertmanager::membership:: alertmanager::sockets:: alertmanager::strict:: health::history::slots::{Heartbeat, RunState}
     container::driver::{Endpoint, SANDBOXES, listen, listen_for_manager, refuse} container::engine::{Absent, has_ended, not_running}
     control::metrics::listen control::uapi::{BindError, SocketFile, listen_for}
     sys::{end_with_starter, readable} sys::file:: sys::inherit:: sys::namespace:: sys::netlink:: sys::notify:: sys::sandbox::
-    sys::tcp::{change_fwmark, listen, open} sys::tun::Tun sys::udp::{Family, Paths, Udp}";
+    sys::tcp::{change_fwmark, listen, open} sys::tun::Tun sys::watchdog:: sys::udp::{Family, Paths, Udp}";
 
 /// The parent owns sockets and the TUN, and passes them on unread.
 const PARENT_MUST_NOT_NAME: &str =

@@ -331,7 +331,9 @@ pub(crate) fn explain() -> Option<String> {
     services.retain(|service| !service.is_container());
     if services.iter().any(Service::should_run) {
         services.retain(Service::should_run);
-    } else if let Some((process, container)) = here.iter().find_map(|it| Some((it, it.container()?))) {
+    } else if let Some((process, container)) =
+        here.iter().find_map(|it| Some((it, it.container()?)))
+    {
         // An unused unit would start a second Alertmanager beside this one.
         let (engine, id) = container;
         let restart = format!("run `{engine} restart {id:.12}`, and read the container's log");

@@ -39,6 +39,7 @@ pub use firewall::{ALL_TABLES, table_name};
 pub(crate) use foreign::addresses_of_others_in;
 pub use foreign::{addresses_of_others, is_hushwires};
 pub use reconciler::Reconciler;
+pub(crate) use routing::ipsec::changes as ipsec_changes;
 
 use crate::config::Rule;
 use crate::sys::namespace::Process;

@@ -29,6 +29,9 @@ pub async fn send(
         let is_ipv4 = any.is_ipv4();
         let members = members.iter().filter(|(_, address)| address.is_ipv4() == is_ipv4);
         let members: Vec<_> = members.copied().collect();
+        if members.is_empty() {
+            continue;
+        }
         // A new socket makes each probe a new flow for a stateful firewall.
         let Ok((socket, port)) = open(any, interface).await else { continue };
         let peers: Vec<_> = members.iter().map(|(peer, _)| *peer).collect();

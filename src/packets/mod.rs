@@ -32,6 +32,8 @@ use tracing::{debug, trace};
 
 use self::buffers::{BUFFER, Buffers};
 use self::bulk::{Bulk, Packet};
+use self::sentry::Sentry;
+pub(crate) use self::sentry::{Alarms, COMMAND_INTERVAL};
 use self::tcp_transport::TcpTransport;
 use self::timer::Timer;
 use crate::net::ip::Headers;
@@ -45,6 +47,7 @@ mod buffers;
 mod bulk;
 pub mod egress_probe;
 mod reset;
+mod sentry;
 pub mod tcp_transport;
 mod timer;
 
@@ -156,6 +159,14 @@ impl Handle {
         self.commands.run(finish).await
     }
 
+    /// Makes the loop feed a watchdog for as long as it gets commands, and returns its alarms.
+    pub(crate) fn watch(&self, watchdog: OwnedFd) -> Arc<Alarms> {
+        let alarms = Arc::<Alarms>::default();
+        let shared = alarms.clone();
+        self.command(|packets, now| packets.sentry = Some(Sentry::new(now, watchdog, shared)));
+        alarms
+    }
+
     /// Replaces the TUN, and closes the previous one.
     pub fn set_tun(&self, tun: Tun) {
         self.command(|packets, now| packets.set_tun(now, Some(tun)));
@@ -213,6 +224,7 @@ pub fn start(
         tun_lost: None,
         epoll,
         timer,
+        sentry: None,
         wake: wake.clone(),
         commands,
         notices,
@@ -240,6 +252,8 @@ struct PacketLoop {
     /// Waits for the TUN, the sockets, the timer and `wake`.
     epoll: OwnedFd,
     timer: Timer,
+    /// `None` in a bare device.
+    sentry: Option<Sentry>,
     wake: Arc<OwnedFd>,
     commands: mpsc::Receiver<Command>,
     notices: UnboundedSender<Notice>,
@@ -282,12 +296,17 @@ impl PacketLoop {
             self.write(now);
             self.send(now);
             self.buffers.free_if_idle(now);
+            self.sentry.iter_mut().for_each(|sentry| sentry.look(now, &mut self.device));
         }
     }
 
     /// Waits for packets, commands or the next timer.
     fn wait(&mut self, now: Instant, ready: &mut Vec<epoll::Event>) {
-        self.timer.set(now, self.device.next_timeout());
+        if self.timer.is_worth_postponing(now) {
+            self.device.refresh_timeout(now);
+        }
+        let look = self.sentry.as_ref().map(Sentry::deadline);
+        self.timer.set(now, self.device.next_timeout().into_iter().chain(look).min());
         let timeout = (!self.bulk.is_empty()).then(Timespec::default);
         let space = rustix::buffer::spare_capacity(ready);
         // A signal may interrupt the call, which does no harm.
@@ -449,6 +468,7 @@ impl PacketLoop {
     /// all packets.
     #[cold]
     fn run_commands(&mut self, now: Instant) {
+        self.sentry.iter_mut().for_each(|sentry| sentry.command_received(now));
         let mut count = [0; 8];
         let _ = rustix::io::read(&*self.wake, &mut count);
         for _ in 0..u64::from_ne_bytes(count) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
@@ -51,6 +51,8 @@ const MAX_PER_PEER: usize = 4;
 pub(super) struct TcpTransport {
     last: u32,
     open: BTreeMap<Stream, Open>,
+    /// Tasks that wait for the end of a connection. Dropping a sender wakes its task.
+    waiting: Vec<oneshot::Sender<()>>,
 }
 
 struct Open {
@@ -123,6 +125,7 @@ impl Drop for Registration {
         packets.command(move |packets, _| {
             packets.tcp.open.remove(&stream);
             packets.device.close_stream(stream);
+            packets.tcp.waiting.clear();
         });
     }
 }
@@ -133,6 +136,15 @@ impl Drop for Registration {
 /// [`Ended`].
 pub async fn is_connected(packets: &Commands, peer: PublicKey) -> Result<bool, Ended> {
     packets.run(move |packets, _| packets.device.has_stream(&peer)).await
+}
+
+/// Waits until any connection ends, unless there is none with this peer.
+pub(crate) async fn wait_while_connected(packets: &Commands, peer: PublicKey) {
+    let (sender, end) = oneshot::channel();
+    packets.command(move |packets, _| {
+        packets.tcp.waiting.extend(packets.device.has_stream(&peer).then_some(sender));
+    });
+    let _ = end.await;
 }
 
 /// Returns true if UDP does not work with a peer, so that a connection would be more than a standby.

@@ -9,16 +9,30 @@ use std::time::{Duration, Instant};
 use rustix::event::Timespec;
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags};
 
+/// The loop is quiet for this many rounds in each [`QUIET_WINDOW`].
+const QUIET_ROUNDS: u32 = 8;
+const QUIET_WINDOW: Duration = Duration::from_millis(100);
+
 /// A descriptor that is readable from a certain time on.
 pub(super) struct Timer {
     fd: OwnedFd,
     until: Option<Instant>,
+    /// When the current window began, and its rounds so far.
+    window: Option<(Instant, u32)>,
 }
 
 impl Timer {
     pub(super) fn new() -> io::Result<Self> {
         let fd = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
-        Ok(Self { fd, until: None })
+        Ok(Self { fd, until: None, window: None })
+    }
+
+    /// Counts a round of the loop. Returns true if it is so quiet that a needless wakeup costs more than setting the timer.
+    pub(super) fn is_worth_postponing(&mut self, now: Instant) -> bool {
+        self.window.take_if(|(began, _)| now >= *began + QUIET_WINDOW);
+        let (_, rounds) = self.window.get_or_insert((now, 0));
+        *rounds += 1;
+        *rounds <= QUIET_ROUNDS
     }
 
     /// Sets the time, or none.

@@ -45,8 +45,10 @@ pub enum FromWorker {
     Mtu(u16),
     /// Packets can pass. The text says how many peers are up; a change is sent again.
     Ready(String),
-    /// The packet loop is running.
+    /// The packet loop is running. Only sent for the watchdog of the service manager.
     Alive,
+    /// An Alertmanager that the parent does not know of has begun a connection to a peer.
+    Dialed,
     /// No peer responds: requests sockets with another source port.
     ChangePort,
     /// The TUN has failed: the parent should check the interface.
@@ -71,8 +73,8 @@ pub enum ToWorker {
     /// The first message. Its descriptors hold the configuration text, the peers' last endpoints and the changes of
     /// `wg set`. No peer may use the revoked keys.
     Start { path: PathBuf, revoked: Revoked },
-    /// Tells the worker to start serving on these sockets.
-    Serve { sockets: Vec<Socket> },
+    /// Tells the worker to start serving on these sockets, and how often to send [`FromWorker::Alive`], if at all.
+    Serve { sockets: Vec<Socket>, heartbeat: Option<Duration> },
     /// The interface was recreated: this message carries its TUN.
     Tun,
     /// The response to [`FromWorker::ChangePort`]: this message carries sockets bound to this port.
@@ -127,6 +129,8 @@ pub enum Socket {
     Metrics,
     /// The file of the outage log.
     Record,
+    /// The timer that expires when the worker hangs.
+    Watchdog,
 }
 
 /// The state of the machine, as the parent knows it.
@@ -145,6 +149,8 @@ pub struct State {
     /// Its `conflicts` are empty: the worker derives them from the warnings.
     pub configuration: ConfigurationStatus,
     pub(crate) warnings: Vec<Warning>,
+    /// True if an Alertmanager listens on the gossip port.
+    pub has_member: bool,
     /// The container that has the interface.
     pub container: Option<Endpoint>,
 }

@@ -8,6 +8,7 @@ mod bare;
 mod channel;
 mod clock;
 mod error;
+mod notifications;
 mod orphaned_netns;
 mod parent;
 pub mod resolver;

@@ -32,6 +32,7 @@ pub mod tcp;
 pub(crate) mod timed_stream;
 pub mod tun;
 pub mod udp;
+pub(crate) mod watchdog;
 
 // Paths of version 0.3.
 #[doc(hidden)]
@@ -66,6 +67,14 @@ pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
 pub(crate) fn readable<T: AsRawFd + Into<OwnedFd>>(fd: T) -> std::io::Result<AsyncFd<T>> {
     // SAFETY: a type that turns into an `OwnedFd` owns a descriptor, which stays open while the value lives.
     unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }.map_err(Into::into)
+}
+
+/// Discards what a nonblocking descriptor has to read. Returns true if there was anything, or the kernel has dropped some.
+pub(crate) fn discard_input(fd: BorrowedFd<'_>) -> bool {
+    let mut buffer = [0; 4096];
+    let is_input = |_: &u8| rustix::io::read(fd, &mut buffer) != Err(rustix::io::Errno::AGAIN);
+    // A flood must not stall the caller: the next call reads the rest.
+    (0..100).take_while(is_input).count() > 0
 }
 
 /// Sets a socket option that is one int.

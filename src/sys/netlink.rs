@@ -240,7 +240,7 @@ impl TableMonitor {
 
     /// Reads all notifications. Returns true if another process has changed a table whose name begins with `prefix`.
     ///
-    /// The kernel drops notifications when there are too many.
+    /// The kernel drops notifications when there are too many. That counts as a change.
     pub fn has_changed(&self, prefix: &str) -> io::Result<bool> {
         let mut has_changed = false;
         let is_meant = |message: Answer<'_>| {
@@ -255,7 +255,7 @@ impl TableMonitor {
                     has_changed |= messages_in(&datagram).flatten().any(is_meant);
                 }
                 Ok(None) => return Ok(has_changed),
-                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {}
+                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => has_changed = true,
                 Err(error) => return Err(error),
             }
         }
@@ -345,9 +345,49 @@ impl ChangeMonitor {
 
     /// Returns true if anything has changed since the last call.
     pub fn has_changed(&self) -> bool {
-        // A flood of changes must not stall the caller: the next call reads the rest.
-        (0..100).take_while(|_| !matches!(self.0.receive(), Ok(None))).count() > 0
+        sys::discard_input(self.0.0.as_fd())
     }
+}
+
+impl From<ChangeMonitor> for OwnedFd {
+    fn from(monitor: ChangeMonitor) -> Self {
+        monitor.0.0
+    }
+}
+
+/// Returns a socket that gets a message for each change of an IPsec policy.
+pub(crate) fn changed_ipsec_policies() -> io::Result<OwnedFd> {
+    const XFRMGRP_POLICY: u32 = 8;
+    let netlink = Netlink::ipsec()?;
+    rustix::net::bind(&netlink.0, &SocketAddrNetlink::new(0, XFRMGRP_POLICY))?;
+    Ok(netlink.0)
+}
+
+/// Returns a socket that gets a message for each UDP socket on a port that is closed, as `ss --events` does.
+pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
+    use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET};
+    /// `SKNLGRP_INET_UDP_DESTROY` and `SKNLGRP_INET6_UDP_DESTROY`, as a mask.
+    const GROUPS: u32 = 1 << 1 | 1 << 3;
+    /// The position of the local port in an `inet_diag_msg`.
+    const PORT: u32 = HEADER as u32 + 4;
+    let netlink = Netlink::sockets()?;
+    // Without the filter, each DNS lookup on the host would send a message.
+    let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+    let mut program = [
+        step(BPF_LD | BPF_H | BPF_ABS, 0, PORT),
+        step(BPF_JMP | BPF_JEQ | BPF_K, 1, port.into()),
+        step(BPF_RET | BPF_K, 0, u32::MAX),
+        step(BPF_RET | BPF_K, 0, 0),
+    ];
+    let filter = libc::sock_fprog { len: program.len() as u16, filter: program.as_mut_ptr() };
+    let (socket, length) = (netlink.0.as_raw_fd(), size_of_val(&filter) as libc::socklen_t);
+    let (level, name) = (libc::SOL_SOCKET, libc::SO_ATTACH_FILTER);
+    // SAFETY: the kernel copies `len` instructions, which live through the call.
+    sys::checked(unsafe {
+        libc::setsockopt(socket, level, name, (&raw const filter).cast(), length)
+    })?;
+    rustix::net::bind(&netlink.0, &SocketAddrNetlink::new(0, GROUPS))?;
+    Ok(netlink.0)
 }
 
 fn link(message: &Answer<'_>) -> Option<Link> {

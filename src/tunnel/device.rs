@@ -57,6 +57,8 @@ pub struct Device {
     own_addresses: Vec<IpAddr>,
     gossip: Option<Gossip>,
     member: LocalMember,
+    /// True if the local Alertmanager has sent a SYN since the last [`Device::has_dialed`].
+    has_dialed: bool,
 
     peers: PeerTable,
     allowed_ips: AllowedIps,
@@ -89,6 +91,7 @@ impl Device {
             own_addresses: Vec::new(),
             gossip,
             member: LocalMember::default(),
+            has_dialed: false,
             peers: PeerTable::default(),
             allowed_ips: AllowedIps::default(),
             limiter: HandshakeLimiter::new(),
@@ -147,6 +150,7 @@ impl Device {
             return;
         }
         let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
+        self.has_dialed |= matches!(step, Some(Step::Syn(_)));
         if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
             self.member.datagram_sent(now, headers.payload(packet));
             self.probes.gossip_sent(id);
@@ -481,6 +485,11 @@ impl Device {
     /// Returns the time of the next [`Device::handle_timeout`].
     pub fn next_timeout(&self) -> Option<Instant> {
         self.due.into_iter().chain(self.member.deadline()).min()
+    }
+
+    /// Makes [`Device::next_timeout`] exact, which visits all peers. Otherwise it may be that of a canceled timer.
+    pub(crate) fn refresh_timeout(&mut self, now: Instant) {
+        self.due = self.peers.iter().filter_map(|(_, peer)| peer.next_timeout(now)).min();
     }
 
     // Output, and failures to send it.
@@ -862,6 +871,11 @@ impl Device {
         self.with_each_peer(now, |peer, _| peer.join_mut().begin(started));
     }
 
+    /// Returns true if the local Alertmanager has begun a connection to a peer since the last call.
+    pub(crate) fn has_dialed(&mut self) -> bool {
+        std::mem::take(&mut self.has_dialed)
+    }
+
     /// Sets whether the peers are told when the local Alertmanager has gone.
     pub(crate) fn set_sends_leave(&mut self, sends_leave: bool) {
         self.member.set_enabled(sends_leave);
@@ -935,7 +949,12 @@ impl Device {
         }
     }
 
-    /// Sends ingress probes to the local gossip port, if they are due. Call this at least once a second.
+    /// Returns true if [`Device::probe_ingress`] would send the next probes.
+    pub(crate) fn is_probe_due(&self, now: Instant) -> bool {
+        self.probes.is_ingress_due(now)
+    }
+
+    /// Sends ingress probes to the local gossip port, if they are due.
     ///
     /// `can_respond` gets the overlay addresses of a peer and of this host. It returns false if a response cannot come
     /// through the interface, whatever a firewall does.
@@ -999,6 +1018,15 @@ impl Device {
     pub(crate) fn conditions(&self, now: Instant) -> Vec<(PublicKey, Condition)> {
         let peers = self.peers.iter();
         peers.map(|(id, peer)| (peer.public_key(), self.health_of(now, id, peer))).collect()
+    }
+
+    /// Returns true if all peers are up without a symptom or lost gossip, and no ingress probe lacks its response.
+    pub(crate) fn is_calm(&self, now: Instant) -> bool {
+        let is_well = |(id, peer): (PeerId, &Peer)| {
+            let Condition { down_since, symptom } = self.health_of(now, id, peer);
+            down_since.is_none() && symptom.is_none() && !peer.resend().has_lost(now)
+        };
+        !self.probes.is_undecided() && self.peers.iter().all(is_well)
     }
 
     fn health_of(&self, now: Instant, id: PeerId, peer: &Peer) -> Condition {

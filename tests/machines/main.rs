@@ -43,6 +43,7 @@
 //! - [`uplinks`]: the default route moves to another uplink
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
 //! - [`queries`]: all machines show the same cluster
+//! - [`rest`]: an idle hushwire sleeps, and events wake it
 //! - [`lifecycle`]: shutdown, leftovers of a crash, a second hushwire, descriptors, memory
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
@@ -91,6 +92,7 @@ mod queries;
 mod recovery;
 mod reload;
 mod removal;
+mod rest;
 mod restart;
 mod rolling;
 mod rulesets;

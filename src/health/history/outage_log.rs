@@ -74,7 +74,7 @@ impl OutageLog {
         Ok(Self { entries, wake_writer })
     }
 
-    /// Starts and ends outages. Must be called about once a second.
+    /// Starts and ends outages. Must be called at least every [`HEARTBEAT_INTERVAL`].
     pub(crate) fn record(&self, sample: &Sample) {
         if let Some(entries) = lock(&self.entries).as_mut() {
             entries.record(sample);

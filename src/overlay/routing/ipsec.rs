@@ -12,9 +12,10 @@
 use std::fs;
 use std::io;
 use std::net::IpAddr;
+use std::os::fd::OwnedFd;
 
 use crate::overlay::{Overlay, group};
-use crate::sys::netlink::{Netlink, bytes_at, message, octets};
+use crate::sys::netlink::{self, Netlink, bytes_at, message, octets};
 
 // `linux/xfrm.h`, which the `libc` crate does not have.
 const XFRM_MSG_NEWPOLICY: u16 = 0x13;
@@ -90,7 +91,7 @@ pub fn correct(overlay: &Overlay) -> io::Result<()> {
     let own = overlay.addresses.iter().map(|own| own.addr()).filter(IpAddr::is_ipv6);
     let own = own.flat_map(|own| [IN, OUT].map(|direction| Policy::new(own, direction, group)));
     let own: Vec<_> = own.collect();
-    // This is called twice a second.
+    // Each check calls this.
     if own.is_empty() { Ok(()) } else { replace(group, own) }
 }
 
@@ -100,6 +101,11 @@ pub fn correct(overlay: &Overlay) -> io::Result<()> {
 /// The kernel's error.
 pub fn remove(interface: &str) -> io::Result<()> {
     replace(group(interface), Vec::new())
+}
+
+/// Returns a socket that gets a message for each change of a policy; `None` on a machine without IPsec.
+pub(crate) fn changes() -> Option<io::Result<OwnedFd>> {
+    is_in_use().then(netlink::changed_ipsec_policies)
 }
 
 fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::child::Child;
@@ -31,8 +32,8 @@ use crate::process::error::Error;
 use crate::sys::sandbox;
 use crate::sys::udp::Paths;
 
-/// A worker that sends no message for this long is replaced.
-const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A worker is replaced once checks have found its watchdog expired for longer than this.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that each start or reload replaces as a unit.
 pub(super) struct Generation {
@@ -169,8 +170,9 @@ impl Active {
         let tun = self.overlay.reconciler().tun().map(|tun| (Socket::Tun, tun.as_fd()));
         let history = history.map(|file| (Socket::Record, file));
         let all = tun.into_iter().chain(paths).chain(history).chain(self.sockets().all());
+        let all = all.chain([(Socket::Watchdog, worker.start_watchdog())]);
         let (sockets, fds): (Vec<_>, Vec<_>) = all.unzip();
-        worker.send(&ToWorker::Serve { sockets }, &fds);
+        worker.send(&ToWorker::Serve { sockets, heartbeat: service.ping_interval() }, &fds);
         self.worker = Some(worker);
         self.exit.worker_replaced();
         self.publish(parent);
@@ -232,16 +234,26 @@ impl Active {
 
     /// Adds time to the worker's silence, and kills it if it has timed out.
     pub(super) fn tick(&mut self, elapsed: Duration) {
-        self.worker.iter_mut().for_each(|worker| worker.add_silence(elapsed));
+        self.worker.iter_mut().for_each(|worker| worker.tick(elapsed));
         if self.worker.as_ref().is_some_and(|worker| worker.is_silent_for(WORKER_TIMEOUT)) {
             warn!("the worker is unresponsive, and is replaced");
             self.worker = None;
         }
     }
 
-    /// Records that the worker has sent a message.
-    pub(super) fn reset_silence(&mut self) {
-        self.worker.iter_mut().for_each(Child::reset_silence);
+    /// Returns the time of the next check if an event will announce every urgent change; `None` if polls must find them.
+    pub(super) fn rests_until(&self) -> Option<Instant> {
+        // A socket for events in another namespace would keep that alive after its container.
+        let is_up_here =
+            self.overlay.status().is_up && *self.overlay.reconciler().place() == NetnsTarget::Own;
+        let is_served = self.worker.as_ref().is_some_and(|it| !it.is_silent_for(Duration::ZERO));
+        // A start on the overlay is announced by the worker. One outside it is not, and `strict` must close its port.
+        let may_stray = *self.loaded().strict() != Strict::Off
+            && self.config().interface.has_alertmanager
+            && !self.has_member();
+        let needs_polls = may_stray || self.exit.needs_polls(self.has_member());
+        (is_up_here && is_served && self.sockets().are_complete() && !needs_polls)
+            .then(|| self.conflicts.next_scan())
     }
 
     /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start or an exit.
@@ -364,6 +376,7 @@ impl Active {
                 loaded: loaded.loaded_at(),
             },
             warnings: self.conflicts.warnings().to_vec(),
+            has_member: self.member.is_running(),
             container: self.overlay.container().cloned(),
         });
     }

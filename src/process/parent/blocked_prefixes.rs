@@ -16,7 +16,6 @@ use crate::config::Config;
 use crate::health::warning::{Kind, Warning};
 use crate::overlay::foreign;
 use crate::process::join;
-use crate::sys::netlink::ChangeMonitor;
 
 /// How long the address of a removed machine stays routed into the interface. One failed probe is enough.
 ///
@@ -34,21 +33,16 @@ pub(super) struct BlockedPrefixes {
     networks: Vec<IpNet>,
     /// The reason for each of those subnets that is not blocked.
     open: Vec<Warning>,
-    /// `None` if the kernel sends no notifications: then each poll counts as a change.
-    changes: Option<ChangeMonitor>,
 }
 
 impl BlockedPrefixes {
     pub(super) fn new(last_known_good: &LastKnownGood) -> Self {
-        let changes = ChangeMonitor::subscribe();
-        let changes = changes.inspect_err(|error| warn!(%error, "no notifications about routes"));
         Self {
             removed: Removed::read(last_known_good),
             last_removal: Instant::now(),
             interfaces: Vec::new(),
             networks: Vec::new(),
             open: Vec::new(),
-            changes: changes.ok(),
         }
     }
 
@@ -95,13 +89,8 @@ impl BlockedPrefixes {
         self.present()
     }
 
-    /// Returns the blocked prefixes if an address or a route of the machine has changed.
-    pub(super) fn poll(&mut self) -> Option<BTreeSet<IpNet>> {
-        let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
-        has_changed.then(|| self.present())
-    }
-
-    fn present(&mut self) -> BTreeSet<IpNet> {
+    /// Returns the prefixes to block with the present addresses and routes of the machine.
+    pub(super) fn present(&mut self) -> BTreeSet<IpNet> {
         let Self { removed, interfaces, networks, open, .. } = self;
         let released = removed.release(|address| foreign::have_route(address, interfaces));
         let (closed, reasons) = split(networks, interfaces);

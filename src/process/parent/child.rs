@@ -9,13 +9,14 @@ use std::process::{self, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::fs::MemfdFlags;
+use tokio::io::unix::AsyncFd;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::CHECK_INTERVAL;
 use super::loaded_config::LoadedConfig;
 use crate::process::channel::{FromWorker, Link, State, ToWorker};
-use crate::sys::end_with_starter;
+use crate::sys::{end_with_starter, readable, watchdog};
 
 /// Time for a worker to exit when hushwire stops. It needs some milliseconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,30 +25,32 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Child {
     process: process::Child,
     link: Link,
+    /// The timer that a serving worker keeps postponing.
+    watchdog: AsyncFd<OwnedFd>,
     silence: Silence,
     /// The last state that was sent to it.
     published: Option<State>,
 }
 
-/// The time since the last message, excluding time in which the parent could not read.
+/// The time without a sign of life, excluding time in which the parent did not run either.
 #[derive(Debug, Default)]
 struct Silence(Duration);
 
 impl Silence {
     /// Adds the time between two checks.
     ///
-    /// After a pause of the entire machine, or a slow change to the interface, a message may be waiting. The parent
-    /// reads it before its next check, so no pause counts for more than one interval.
+    /// After a pause of the entire machine, the parent may run before the worker. So no pause counts for more than one
+    /// interval.
     fn add(&mut self, time: Duration) {
         self.0 += time.min(CHECK_INTERVAL);
     }
 
-    /// Resets the time after a message.
+    /// Resets the time after a sign of life.
     fn reset(&mut self) {
         self.0 = Duration::ZERO;
     }
 
-    /// Returns true if there was no message for longer than this time.
+    /// Returns true if there was none for longer than this time.
     fn exceeds(&self, time: Duration) -> bool {
         self.0 > time
     }
@@ -62,6 +65,7 @@ impl Child {
         log_level: Option<&str>,
     ) -> io::Result<Self> {
         let (link, theirs) = Link::pair()?;
+        let watchdog = readable(watchdog::create()?)?;
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hushwire").arg("worker").stdin(Stdio::from(theirs));
         if let Some(level) = log_level {
@@ -71,7 +75,7 @@ impl Child {
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
         // It also exits by itself, unless it is suspended: then it would keep the control socket from the next hushwire.
         let process = end_with_starter(&mut command).spawn()?;
-        let worker = Self { process, link, silence: Silence::default(), published: None };
+        let worker = Self { process, link, watchdog, silence: Silence::default(), published: None };
         let mut file = File::from(rustix::fs::memfd_create("configuration", MemfdFlags::CLOEXEC)?);
         file.write_all(loaded.text().as_bytes())?;
         let path = std::path::absolute(config)?;
@@ -85,13 +89,27 @@ impl Child {
         self.process.id()
     }
 
-    /// Counts the time between two checks as silence.
-    pub(super) fn add_silence(&mut self, elapsed: Duration) {
-        self.silence.add(elapsed);
+    /// Starts the watchdog, and returns it for the worker.
+    pub(super) fn start_watchdog(&self) -> BorrowedFd<'_> {
+        watchdog::feed(&self.watchdog);
+        self.watchdog.as_fd()
     }
 
-    pub(super) fn reset_silence(&mut self) {
-        self.silence.reset();
+    /// Waits until the watchdog expires; without a worker, forever.
+    pub(super) async fn timeout(this: Option<&Self>) {
+        let Some(worker) = this else { return std::future::pending().await };
+        if let Ok(mut ready) = worker.watchdog.readable().await {
+            ready.clear_ready();
+        }
+    }
+
+    /// Counts the time between two checks as silence, unless the watchdog is running.
+    pub(super) fn tick(&mut self, elapsed: Duration) {
+        if watchdog::has_expired(&self.watchdog) {
+            self.silence.add(elapsed);
+        } else {
+            self.silence.reset();
+        }
     }
 
     pub(super) fn is_silent_for(&self, timeout: Duration) -> bool {

@@ -1,7 +1,7 @@
 //! Where the configuration comes from: the file, or the last good copy while the file is invalid.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use tracing::{error, info};
 
@@ -44,6 +44,16 @@ impl ConfigSource {
     /// Returns true if the file or a key file has changed since [`Self::read`]. Always false without `--watch`.
     pub(super) fn has_changed(&mut self) -> bool {
         self.watch.as_mut().is_some_and(Watch::has_changed)
+    }
+
+    /// Returns true if [`Self::has_changed`] has seen a change that it has not reported yet.
+    pub(super) fn is_changing(&self) -> bool {
+        self.watch.as_ref().is_some_and(Watch::is_pending)
+    }
+
+    /// Returns the files whose changes are detected.
+    pub(super) fn watched(&self) -> impl Iterator<Item = &Path> {
+        self.watch.iter().flat_map(Watch::paths).map(PathBuf::as_path)
     }
 
     /// Returns the last good configuration, if there is one and the file has caused this error.

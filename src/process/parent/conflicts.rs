@@ -28,9 +28,13 @@ pub(super) struct Conflicts {
 }
 
 impl Conflicts {
-    pub(super) fn is_scan_due(&self) -> bool {
+    pub(super) fn next_scan(&self) -> Instant {
         let interval = if self.has_host_changed { BUSY_SCAN_INTERVAL } else { SCAN_INTERVAL };
-        self.last_scan.is_none_or(|last| last.elapsed() >= interval)
+        self.last_scan.map_or_else(Instant::now, |last| last + interval)
+    }
+
+    pub(super) fn is_scan_due(&self) -> bool {
+        self.next_scan() <= Instant::now()
     }
 
     /// Makes the next scan due sooner, because an interface or a route has changed.

@@ -59,6 +59,10 @@ impl Resolvers {
         Ok(answer)
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+
     /// Kills the processes that have timed out, and reaps those that have exited.
     pub(super) fn reap(&mut self) {
         self.running.retain_mut(|(question, end)| {

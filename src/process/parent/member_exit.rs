@@ -9,6 +9,10 @@ use crate::alertmanager::leave;
 use crate::alertmanager::sockets::Sockets;
 use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::channel::ToWorker;
+use crate::process::clock::monotonic;
+
+/// How long the polls go on after an exit. The worker repeats the leave after each, for 10 s.
+const REPEAT_PERIOD: Duration = Duration::from_secs(11);
 
 #[derive(Debug, Default)]
 pub(super) struct ExitWatch {
@@ -18,6 +22,10 @@ pub(super) struct ExitWatch {
     is_turned_off: bool,
     /// True if the present worker has been told of that.
     has_told: bool,
+    /// True if the port had a UDP socket at the last poll. The kernel reports when that is closed.
+    has_udp: bool,
+    /// The first of the polls that have found the port closed.
+    closed_at: Option<Duration>,
 }
 
 impl ExitWatch {
@@ -36,11 +44,13 @@ impl ExitWatch {
         let none = Sockets::default();
         let sockets = if has_stopped { &none } else { sockets? };
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
+        let mut bound = sockets.udp.iter().map(|socket| socket.address.ip());
+        self.has_udp = bound.any(|ip| ip == address.ip() || ip.is_unspecified());
+        // The kernel's list of all listeners can skip one while others change, so the UDP socket must be gone too.
+        let has_exited = listeners.is_empty() && !self.has_udp && !self.listeners.is_empty();
+        self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled));
         if listeners.is_empty() {
-            // The kernel's list of all listeners can skip one while others change, so the UDP socket must be gone too.
-            let mut bound = sockets.udp.iter().map(|socket| socket.address.ip());
-            let is_closed = !bound.any(|ip| ip == address.ip() || ip.is_unspecified());
-            let is_wanted = is_closed && !self.listeners.is_empty() && !self.is_turned_off;
+            let is_wanted = has_exited && !self.is_turned_off;
             return is_wanted.then_some(ToWorker::GossipPortClosed(polled));
         }
         if listeners != self.listeners {
@@ -53,6 +63,12 @@ impl ExitWatch {
         }
         let is_news = !std::mem::replace(&mut self.has_told, true);
         is_news.then_some(ToWorker::SendsLeave(!self.is_turned_off))
+    }
+
+    /// Returns true if no event will announce the exit of a running member, or a leave is being repeated.
+    pub(super) fn needs_polls(&self, is_running: bool) -> bool {
+        is_running && !self.has_udp
+            || self.closed_at.is_some_and(|at| monotonic() < at + REPEAT_PERIOD)
     }
 
     /// Handles a new worker, which knows nothing.

@@ -9,6 +9,9 @@
 //!
 //! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`] through [`Startup`] to
 //! [`Active`]. The parent never reads a key, or any input from a peer or the control socket.
+//!
+//! One check compares everything with what is declared. It runs twice a second while something is wrong or under way.
+//! Otherwise the parent rests, and checks only after one of its [`Events`], for a status request, and every 5 s.
 
 mod active;
 mod blocked_prefixes;
@@ -19,6 +22,7 @@ mod container;
 mod container_watcher;
 mod declared;
 mod dns;
+mod events;
 mod exposure;
 mod loaded_config;
 mod managed_overlay;
@@ -70,6 +74,7 @@ use config_source::ConfigSource;
 use container_watcher::ContainerWatcher;
 use declared::{foreign_addresses, usable_routes};
 use dns::Resolvers;
+use events::Events;
 use loaded_config::LoadedConfig;
 use managed_overlay::{Declaration, ManagedOverlay};
 use sockets::Sockets;
@@ -77,7 +82,7 @@ use startup::{Attempt, Startup};
 use state_dir::history_file::HistoryFile;
 use tables::Tables;
 
-/// Interval between checks of the overlay and the workers.
+/// Interval between checks of the overlay and the workers, unless the parent rests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which an invalid file is read again, and failed writes are retried.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
@@ -183,7 +188,11 @@ struct Parent {
     startup: Startup,
     container_watcher: ContainerWatcher,
     resolvers: Resolvers,
+    events: Events,
+    /// True if something has happened since the last check.
+    has_news: bool,
     last_check: Instant,
+    /// The earliest time of the next check.
     next_check: Instant,
     next_repair: Instant,
     status: ParentStatus,
@@ -206,6 +215,8 @@ impl Parent {
             active: None,
             container_watcher: ContainerWatcher::default(),
             resolvers: Resolvers::default(),
+            events: Events::new(),
+            has_news: true,
             last_check: Instant::now(),
             next_check: Instant::now(),
             next_repair: Instant::now() + REPAIR_INTERVAL,
@@ -225,6 +236,9 @@ impl Parent {
             if let Some(active) = &mut self.active {
                 active.publish(&self.status);
             }
+            let rests_until = self.rests_until();
+            let next_check = self.next_check.max(rests_until.unwrap_or(self.next_check));
+            let worker = self.active.as_ref().and_then(Active::worker);
             tokio::select! {
                 _ = signals.terminate.recv() => {
                     if exit_at.is_some() || !self.must_linger() {
@@ -235,7 +249,12 @@ impl Parent {
                 () = sleep_until(exit_at.unwrap_or(self.next_check)), if exit_at.is_some() => break,
                 _ = signals.interrupt.recv() => break,
                 _ = signals.hangup.recv() => self.reload(),
-                message = Child::next(self.worker()) => match message {
+                message = Child::next(worker) => match message {
+                    Some(FromWorker::Count) if self.next_check <= Instant::now() => {
+                        // A status must not be older for the parent's rest.
+                        self.check().await?;
+                        self.on_message(FromWorker::Count);
+                    }
                     Some(message) => self.on_message(message),
                     None => self.on_worker_exit().await?,
                 },
@@ -253,7 +272,9 @@ impl Parent {
                     return Err(Error::Stranded(name));
                 }
                 () = tables.change() => self.check().await?,
-                () = sleep_until(self.next_check) => self.check().await?,
+                () = self.events.next(), if rests_until.is_some() => self.has_news = true,
+                () = Child::timeout(worker), if rests_until.is_some() => self.has_news = true,
+                () = sleep_until(next_check) => self.check().await?,
             }
         }
         self.service.stopping();
@@ -264,6 +285,13 @@ impl Parent {
         self.stop_worker().await;
         self.history.end();
         Ok(())
+    }
+
+    /// Returns the time of the next check if the parent may rest until then.
+    fn rests_until(&self) -> Option<Instant> {
+        let is_busy =
+            self.startup.is_busy() || self.source.is_changing() || !self.resolvers.is_idle();
+        self.active.as_ref().filter(|_| !self.has_news && !is_busy)?.rests_until()
     }
 
     /// Stops the worker, which leaves its buffered gossip to the next start. That may have a new key, which the file lists.
@@ -415,6 +443,7 @@ impl Parent {
             info!("configuration reloaded");
         }
         self.startup.clear_failure();
+        self.has_news = true;
         if let Some(active) = &mut self.active {
             let history = self.history.open().map(AsFd::as_fd);
             active.hand_over(worker, history, &mut self.service, &self.status);
@@ -522,7 +551,7 @@ impl Parent {
 
     /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is down.
     fn reconcile(&mut self) -> Option<overlay::Error> {
-        let blocked = self.blocked.poll();
+        let blocked = self.events.have_routes_changed().then(|| self.blocked.present());
         let active = self.active.as_mut()?;
         active.route_removed(self.blocked.routed());
         let pass = active.reconcile(blocked, &self.service);
@@ -541,10 +570,15 @@ impl Parent {
         }
     }
 
-    /// Runs the periodic checks of the overlay, the workers and the files.
+    /// Runs the checks of the overlay, the workers and the files.
     async fn check(&mut self) -> Result<(), Error> {
         let elapsed = std::mem::replace(&mut self.last_check, Instant::now()).elapsed();
         self.next_check = Instant::now() + CHECK_INTERVAL;
+        self.has_news = false;
+        if let Some(active) = &self.active {
+            self.events
+                .renew(active.config(), active.sockets().files().chain(self.source.watched()));
+        }
         self.resolvers.reap();
         let netns = self.active.as_ref().and_then(|it| it.config().interface.netns.as_ref());
         self.container_watcher.watch(netns);
@@ -618,11 +652,11 @@ impl Parent {
     /// Handles a message from the active worker.
     fn on_message(&mut self, message: FromWorker) {
         let Some(active) = &mut self.active else { return };
-        active.reset_silence();
         let Some(worker) = active.worker() else { return };
         let fwmark = active.config().interface.fwmark;
         match message {
             FromWorker::Alive => self.service.alive(),
+            FromWorker::Dialed => self.has_news = true,
             FromWorker::Ready(summary) => {
                 active.set_summary(summary);
                 self.report();
@@ -640,6 +674,7 @@ impl Parent {
                 sockets::send_tcp(worker, number, is_ipv4, fwmark);
             }
             FromWorker::Count => {
+                active.publish(&self.status);
                 let reconciler = active.overlay().reconciler();
                 let refused = reconciler.refused().unwrap_or_default();
                 active.send(&ToWorker::Counted(refused, reconciler.strays()));

@@ -157,6 +157,11 @@ impl Service {
         }
     }
 
+    /// Returns how often the watchdog needs a ping, if there is one.
+    pub(super) fn ping_interval(&self) -> Option<Duration> {
+        self.watchdog.map(|(interval, _)| interval)
+    }
+
     /// Pings the watchdog if a ping is due. The worker's packet loop must be running.
     pub fn alive(&mut self) {
         if let Some((interval, last)) = &mut self.watchdog

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -207,6 +207,16 @@ impl Sockets {
     pub(super) fn problems(&self) -> impl Iterator<Item = Warning> {
         let port = self.port_problem.iter().map(Warning::other);
         self.metrics_problem.iter().cloned().chain(port).chain(self.tcp.problems())
+    }
+
+    /// Returns true if every socket is open, and has its file.
+    pub(super) fn are_complete(&self) -> bool {
+        self.problem.is_none() && self.problems().next().is_none()
+    }
+
+    /// Returns the files of the Unix sockets.
+    pub(super) fn files(&self) -> impl Iterator<Item = &Path> {
+        [&self.control].into_iter().chain(&self.docker).map(|listener| listener.0.path())
     }
 
     /// Returns the descriptors for a worker.

@@ -120,7 +120,7 @@ impl Startup {
     /// Adds time to the silence of the worker that is starting. Returns true if it has timed out.
     pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
         self.starting.as_mut().is_some_and(|starting| {
-            starting.worker.add_silence(elapsed);
+            starting.worker.tick(elapsed);
             starting.worker.is_silent_for(START_TIMEOUT)
         })
     }

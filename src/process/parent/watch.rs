@@ -1,6 +1,6 @@
 //! Detects changes to the configuration file, the site file and the key files, for `hushwire up --watch`.
 //!
-//! It polls their metadata. That follows the symbolic links which the kubelet swaps, and reads no key.
+//! It compares their metadata at each check. That follows the symbolic links which the kubelet swaps, and reads no key.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -43,6 +43,15 @@ impl Watch {
         let now = self.fingerprint();
         let before = std::mem::replace(&mut self.polled, now);
         self.polled == before && self.polled != self.loaded
+    }
+
+    /// Returns true if a file has changed, but may not be complete yet.
+    pub(super) fn is_pending(&self) -> bool {
+        self.polled != self.loaded
+    }
+
+    pub(super) fn paths(&self) -> &[PathBuf] {
+        &self.paths
     }
 
     fn fingerprint(&self) -> Fingerprint {

@@ -32,13 +32,15 @@ use crate::control::uapi::{
 };
 use crate::health::history::outage_log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
-use crate::packets::{self, Ended, Handle, Notice, egress_probe};
+use crate::packets::{self, Alarms, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::clock::{Clock, monotonic, unix_time};
 use crate::process::error::Error;
+use crate::process::notifications::Notifications;
 use crate::process::orphaned_netns::NetnsWatcher;
 use crate::process::{Signals, block_on, new_device};
 use crate::sys::locked;
+use crate::sys::netlink::ChangeMonitor;
 use crate::sys::sandbox::{self, Files, Rights};
 use crate::sys::tun::Tun;
 use crate::sys::udp::{Paths, Udp};
@@ -50,8 +52,8 @@ use servers::{Incoming, Servers};
 use settings::Settings;
 use underlay::{EndpointCache, Underlay, read_memfd};
 
-/// Interval of polls, and of messages to the parent that the packet loop is running.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The shortest interval of heartbeats, whatever the service manager asks for.
+const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs a worker until its parent exits or replaces it. The socket to the parent is standard input.
 ///
@@ -84,6 +86,10 @@ struct Worker {
     settings: Settings,
     handover: Handover,
     packets: Arc<Handle>,
+    alarms: Arc<Alarms>,
+    /// How often the parent wants to hear that the packet loop is running.
+    heartbeat: Option<Duration>,
+    routes: Notifications,
     underlay: Underlay,
     monitor: Monitor,
     servers: Servers,
@@ -120,7 +126,9 @@ impl Worker {
         link.send(&FromWorker::PublicKey(public_key), &[]).map_err(lost)?;
         link.send(&FromWorker::Machine(config.interface.block), &[]).map_err(lost)?;
 
-        let Some((ToWorker::Serve { sockets }, fds)) = link.receive().await.map_err(lost)? else {
+        let Some((ToWorker::Serve { sockets, heartbeat }, fds)) =
+            link.receive().await.map_err(lost)?
+        else {
             return Ok(None);
         };
         let Some((ToWorker::State(state), _)) = link.receive().await.map_err(lost)? else {
@@ -137,6 +145,7 @@ impl Worker {
         let udp = Arc::new(udp);
         let paths = [take_socket(Socket::Path), take_socket(Socket::Path)];
         let paths = Paths::from_sockets(paths.into_iter().flatten().collect());
+        let Some(watchdog) = take_socket(Socket::Watchdog) else { return Ok(None) };
         let outage_log = take_socket(Socket::Record)
             .map(|file| OutageLog::start(file.into(), unix_time() as u64));
         let outage_log = outage_log.transpose().map_err(lost)?;
@@ -170,6 +179,9 @@ impl Worker {
             config,
             settings: Settings::new(settings.into()),
             handover,
+            alarms: packets.watch(watchdog),
+            heartbeat,
+            routes: Notifications::new("routes", ChangeMonitor::subscribe()),
             packets,
             rights,
             clock,
@@ -188,12 +200,14 @@ impl Worker {
             let _ = self.set(vec![change]).await;
         }
         self.underlay.update_mtu(&self.config).await;
-        let [mut heartbeat, mut probe] =
-            [HEARTBEAT_INTERVAL, egress_probe::INTERVAL].map(|period| {
-                let mut timer = interval(period);
-                timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                timer
-            });
+        let wanted = self.heartbeat.unwrap_or(Duration::MAX);
+        let period = wanted.clamp(MIN_HEARTBEAT_INTERVAL, packets::COMMAND_INTERVAL);
+        let [mut heartbeat, mut probe] = [period, egress_probe::INTERVAL].map(|period| {
+            let mut timer = interval(period);
+            timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            timer
+        });
+        self.poll().await.map_err(|_| Error::PacketLoop)?;
         let mut reported = String::new();
         loop {
             let line =
@@ -211,12 +225,17 @@ impl Worker {
                 _ = probe.tick() => {
                     self.monitor.probe_egress(&self.config).await.map_err(|_| Error::PacketLoop)?;
                 }
-                _ = heartbeat.tick() => {
-                    // If the packet loop hangs, this waits, and the parent replaces the silent worker.
+                _ = heartbeat.tick() => self.beat().await.map_err(|_| Error::PacketLoop)?,
+                () = self.alarms.health.notified() => {
                     self.poll().await.map_err(|_| Error::PacketLoop)?;
                     self.checkpoint().await.map_err(|_| Error::PacketLoop)?;
-                    self.parent.notify(&FromWorker::Alive);
                 }
+                () = self.alarms.dialed.notified() => {
+                    if !self.state.has_member {
+                        self.parent.notify(&FromWorker::Dialed);
+                    }
+                }
+                () = self.routes.wait() => self.poll().await.map_err(|_| Error::PacketLoop)?,
                 interface = netns.orphaned() => return Err(Error::Stranded(interface)),
                 resolved = self.underlay.next_resolved() => {
                     self.underlay.update_endpoints(&self.config, resolved).await;
@@ -241,10 +260,24 @@ impl Worker {
         Ok(())
     }
 
+    /// Does the work for which there is no event. If the packet loop hangs, this waits, and the parent replaces the worker.
+    async fn beat(&mut self) -> Result<(), Ended> {
+        self.poll_underlay().await?;
+        self.monitor.record_outages(&self.config, &self.state, &self.clock);
+        if self.heartbeat.is_some() {
+            self.parent.notify(&FromWorker::Alive);
+        }
+        Ok(())
+    }
+
+    async fn poll_underlay(&mut self) -> Result<(), Ended> {
+        let down: Vec<_> = self.monitor.peers_down().copied().collect();
+        self.underlay.poll(&self.config, &down, self.routes.take()).await
+    }
+
     /// Follows changes of the network and of the peers' health.
     async fn poll(&mut self) -> Result<(), Ended> {
-        let down: Vec<_> = self.monitor.peers_down().copied().collect();
-        self.underlay.poll(&self.config, &down).await?;
+        self.poll_underlay().await?;
         self.monitor.poll(&self.config, &self.state, &self.clock).await?;
         self.underlay.rotate_source_port(self.monitor.is_isolated()).await;
         Ok(())
@@ -260,7 +293,10 @@ impl Worker {
     /// Handles a message from the parent.
     async fn handle_message(&mut self, message: ToWorker, mut fds: Vec<OwnedFd>) {
         match message {
-            ToWorker::State(state) => self.state = *state,
+            ToWorker::State(state) => {
+                self.state = *state;
+                let _ = self.poll().await;
+            }
             ToWorker::Docker(result) => self.servers.finish_docker(result),
             ToWorker::AlertmanagerStarted(ago) => {
                 let _ = self.packets.with(move |device, now| device.begin_join(now, ago)).await;

@@ -109,7 +109,7 @@ impl Monitor {
     }
 
     /// Passes the peers with which gossip fails to the outage log.
-    fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
+    pub(super) fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
         let (now, wall) = (Clock::now(), clock.wall());
         let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let is_missing = |own| state.missing.iter().any(|missing| missing.addr() == own);

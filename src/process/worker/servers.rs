@@ -100,7 +100,8 @@ impl Servers {
             | Socket::Udp6
             | Socket::Tcp
             | Socket::Path
-            | Socket::Record => {}
+            | Socket::Record
+            | Socket::Watchdog => {}
         }
         Ok(())
     }

@@ -120,8 +120,7 @@ impl Probes {
             peer.ingress.reset();
             peer.syns.reset_incoming();
         }
-        let is_undecided = self.peers.values().any(|peer| peer.ingress.is_undecided());
-        if !self.round.is_over(now, is_undecided) {
+        if !self.is_ingress_due(now) {
             return;
         }
         let was_reliable = self.round.is_reliable();
@@ -131,6 +130,16 @@ impl Probes {
                 tun.inject(&syn);
             }
         }
+    }
+
+    /// Returns true if the next round is due.
+    pub(super) fn is_ingress_due(&self, now: Instant) -> bool {
+        self.round.is_over(now, self.is_undecided())
+    }
+
+    /// Returns true if a pending ingress probe helps to decide whether there is a firewall.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.peers.values().any(|peer| peer.ingress.is_undecided())
     }
 
     /// Counts a packet from the TUN, whose queue may overflow and lose a response.

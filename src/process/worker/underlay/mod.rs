@@ -22,7 +22,6 @@ use crate::packets::{Ended, Handle};
 use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::clock::Clock;
 use crate::process::join;
-use crate::sys::netlink::ChangeMonitor;
 use crate::sys::udp::{Paths, Udp};
 use crate::tunnel::{Device, PublicKey};
 use dns::{Dns, Resolved};
@@ -55,8 +54,6 @@ pub(super) struct Underlay {
     paths: Paths,
     /// The MTU that was set last; 0 before the first.
     mtu: u16,
-    /// `None` if the kernel sends no notifications: then each poll assumes a change.
-    changes: Option<ChangeMonitor>,
     /// True if another interface has a network; `None` until it is needed after a change.
     has_other_interface: Option<bool>,
 }
@@ -89,7 +86,6 @@ impl Underlay {
             port: config.interface.listen_port,
             paths,
             mtu: 0,
-            changes: ChangeMonitor::subscribe().ok(),
             has_other_interface: None,
         }
     }
@@ -99,9 +95,14 @@ impl Underlay {
         self.port
     }
 
-    /// Follows changes of the machine's interfaces and routes, and of the peers' names. `down` are the peers that are down.
-    pub(super) async fn poll(&mut self, config: &Config, down: &[PublicKey]) -> Result<(), Ended> {
-        let has_changed = self.changes.as_ref().is_none_or(ChangeMonitor::has_changed);
+    /// Follows the peers' endpoints and names. `down` are the peers that are down, and `has_changed` is true after a change
+    /// of the machine's interfaces or routes.
+    pub(super) async fn poll(
+        &mut self,
+        config: &Config,
+        down: &[PublicKey],
+        has_changed: bool,
+    ) -> Result<(), Ended> {
         if has_changed {
             self.has_other_interface = None;
             // The name server may be reachable now.

@@ -144,6 +144,7 @@ impl Dialer {
             let is_needed = !is_connected && tcp_transport::is_needed(&packets, self.peer).await;
             let is_new = addresses.has_changed().unwrap_or_default();
             if is_connected {
+                tcp_transport::wait_while_connected(&packets, self.peer).await;
                 backoff.record(Clock::now(), true);
             } else if is_new || backoff.is_due(Clock::now(), is_needed) {
                 let mut round = addresses.borrow_and_update().clone();

@@ -1,0 +1,53 @@
+//! Waits for a descriptor by which the kernel says that something has changed.
+//!
+//! A notification says when to look, never what there is: its content is discarded.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Duration;
+
+use tokio::io::unix::AsyncFd;
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+
+use crate::sys::{discard_input, readable};
+
+/// The minimum time between two wakeups. A router or a container host has changes all the time.
+const MIN_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct Notifications {
+    /// `None` if the kernel sends none. Then something may have changed at any time, and the owner polls.
+    source: Option<AsyncFd<OwnedFd>>,
+    next: Instant,
+}
+
+impl Notifications {
+    /// `subject` is what they are about, for the log. Must run inside a tokio runtime.
+    pub(super) fn new(subject: &str, source: io::Result<impl Into<OwnedFd>>) -> Self {
+        let source = source.and_then(|source| readable(source.into()));
+        let warn = |error: &io::Error| warn!(%error, "no notifications about {subject}: polling");
+        Self { source: source.inspect_err(warn).ok(), next: Instant::now() }
+    }
+
+    pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.source.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Waits for a new notification, and leaves it for [`Self::take`]. Cancel safe.
+    pub(super) async fn wait(&mut self) {
+        if Instant::now() < self.next {
+            sleep_until(self.next).await;
+        }
+        if let Some(source) = &self.source
+            && let Ok(mut ready) = source.readable().await
+        {
+            ready.clear_ready();
+        }
+        self.next = Instant::now() + MIN_INTERVAL;
+    }
+
+    /// Returns true if anything may have changed since the last call.
+    pub(super) fn take(&self) -> bool {
+        self.fd().is_none_or(discard_input)
+    }
+}

@@ -1,0 +1,89 @@
+//! The changes of the host that end the parent's rest: of routes, IPsec policies, files and the gossip port.
+//!
+//! Each leads to one check, which finds out what has changed. tables.rs has the firewall, whose repair cannot wait.
+
+use std::future::pending;
+use std::path::Path;
+
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use rustix::io::Errno;
+
+use crate::config::Config;
+use crate::overlay;
+use crate::process::notifications::Notifications;
+use crate::sys::netlink::{self, ChangeMonitor};
+
+pub(super) struct Events {
+    routes: Notifications,
+    files: Notifications,
+    /// True if the kernel's limit on watched files is reached.
+    lacks_watches: bool,
+    /// `None` unless the overlay has an IPv6 address, and the host uses IPsec.
+    ipsec: Option<Notifications>,
+    /// The gossip port, and the UDP sockets that are closed on it: one is Alertmanager's when it exits.
+    exits: Option<(u16, Notifications)>,
+}
+
+impl Events {
+    /// Subscribes to what does not depend on a configuration. Must run inside a tokio runtime.
+    pub(super) fn new() -> Self {
+        let files = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK);
+        Self {
+            routes: Notifications::new("routes", ChangeMonitor::subscribe()),
+            files: Notifications::new("files", files.map_err(Into::into)),
+            lacks_watches: false,
+            ipsec: None,
+            exits: None,
+        }
+    }
+
+    /// Subscribes to the rest, and discards old notifications. Call this before a check, so that none is missed.
+    pub(super) fn renew<'a>(&mut self, config: &Config, files: impl Iterator<Item = &'a Path>) {
+        let port = config.gossip_port();
+        if self.exits.as_ref().is_none_or(|(watched, _)| *watched != port) {
+            let closed = netlink::closed_udp_sockets(port);
+            self.exits = Some((port, Notifications::new("the gossip port", closed)));
+        }
+        if self.ipsec.is_none() && config.interface.address.iter().any(|it| it.addr().is_ipv6()) {
+            self.ipsec = overlay::ipsec_changes().map(|it| Notifications::new("IPsec", it));
+        }
+        let exits = self.exits.iter().map(|(_, exits)| exits);
+        exits.chain(&self.ipsec).chain([&self.files]).for_each(|it| _ = it.take());
+        self.lacks_watches = files.filter(|file| self.watch(file) == Err(Errno::NOSPC)).count() > 0;
+    }
+
+    /// Watches a file, and the directory in which another one may replace it.
+    fn watch(&self, file: &Path) -> Result<(), Errno> {
+        let Some(inotify) = self.files.fd() else { return Ok(()) };
+        let itself = WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::MOVE_SELF;
+        let entries = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE;
+        let directory = file.parent().map(|parent| parent.join(".")).unwrap_or_default();
+        // The file may be missing, or unreadable for the parent.
+        let _ = inotify::add_watch(inotify, file, itself | WatchFlags::MODIFY);
+        inotify::add_watch(inotify, directory, itself | entries | WatchFlags::CLOSE_WRITE).map(drop)
+    }
+
+    /// Waits for a change. Cancel safe.
+    pub(super) async fn next(&mut self) {
+        async fn wait(notifications: Option<&mut Notifications>) {
+            match notifications {
+                Some(notifications) => notifications.wait().await,
+                None => pending().await,
+            }
+        }
+        if self.lacks_watches {
+            return;
+        }
+        tokio::select! {
+            () = self.routes.wait() => {}
+            () = self.files.wait() => {}
+            () = wait(self.ipsec.as_mut()) => {}
+            () = wait(self.exits.as_mut().map(|(_, exits)| exits)) => {}
+        }
+    }
+
+    /// Returns true if an interface, an address, a route or a policy rule has changed since the last call.
+    pub(super) fn have_routes_changed(&self) -> bool {
+        self.routes.take()
+    }
+}

@@ -1,0 +1,86 @@
+//! Beside an idle Alertmanager, hushwire wakes up for packets and events, and seldom to look for them.
+
+use std::fs;
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::lab::{Family, Lab};
+use crate::support::stopwatch::Stopwatch;
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
+use crate::support::{millis, seconds, wait_for};
+
+/// Starts two tunnels, and an Alertmanager on each through the launcher.
+fn cluster(lab: &Lab) -> (Vec<Tunnel<'_>>, Vec<Alertmanager<'_>>) {
+    let head = format!("{GOSSIP_ONLY}strict = \"root\"\n");
+    let tunnels = Tunnel::start_all_with(lab, &head, &Identity::all(2, Family::V4, &[Family::V4]));
+    let launch = |number: usize| {
+        let launcher = tunnels[number - 1].launcher(&[]);
+        Alertmanager::start_through(lab.machine(number), &launcher, CONFIGURATION, &[])
+    };
+    let alertmanagers = vec![launch(1), launch(2)];
+    for alertmanager in &alertmanagers {
+        alertmanager.wait_for_members(&members(2, Family::V4), seconds(60));
+    }
+    (tunnels, alertmanagers)
+}
+
+/// Returns how often the main thread of a process has gone to sleep.
+fn wakeups(pid: u32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/task/{pid}/status")).expect("it runs");
+    let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+    count.and_then(|count| count.trim().parse().ok()).expect("a number")
+}
+
+/// Returns when a check has ended that followed a long sleep. Without an event, the next one is 5 s away.
+fn wait_for_rest(parent: u32) {
+    wait_for("a parent at rest", seconds(60), || {
+        let before = wakeups(parent);
+        sleep(seconds(3));
+        (wakeups(parent) == before).then_some(())
+    });
+    let before = wakeups(parent);
+    wait_for("its periodic check", seconds(30), || (wakeups(parent) != before).then_some(()));
+    sleep(millis(600));
+}
+
+/// A long timer of tokio wakes its thread up to three times. Polling twice a second exceeds both limits.
+#[test]
+fn parent_and_main_thread_of_the_worker_sleep_between_events() {
+    const WINDOW: Duration = seconds(10);
+    let lab = Lab::new(2);
+    let (tunnels, _alertmanagers) = cluster(&lab);
+    let processes = <[u32; 2]>::try_from(tunnels[0].processes()).expect("parent and worker");
+    // A lock that another test holds in the kernel counts too, so one quiet window is enough.
+    wait_for("a window with few wakeups", seconds(120), || {
+        let before = processes.map(wakeups);
+        sleep(WINDOW);
+        let [parent, worker] = [0, 1].map(|index| wakeups(processes[index]) - before[index]);
+        println!("wakeups in {WINDOW:?}: parent {parent}, main thread of the worker {worker}");
+        (parent <= 10 && worker <= 40).then_some(())
+    });
+}
+
+#[test]
+fn events_end_the_rest_before_the_next_periodic_check() {
+    let lab = Lab::new(2);
+    let (mut tunnels, mut alertmanagers) = cluster(&lab);
+    let machine = lab.machine(1);
+    let parent = tunnels[0].process().id();
+    let mut expect = |line: &str, accident: &mut dyn FnMut()| {
+        wait_for_rest(parent);
+        let seen = tunnels[0].process().log().len();
+        let stopwatch = Stopwatch::start();
+        accident();
+        while !tunnels[0].process().log()[seen..].contains(line) {
+            assert!(!stopwatch.is_over(millis(1500)), "no {line:?} in the log");
+            sleep(millis(20));
+        }
+        println!("{line:?} after {:.0?}", stopwatch.elapsed());
+    };
+    expect("another program had changed", &mut || _ = machine.ip("route flush dev hush0"));
+    expect("another program had removed", &mut || {
+        machine.run("rm", &["/run/wireguard/hush0.sock"]);
+    });
+    expect("Alertmanager has exited", &mut || alertmanagers[0].process().kill());
+}
