@@ -28,7 +28,7 @@
 //! - [`cause`]: the table of reasons for failed gossip, with the label, rank, message and fix of each
 //! - [`sys`]: system calls, netlink, files and the log; all `unsafe` code
 //! - [`net`]: packet formats and offloads
-//! - [`text`]: line wrapping and timestamps
+//! - [`text`]: line wrapping, shell quoting and timestamps
 //!
 //! The library exists for the binary and its tests. The public items of versions 0.3 and 0.4 keep compiling, though the
 //! enums that 0.4 added may gain variants; `compat/` keeps the old paths. Everything new is `pub(crate)`. A public type that

@@ -213,7 +213,6 @@ fn init_writes_a_key_and_prints_a_peer_block() {
     assert_eq!(std::fs::read(&key_file).unwrap(), key);
 }
 
-/// The service runs as another user, which must be able to read the configuration.
 #[test]
 fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     let scratch = Scratch::new();
@@ -225,6 +224,33 @@ fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     assert!(seen.contains(&format!("  3. hushwire check --config {config}\r\n")), "{seen}");
 }
 
+#[test]
+fn suggested_commands_work_with_a_space_and_a_quote_in_the_path() {
+    let scratch = Scratch::new();
+    let config = scratch.path("Zoe's files/hushwire.toml");
+    let arguments = ["--name", "machine1", "--address", "10.99.0.1"];
+    let first = init(&config, &arguments);
+    let interface = "[interface]\nname = \"not-running\"\n";
+    std::fs::write(&config, format!("{interface}{}", text(&first.stdout))).unwrap();
+    // Types the command that begins with these words. `hushwire` is defined by a shell function.
+    let type_in = |said: &Output, start: &str, definition: &str| {
+        let said = text(&said.stderr);
+        let command = said[said.find(start).expect(said)..].split(['`', '\n']).next().unwrap();
+        let script = format!("hushwire() {{ {definition}; }}; {command}");
+        let output = run("sh", &["-c", &script, env!("CARGO_BIN_EXE_hushwire")], b"");
+        assert_code(&output, 0);
+        text(&output.stdout).to_owned()
+    };
+    let (real, last_argument) = ("\"$0\" \"$@\"", "shift $(($# - 1)); printf %s \"$1\"");
+    let summary = type_in(&first, "hushwire check", real);
+    let public_key = type_in(&init(&config, &arguments), "hushwire pubkey", real);
+    assert!(summary.contains(&format!("\npublic key  {public_key}")), "{summary}");
+    for said in [first, hushwire(&["status", "--config", &config])] {
+        assert_eq!(type_in(&said, "hushwire up", last_argument), config);
+    }
+}
+
+/// The service runs as another user, which must be able to read the configuration.
 #[test]
 fn init_makes_directories_that_the_service_can_read() {
     let scratch = Scratch::new();

@@ -6,7 +6,6 @@
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
@@ -23,6 +22,7 @@ use super::{leave, rehearsal, timers};
 use crate::overlay::{self, JoinSignal};
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
+use crate::text::shell;
 
 /// How often to check the overlay before the start, and while Alertmanager runs alone.
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
@@ -288,13 +288,5 @@ fn log(line: &str) {
 
 /// Joins words into one line that a shell reads back unchanged.
 pub(crate) fn shell_line(words: &[impl AsRef<OsStr>]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@,+%".contains(c);
-    let quote = |word: &OsStr| match word.to_str() {
-        Some(word) if !word.is_empty() && word.chars().all(is_plain) => word.to_owned(),
-        Some(word) if !word.contains(char::is_control) => {
-            format!("'{}'", word.replace('\'', "'\\''"))
-        }
-        _ => format!("$'{}'", word.as_bytes().escape_ascii()),
-    };
-    words.iter().map(|word| quote(word.as_ref())).collect::<Vec<_>>().join(" ")
+    words.iter().map(shell::quote).collect::<Vec<_>>().join(" ")
 }

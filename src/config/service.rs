@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use super::error::{Report, ValueError};
+use crate::text::shell;
 
 /// The user of a systemd service, who can read the files that systemd copies for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +59,7 @@ pub(super) fn hint_to_open(configuration: &Path) -> Option<String> {
         let metadata = fs::metadata(part).ok()?;
         let (needed, change) = if metadata.is_dir() { (0o1, "a+x") } else { (0o4, "a+r") };
         let is_closed = metadata.permissions().mode() & needed == 0;
-        is_closed.then(|| format!("`chmod {change} {}`", part.display()))
+        is_closed.then(|| format!("`chmod {change} {}`", shell::quote(part)))
     };
     let commands: Vec<_> = path.ancestors().filter_map(command).collect();
     // The text is short, so that a command fits on one line.

@@ -1,4 +1,5 @@
-//! Human-readable text: line wrapping, durations and timestamps.
+//! Human-readable text: line wrapping, shell quoting, durations and timestamps.
 
+pub(crate) mod shell;
 pub(crate) mod time;
 pub mod wrap;

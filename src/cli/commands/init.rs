@@ -20,7 +20,7 @@ use crate::config::{self, PeerEndpoint, network};
 use crate::health::status::MIGRATION_PAGE;
 use crate::overlay;
 use crate::sys::file::create_readable_directory;
-use crate::text::wrap;
+use crate::text::{shell, wrap};
 use crate::tunnel::PublicKey;
 
 pub(super) fn run(
@@ -76,8 +76,9 @@ fn strict_warning(user: &str, text: &str, path: &Path) -> String {
 /// Returns the next steps for the operator.
 fn next_steps(key: &Path, config: &Path, start: &str) -> String {
     let standard = config == Path::new(DEFAULT_CONFIG);
+    let option =
+        if standard { String::new() } else { format!(" --config {}", shell::quote(config)) };
     let (key, config) = (key.display(), config.display());
-    let option = if standard { String::new() } else { format!(" --config {config}") };
     let wrote =
         format!("Wrote {key}: the identity of this machine. Keep it here, and keep it secret.");
     let file = format!(
@@ -155,11 +156,11 @@ fn list(values: &[impl Display]) -> String {
 }
 
 fn not_written(path: &Path, error: NotWritten) -> Failure {
-    let path = path.display();
+    let (path, quoted) = (path.display(), shell::quote(path));
     match error {
         NotWritten::Exists => Failure::failed(format_args!(
             "{path} exists: it is the identity of this machine, which its peers know.\n\
-             To see its public key:  hushwire pubkey < {path}\n\
+             To see its public key, run `hushwire pubkey < {quoted}`.\n\
              For a new identity, move that file away and run this again."
         )),
         NotWritten::Failed(error) => Failure::failed(format_args!(

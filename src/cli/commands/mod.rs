@@ -37,7 +37,7 @@ use crate::control::uapi::{self, ClientError, fetch_state};
 use crate::doctor::Pod;
 use crate::health::state::DaemonState;
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
-use crate::text::wrap;
+use crate::text::{shell, wrap};
 
 pub use device::{DeviceEnvironment, run as run_device};
 use unit::Unit;
@@ -197,7 +197,7 @@ fn start_command_by(file: &Path, verb: &str) -> String {
     match Unit::find(file) {
         Some(unit) => format!("systemctl {verb} {}", unit.name),
         None if file == Path::new(DEFAULT_CONFIG) => "hushwire up".to_owned(),
-        None => format!("hushwire up --config {}", file.display()),
+        None => format!("hushwire up --config {}", shell::quote(file)),
     }
 }
 

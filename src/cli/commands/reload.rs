@@ -16,6 +16,7 @@ use crate::control::uapi::{
     self, ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload,
 };
 use crate::health::status::Status;
+use crate::text::shell;
 
 pub(super) fn run(
     arguments: &Running,
@@ -49,9 +50,10 @@ pub(super) fn run(
     let present = status.configuration.map(|configuration| configuration.path);
     if let Some(present) = present.filter(|present| !is_same_file(present, path)) {
         return Err(Failure::failed(format_args!(
-            "the hushwire of {before} runs with {1}, and {} is another file; use --config {1}",
+            "the hushwire of {before} runs with {}, and {} is another file; use `--config {}`",
+            present.display(),
             path.display(),
-            present.display()
+            shell::quote(&present)
         )));
     }
     let outcome = request_reload(&before).map_err(Failure::failed)?;

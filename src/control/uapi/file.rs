@@ -14,6 +14,7 @@ use rustix::process::geteuid;
 
 use super::SOCKET_DIRECTORY;
 use super::directory::{connect_path, is_served, listen_path};
+use crate::text::shell;
 
 /// The reason why a socket cannot be created.
 #[derive(Debug)]
@@ -41,7 +42,8 @@ impl std::fmt::Display for BindError {
                 path.display()
             ),
             BindError::OpenDirectory(path) => {
-                write!(f, "other users may write to {}; run `chmod go-w {0}`", path.display())
+                let quoted = shell::quote(path);
+                write!(f, "other users may write to {}; run `chmod go-w {quoted}`", path.display())
             }
             BindError::System(path, error) => {
                 write!(f, "cannot listen on {}: {error}", path.display())?;
@@ -58,7 +60,9 @@ impl std::fmt::Display for BindError {
 fn fix_for_denial(path: &Path) -> String {
     let (directory, user) = (path.parent().unwrap_or(path), geteuid());
     match fs::metadata(directory).map(|found| found.uid()) {
-        Ok(owner) if owner == user.as_raw() => format!("run `chmod u+rwx {}`", directory.display()),
+        Ok(owner) if owner == user.as_raw() => {
+            format!("run `chmod u+rwx {}`", shell::quote(directory))
+        }
         Ok(owner) if user.is_root() => format!(
             "{} belongs to user {owner}, such as that of the systemd service: start hushwire with \
              `systemctl start hushwire`",
