@@ -96,6 +96,17 @@ fn help_texts_fit_80_columns_and_have_examples() {
 }
 
 #[test]
+fn help_lists_the_everyday_commands_first() {
+    for option in ["--help", "-h"] {
+        let output = hushwire(&[option]);
+        let (_, list) = text(&output.stdout).split_once("\nCommands:\n").unwrap();
+        let names = list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let names: Vec<_> = names.filter(|name| !name.is_empty()).take(6).collect();
+        assert_eq!(names, ["init", "check", "attach", "doctor", "status", "up"]);
+    }
+}
+
+#[test]
 fn version_is_that_of_the_package() {
     let output = hushwire(&["--version"]);
     assert_code(&output, 0);

@@ -33,6 +33,7 @@ pub const DEFAULT_CONFIG: &str = "/etc/hushwire/hushwire.toml";
 #[command(name = "hushwire", version, max_term_width = 80, after_long_help = OVERVIEW)]
 #[command(args_conflicts_with_subcommands = true, arg_required_else_help = true)]
 #[command(verbatim_doc_comment, subcommands = additions::commands())]
+#[command(mut_subcommands = everyday_commands_first)]
 pub struct Arguments {
     #[command(subcommand)]
     pub command: Option<Command>,
@@ -82,16 +83,20 @@ impl Arguments {
     }
 }
 
+/// The commands that `--help` lists first, in the order in which a new user needs them.
+const EVERYDAY_COMMANDS: [&str; 5] = ["init", "check", "attach", "doctor", "status"];
+
+fn everyday_commands_first(command: clap::Command) -> clap::Command {
+    let rank = EVERYDAY_COMMANDS.iter().position(|name| *name == command.get_name());
+    let order = rank.unwrap_or(EVERYDAY_COMMANDS.len() + command.get_display_order());
+    command.display_order(order)
+}
+
 const OVERVIEW: &str = "\
-Start here, on each machine:
+Start here, on each machine. It prints the next steps:
   hushwire init --name machine1 --address 10.99.0.1 \\
     --endpoint machine1.example.org:51820 \\
     --endpoint tcp:machine1.example.org:51820
-  # put the printed blocks of all machines into one file, and copy it to
-  # /etc/hushwire/hushwire.toml on each machine; then
-  hushwire check
-  hushwire up
-  hushwire exec -- alertmanager --config.file=...
 
 Or create a bare interface and configure it with the WireGuard tools:
   hushwire wg0
