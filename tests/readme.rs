@@ -82,7 +82,8 @@ fn quick_start_works_and_prints_the_shown_text() {
     }
     for machine in ["machine1", "machine2"] {
         write(&directory.path().join(machine).join("hushwire.toml"), &file);
-        hushwire(machine, &["check".to_owned()]);
+        let summary = hushwire(machine, &["check".to_owned()]);
+        assert!(!summary.contains("version"), "a note about an upgrade:\n{summary}");
     }
     let flags = hushwire("machine1", &["alertmanager-flags".to_owned()]);
     assert!(README.contains(flags.trim()), "{flags}");

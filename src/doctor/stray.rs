@@ -123,8 +123,10 @@ pub(super) fn check_strict(
     };
     match installed(facts, netns).ok()? {
         None if config.filter.is_some() => {
+            let when =
+                if all_accept_strict(facts) { "" } else { " once all machines run 0.4 or later" };
             Some(Check::passed("it lists no member outside the overlay").with_fix(format!(
-                "to block plaintext to such a member, add below [filter] once all machines run 0.4 or later:\nstrict = {value}"
+                "to block plaintext to such a member, add below [filter]{when}:\nstrict = {value}"
             )))
         }
         Some((users, _)) if !users.contains(uid) => {
@@ -132,4 +134,12 @@ pub(super) fn check_strict(
         }
         _ => None,
     }
+}
+
+/// Returns true if every machine reports a version that accepts `strict`. Versions before 0.3 send no report.
+fn all_accept_strict(facts: &Facts) -> bool {
+    facts.cluster.as_ref().is_some_and(|cluster| {
+        let mut reports = cluster.machines.iter().map(|machine| machine.report.as_ref());
+        reports.all(|report| report.is_some_and(|it| !it.version.starts_with("0.3.")))
+    })
 }

@@ -32,6 +32,7 @@ fn leaks(strict: &str) -> bool {
     assert_eq!(strays(), Some(0));
     let healthy = crate::doctor::diagnosed(&tunnels[0], "healthy", &[]);
     assert_eq!(healthy.contains("strict = \"root\""), strict.is_empty(), "{healthy}");
+    assert!(!healthy.contains("once all"), "no machine is older: {healthy}");
 
     let capture = Capture::start(lab.machine(2), "eth0");
     second.restart(&["--cluster.advertise-address=192.0.2.2:9094".into()]);

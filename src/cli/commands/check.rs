@@ -215,11 +215,6 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
             text += &row("", format_args!("filter {}", describe_filter(config, Some(allow))));
         }
     }
-    if config.has_new_endpoints {
-        let order = "0.2 refuses these endpoints: when you upgrade, install this version on all machines \
-            before you roll out this file";
-        text += &row("version", order);
-    }
     if config.peers.is_empty() {
         text += &row("peer", "(none)");
     }
