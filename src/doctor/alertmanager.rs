@@ -132,8 +132,9 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
         strays: &mut Vec<SocketAddr>,
+        is_pod: bool,
     ) -> Vec<Check> {
-        let mut checks = self.check_alone(facts, netns, healthy, !strays.is_empty());
+        let mut checks = self.check_alone(facts, netns, healthy, !strays.is_empty(), is_pod);
         if let Some(own) = self.advertised().filter(|it| strays.contains(it))
             && let Some(failure) = checks.iter_mut().find(|it| it.is_failure())
         {
@@ -150,6 +151,7 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
         has_strays: bool,
+        is_pod: bool,
     ) -> Vec<Check> {
         let Observed { api, flags, process, .. } = &self.observed;
         let vulnerable = api.iter().find(|api| is_vulnerable(api)).map(|api| api.version.as_str());
@@ -166,7 +168,7 @@ impl<'a> LocalAlertmanager<'a> {
         let mut checks = vec![port];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
         let flags = flags.iter().filter(|_| process.is_some_and(|it| it.is_alertmanager()));
-        checks.extend(flags.flat_map(|flags| timers::check(flags, self.own, netns)));
+        checks.extend(flags.flat_map(|flags| timers::check(flags, self.own, netns, is_pod)));
         match self.advertised() {
             Some(address) if !self.overlay.contains(&address.ip()) => {
                 checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));

@@ -121,7 +121,7 @@ pub(crate) fn run_checks(
         results.retain(|it| facts.gossips_with(it.peer));
         let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
-            Some(Ok(local)) => local.check(facts, status, &netns, &results, &mut strays),
+            Some(Ok(local)) => local.check(facts, status, &netns, &results, &mut strays, is_pod),
             Some(Err(_)) => vec![Check::skipped("not checked: run this as root")],
             None => Vec::from_iter(alertmanager::check_launch()),
         };

@@ -15,12 +15,18 @@ const TRAFFIC_THRESHOLD: f64 = 100e3;
 const STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns notes about the Alertmanager that gossips on `own`. Neither is a failure.
-pub(super) fn check(flags: &Flags, own: SocketAddr, netns: &OverlayNetns) -> Vec<Check> {
+pub(super) fn check(
+    flags: &Flags,
+    own: SocketAddr,
+    netns: &OverlayNetns,
+    is_pod: bool,
+) -> Vec<Check> {
     let mut notes = Vec::new();
     if flags.value("--cluster.probe-interval").is_none() {
-        notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(
-            "an outage of 6 s then causes duplicate notifications. To avoid that, start it through `hushwire attach UNIT` or `hushwire exec`, without --no-timers",
-        ));
+        let attach = if is_pod { "" } else { "`hushwire attach UNIT` or " };
+        notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
+            "an outage of 6 s then causes duplicate notifications. To avoid that, start it through {attach}`hushwire exec`, without --no-timers",
+        )));
     }
     let interval = flags.duration(PUSH_PULL).unwrap_or(DEFAULT_PUSH_PULL_INTERVAL).as_secs_f64();
     let measure = || {

@@ -4,10 +4,10 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::doctor::diagnosed;
+use crate::doctor::{assert_says, diagnosed};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{random_text, seconds, wait_for};
 
 fn launch<'lab>(tunnel: &Tunnel<'lab>) -> Alertmanager<'lab> {
@@ -135,6 +135,10 @@ fn doctor_notes_default_timers_and_heavy_state_exchange() {
             .map(|note| said.contains(note))
     };
     assert_eq!([notes(0), notes(1)], [[false, false], [true, false]]);
+    let config = tunnels[1].config_path().display().to_string();
+    let in_pod = ["KUBERNETES_SERVICE_HOST=127.0.0.1", HUSHWIRE, "doctor", "--config", &config];
+    let said = String::from_utf8(lab.machine(2).attempt("env", &in_pod).stdout).expect("text");
+    assert_says(&said, "start it through `hushwire exec`, without --no-timers");
     for _ in 0..10 {
         launched.silence(&random_text(50_000));
     }
