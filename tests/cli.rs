@@ -232,7 +232,7 @@ fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     let init = format!("{program} init --name machine1 --address 10.99.0.1 --config {config}");
     let output = run("script", &["--quiet", "--command", &init, "/dev/null"], b"");
     let seen = text(&output.stdout);
-    assert!(seen.contains(&format!("  3. hushwire check --config {config}\r\n")), "{seen}");
+    assert!(seen.contains(&format!("  4. hushwire check --config {config}\r\n")), "{seen}");
 }
 
 #[test]

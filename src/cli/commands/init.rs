@@ -11,6 +11,7 @@ use ipnet::IpNet;
 
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
+use super::unit::Unit;
 use super::{Failure, enable_command};
 use crate::alertmanager::strict;
 use crate::cli::additions::InitOptions;
@@ -53,12 +54,17 @@ pub(super) fn run(
             "cannot write to standard output: {error}; no key was written"
         ))
     })?;
-    // Its commands stay on one line, so that they can be copied. A closed standard error is ignored.
-    let _ = write!(io::stderr(), "{}", next_steps(&path, config, &enable_command(config)));
+    let wrote = format!(
+        "Wrote {}: the identity of this machine. Keep it here, and keep it secret.",
+        path.display()
+    );
+    let mut notes = wrap::words(String::new(), 0, &wrote);
     if let Some(user) = &options.strict {
-        let warning = wrap::words("warning: ".to_owned(), 2, &strict_warning(user, &text, config));
-        let _ = write!(io::stderr(), "\n{warning}");
+        notes += &wrap::words("\nwarning: ".to_owned(), 2, &strict_warning(user, &text, config));
     }
+    let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
+    // The commands stay on one line, so that they can be copied. A closed standard error is ignored.
+    let _ = write!(io::stderr(), "\n{notes}\n{steps}");
     file.keep();
     Ok(())
 }
@@ -73,26 +79,28 @@ fn strict_warning(user: &str, text: &str, path: &Path) -> String {
     })
 }
 
-/// Returns the next steps for the operator.
-fn next_steps(key: &Path, config: &Path, start: &str) -> String {
-    let standard = config == Path::new(DEFAULT_CONFIG);
-    let option =
-        if standard { String::new() } else { format!(" --config {}", shell::quote(config)) };
-    let (key, config) = (key.display(), config.display());
-    let wrote =
-        format!("Wrote {key}: the identity of this machine. Keep it here, and keep it secret.");
-    let file = format!(
-        "put the blocks of all machines, and [filter] once, into one file, the same on each machine: \
-         {config}"
-    );
+/// Returns the steps of the README's quick start. `start` is the command that starts hushwire.
+fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
+    let option = match config == Path::new(DEFAULT_CONFIG) {
+        true => String::new(),
+        false => format!(" --config {}", shell::quote(config)),
+    };
+    let launch = match has_service {
+        true => format!("attach UNIT{option}    # Alertmanager's service"),
+        false => format!("exec{option} -- alertmanager FLAGS"),
+    };
     format!(
-        "\n{}Next:\n\
-         \x20 1. run `hushwire init` on the other machines\n\
-         {}\
-         \x20 3. hushwire check{option}\n\
-         \x20 4. {start}\n",
-        wrap::words(String::new(), 0, &wrote),
-        wrap::words("  2. ".to_owned(), 5, &file),
+        "Next:
+  1. run `hushwire init` on the other machines; all but one take --block-only
+  2. put all outputs into one file, the same on each machine:
+     {}
+  3. open the ports of the endpoints between the machines
+  4. hushwire check{option}
+     {start}
+  5. hushwire {launch}
+  6. hushwire doctor{option}
+",
+        config.display()
     )
 }
 
@@ -174,32 +182,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn next_steps_fit_80_columns() {
-        let key = Path::new("/etc/hushwire/private.key");
-        let steps = next_steps(key, Path::new(DEFAULT_CONFIG), "systemctl enable --now hushwire");
-        assert_eq!(
-            steps,
-            "
-Wrote /etc/hushwire/private.key: the identity of this machine. Keep it here, and
-keep it secret.
-Next:
-  1. run `hushwire init` on the other machines
-  2. put the blocks of all machines, and [filter] once, into one file, the same
-     on each machine: /etc/hushwire/hushwire.toml
-  3. hushwire check
-  4. systemctl enable --now hushwire
-"
-        );
+    fn next_steps_are_those_of_the_quick_start() {
+        let steps = next_steps(Path::new(DEFAULT_CONFIG), "systemctl enable --now hushwire", true);
+        assert!(steps.lines().all(|line| line.len() <= wrap::WIDTH), "{steps}");
+        let readme = include_str!("../../../README.md");
+        let quick_start = readme.split("\n## ").find(|it| it.starts_with("Quick start")).unwrap();
+        let in_readme: Vec<_> = quick_start.split("\n**").skip(1).collect();
+        let subjects = [
+            "--block-only",
+            DEFAULT_CONFIG,
+            " between the machines",
+            "hushwire check",
+            "hushwire attach ",
+            "hushwire doctor",
+        ];
+        assert_eq!(in_readme.len(), subjects.len());
+        let mut printed = &steps[..];
+        for (index, subject) in subjects.iter().enumerate().rev() {
+            let (earlier, step) = printed.split_once(&format!("\n  {}. ", index + 1)).unwrap();
+            assert!(step.contains(subject) && in_readme[index].contains(subject), "{subject}");
+            printed = earlier;
+        }
+        assert!(in_readme[3].contains("\nsystemctl enable --now hushwire\n"));
     }
 
     #[test]
-    fn next_steps_have_the_file_of_the_arguments() {
+    fn next_steps_without_a_service_use_the_file_and_the_launcher() {
         let config = Path::new("ci/hushwire.toml");
-        let steps = next_steps(Path::new("ci/private.key"), config, &enable_command(config));
-        let (_, commands) = steps.split_once("\n  3. ").unwrap();
+        let steps = next_steps(config, &enable_command(config), false);
+        let (_, commands) = steps.split_once("\n  4. ").unwrap();
         assert_eq!(
             commands,
-            "hushwire check --config ci/hushwire.toml\n  4. hushwire up --config ci/hushwire.toml\n"
+            "hushwire check --config ci/hushwire.toml
+     hushwire up --config ci/hushwire.toml
+  5. hushwire exec --config ci/hushwire.toml -- alertmanager FLAGS
+  6. hushwire doctor --config ci/hushwire.toml
+"
         );
     }
 }
