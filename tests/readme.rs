@@ -4,33 +4,34 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
 use clap::Parser;
 use hushwire::cli::Arguments;
 use hushwire::config::parse_for_all;
-use hushwire::tunnel::{KEY_LEN, PublicKey};
 use tempfile::TempDir;
 
 const README: &str = include_str!("../README.md");
+const DOCKER: &str = include_str!("../config/docker/README.md");
 const SECURITY: &str = include_str!("../config/security/README.md");
 
 /// All README files with their folders.
 const PAGES: &[(&str, &str)] = &[
     ("", README),
     ("config/ansible", include_str!("../config/ansible/README.md")),
-    ("config/docker", include_str!("../config/docker/README.md")),
+    ("config/docker", DOCKER),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
     ("config/kubernetes/chart", include_str!("../config/kubernetes/chart/README.md")),
     ("config/migration", include_str!("../config/migration/README.md")),
+    ("config/network", include_str!("../config/network/README.md")),
     ("config/operations", include_str!("../config/operations/README.md")),
     ("config/pod", include_str!("../config/pod/README.md")),
     ("config/prometheus", include_str!("../config/prometheus/README.md")),
     ("config/protocol", include_str!("../config/protocol/README.md")),
     ("config/security", SECURITY),
     ("config/systemd", include_str!("../config/systemd/README.md")),
+    ("config/timers", include_str!("../config/timers/README.md")),
     ("config/troubleshooting", include_str!("../config/troubleshooting/README.md")),
     ("tests", include_str!("README.md")),
     ("tests/bench", include_str!("bench/README.md")),
@@ -58,13 +59,23 @@ fn every_configuration_in_a_code_block_is_accepted() {
     let blocks: Vec<_> = PAGES.iter().flat_map(|(_, page)| blocks(page, "toml")).collect();
     assert!(blocks.len() >= 3, "only {} configurations found", blocks.len());
     for block in blocks {
-        let key = PublicKey::from_bytes([9; KEY_LEN]).to_string();
-        let text = block.replace("PUBLIC KEY OF prometheus1", &key);
-        if let Err(errors) = parse_for_all(&text, Path::new("a page")) {
-            panic!("{errors}\n{text}");
+        if let Err(errors) = parse_for_all(&block, Path::new("a page")) {
+            panic!("{errors}\n{block}");
         }
     }
 }
+
+#[test]
+fn diagram_is_that_of_the_demo() {
+    let diagram = &blocks(README, "text")[0];
+    assert!(diagram.contains("hush0") && include_str!("../scripts/demo.sh").contains(diagram));
+}
+
+/// Stand-ins for the two commands of step 2. Each machine is a directory, which is also its home.
+const SSH: &str = r#"
+ssh() { host=${1#root@}; shift; (cd "${host%%.*}" && "$@"); }
+scp() { host=${2#root@}; test "${2#*:}" = /etc/hushwire/ && cp "$1" "${host%%.*}"; }
+"#;
 
 #[test]
 fn quick_start_works_and_prints_the_shown_text() {
@@ -74,14 +85,16 @@ fn quick_start_works_and_prints_the_shown_text() {
         let config = directory.path().join(machine).join("hushwire.toml");
         run(command.args(arguments).arg("--config").arg(config).env_remove("CREDENTIALS_DIRECTORY"))
     };
-    let mut file = String::new();
     for (machine, command, printed) in transcript(&blocks(README, "console")[0]) {
         let out = hushwire(&machine, &invocations(&command)[0][1..]);
         assert_eq!(without_keys(&out), without_keys(&printed), "{command}");
-        file += &out;
+        let (_, saved) = command.split_once("| tee ~/").expect("step 2 needs the output");
+        fs::write(directory.path().join(machine).join(saved), out).unwrap();
     }
+    let step_2 = format!("{SSH}{}", blocks(section(README, "Quick start"), "sh")[0]);
+    run(Command::new("sh").args(["-ec", &step_2]).current_dir(&directory));
+    let file = fs::read_to_string(directory.path().join("machine2/hushwire.toml")).unwrap();
     for machine in ["machine1", "machine2"] {
-        write(&directory.path().join(machine).join("hushwire.toml"), &file);
         let summary = hushwire(machine, &["check".to_owned()]);
         assert!(!summary.contains("version"), "a note about an upgrade:\n{summary}");
     }
@@ -90,6 +103,25 @@ fn quick_start_works_and_prints_the_shown_text() {
     for peer in parse_for_all(&file, Path::new("the quick start")).unwrap().peers {
         assert_eq!((peer.udp_endpoints().count(), peer.tcp_endpoints().count()), (1, 1));
     }
+}
+
+#[test]
+fn docker_page_makes_a_file_for_the_user_of_the_image() {
+    let directory = TempDir::new().unwrap();
+    let config = directory.path().join("hushwire.toml");
+    let hushwire = |arguments: &[String]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hushwire"));
+        run(command
+            .args(arguments)
+            .arg("--config")
+            .arg(&config)
+            .env_remove("CREDENTIALS_DIRECTORY"))
+    };
+    let init = joined(&blocks(DOCKER, "sh")[0]).concat();
+    fs::write(&config, hushwire(&invocations(&init)[0][1..])).unwrap();
+    assert!(hushwire(&["check".to_owned()]).contains("for user 65534"));
+    // Steps 2 and 4 are those of the quick start.
+    assert_eq!(blocks(DOCKER, "sh")[1..3], blocks(section(README, "Quick start"), "sh")[..2]);
 }
 
 #[test]
@@ -222,10 +254,4 @@ fn run(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
-}
-
-/// Writes a file with mode 0600.
-fn write(path: &Path, text: &str) {
-    fs::write(path, text).unwrap();
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
 }

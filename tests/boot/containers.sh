@@ -6,7 +6,7 @@ docker_and_compose() {
   with_docker
   succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
   refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
-  succeeds sh -ec "$(awk '/^```$/ {exit} found; /^```sh/ {found = 1}' config/docker/README.md)"
+  succeeds sh -ec "$(awk 'found && /^```$/ {exit} found; /^## The host network/ {here = 1} here && /^```sh/ {found = 1}' config/docker/README.md)"
   is_member
   succeeds docker rm --force alertmanager fragile
   compose_up

@@ -18,7 +18,7 @@ host_firewalls() {
 host_firewall() {
   local name=$1
   shift
-  grep "^| $name |" config/systemd/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
+  grep "^| $name |" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
   on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
   on systemctl restart prometheus-alertmanager
   is_whole_within 30

@@ -146,6 +146,19 @@ pub(crate) fn all_healthy(tunnels: &[Tunnel<'_>]) {
 }
 
 #[test]
+fn healthy_cluster_gets_the_output_of_the_quick_start() {
+    let (_, shown) = include_str!("../../README.md").split_once("# hushwire doctor\n").unwrap();
+    // The age of the last datagram varies.
+    let parts = shown.split("```").next().unwrap().split('…').flat_map(|it| it.split("0.8 s"));
+    let lab = Lab::new(2);
+    let (tunnels, _alertmanagers) = healthy(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    wait_for("the output", seconds(60), || {
+        let said = diagnosed(&tunnels[0], "healthy", &[]);
+        parts.clone().all(|part| said.contains(part)).then_some(())
+    });
+}
+
+#[test]
 fn cause_in_alertmanager_is_named() {
     let lab = Lab::new(3);
     let (tunnels, mut others) = healthy(&lab, &Identity::all(3, Family::V4, &[Family::V4]));

@@ -1,4 +1,4 @@
-//! Machines with a firewall of their own that denies by default, and the rules for it in config/systemd/README.md.
+//! Machines with a firewall of their own that denies by default, and the rules for it in config/network/README.md.
 
 use std::io::ErrorKind;
 
@@ -12,7 +12,7 @@ use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};
 
-const README: &str = include_str!("../../config/systemd/README.md");
+const README: &str = include_str!("../../config/network/README.md");
 
 #[test]
 fn gossip_passes_ufw_with_the_rules_of_the_readme() {

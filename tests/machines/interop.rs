@@ -15,7 +15,7 @@ use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::wireguard::{End, PeerOptions, Program, WireGuard};
 use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
 
-const PAGE: &str = include_str!("../../config/systemd/README.md");
+const PAGE: &str = include_str!("../../config/network/README.md");
 
 #[test]
 fn hushwire_initiates_to_wireguard_go() {

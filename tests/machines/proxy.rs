@@ -1,4 +1,4 @@
-//! A machine that can only leave through an HTTP proxy joins the cluster, with the commands of the systemd page.
+//! A machine that can only leave through an HTTP proxy joins the cluster, with the commands of the network page.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use crate::support::{seconds, wait_for};
 
 /// Returns the code block of the recipe that begins with this word, with the lab's addresses.
 fn recipe(start: &str) -> String {
-    let page = include_str!("../../config/systemd/README.md");
+    let page = include_str!("../../config/network/README.md");
     let (_, section) = page.split_once("## Behind an HTTP proxy").expect("the section exists");
     let block = &section[section.find(&format!("\n{start} ")).expect("the block exists")..];
     let block = block.split("```").next().unwrap_or_default().replace("\\\n", "");
