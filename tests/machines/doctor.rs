@@ -151,7 +151,10 @@ fn healthy_cluster_gets_the_output_of_the_quick_start() {
     // The age of the last datagram varies.
     let parts = shown.split("```").next().unwrap().split('…').flat_map(|it| it.split("0.8 s"));
     let lab = Lab::new(2);
-    let (tunnels, _alertmanagers) = healthy(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let _alertmanagers = Vec::from_iter(tunnels.iter().map(|it| {
+        Alertmanager::start_through(it.machine(), &it.launcher(&[]), CONFIGURATION, &[])
+    }));
     wait_for("the output", seconds(60), || {
         let said = diagnosed(&tunnels[0], "healthy", &[]);
         parts.clone().all(|part| said.contains(part)).then_some(())
