@@ -96,6 +96,17 @@ fn help_texts_fit_80_columns_and_have_examples() {
 }
 
 #[test]
+fn help_lists_the_everyday_commands_first() {
+    for option in ["--help", "-h"] {
+        let output = hushwire(&[option]);
+        let (_, list) = text(&output.stdout).split_once("\nCommands:\n").unwrap();
+        let names = list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let names: Vec<_> = names.filter(|name| !name.is_empty()).take(6).collect();
+        assert_eq!(names, ["init", "check", "attach", "doctor", "status", "up"]);
+    }
+}
+
+#[test]
 fn version_is_that_of_the_package() {
     let output = hushwire(&["--version"]);
     assert_code(&output, 0);
@@ -213,7 +224,6 @@ fn init_writes_a_key_and_prints_a_peer_block() {
     assert_eq!(std::fs::read(&key_file).unwrap(), key);
 }
 
-/// The service runs as another user, which must be able to read the configuration.
 #[test]
 fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     let scratch = Scratch::new();
@@ -222,9 +232,36 @@ fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     let init = format!("{program} init --name machine1 --address 10.99.0.1 --config {config}");
     let output = run("script", &["--quiet", "--command", &init, "/dev/null"], b"");
     let seen = text(&output.stdout);
-    assert!(seen.contains(&format!("  3. hushwire check --config {config}\r\n")), "{seen}");
+    assert!(seen.contains(&format!("  4. hushwire check --config {config}\r\n")), "{seen}");
 }
 
+#[test]
+fn suggested_commands_work_with_a_space_and_a_quote_in_the_path() {
+    let scratch = Scratch::new();
+    let config = scratch.path("Zoe's files/hushwire.toml");
+    let arguments = ["--name", "machine1", "--address", "10.99.0.1"];
+    let first = init(&config, &arguments);
+    let interface = "[interface]\nname = \"not-running\"\n";
+    std::fs::write(&config, format!("{interface}{}", text(&first.stdout))).unwrap();
+    // Types the command that begins with these words. `hushwire` is defined by a shell function.
+    let type_in = |said: &Output, start: &str, definition: &str| {
+        let said = text(&said.stderr);
+        let command = said[said.find(start).expect(said)..].split(['`', '\n']).next().unwrap();
+        let script = format!("hushwire() {{ {definition}; }}; {command}");
+        let output = run("sh", &["-c", &script, env!("CARGO_BIN_EXE_hushwire")], b"");
+        assert_code(&output, 0);
+        text(&output.stdout).to_owned()
+    };
+    let (real, last_argument) = ("\"$0\" \"$@\"", "shift $(($# - 1)); printf %s \"$1\"");
+    let summary = type_in(&first, "hushwire check", real);
+    let public_key = type_in(&init(&config, &arguments), "hushwire pubkey", real);
+    assert!(summary.contains(&format!("\npublic key  {public_key}")), "{summary}");
+    for said in [first, hushwire(&["status", "--config", &config])] {
+        assert_eq!(type_in(&said, "hushwire up", last_argument), config);
+    }
+}
+
+/// The service runs as another user, which must be able to read the configuration.
 #[test]
 fn init_makes_directories_that_the_service_can_read() {
     let scratch = Scratch::new();

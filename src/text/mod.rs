@@ -1,5 +1,6 @@
-//! Human-readable text: line wrapping, durations and timestamps.
+//! Human-readable text: line wrapping, shell quoting, durations and timestamps.
 
 pub(crate) mod fnv;
+pub(crate) mod shell;
 pub(crate) mod time;
 pub mod wrap;
