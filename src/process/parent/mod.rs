@@ -11,7 +11,7 @@
 //! [`Active`]. The parent never reads a key, or any input from a peer or the control socket.
 //!
 //! One check compares everything with what is declared. It runs twice a second while something is wrong or under way.
-//! Otherwise the parent rests, and checks only after one of its [`Events`], for a status request, and every 5 s.
+//! Otherwise the parent rests, and checks only after one of its [`Events`] or a status request, and every 5 s.
 
 mod active;
 mod blocked_prefixes;
@@ -250,11 +250,6 @@ impl Parent {
                 _ = signals.interrupt.recv() => break,
                 _ = signals.hangup.recv() => self.reload(),
                 message = Child::next(worker) => match message {
-                    Some(FromWorker::Count) if self.next_check <= Instant::now() => {
-                        // A status must not be older for the parent's rest.
-                        self.check().await?;
-                        self.on_message(FromWorker::Count);
-                    }
                     Some(message) => self.on_message(message),
                     None => self.on_worker_exit().await?,
                 },
@@ -674,7 +669,8 @@ impl Parent {
                 sockets::send_tcp(worker, number, is_ipv4, fwmark);
             }
             FromWorker::Count => {
-                active.publish(&self.status);
+                // Check after the response: another program can hold the kernel's lock on routes for seconds.
+                self.has_news = true;
                 let reconciler = active.overlay().reconciler();
                 let refused = reconciler.refused().unwrap_or_default();
                 active.send(&ToWorker::Counted(refused, reconciler.strays()));
