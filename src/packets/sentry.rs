@@ -36,6 +36,8 @@ pub(super) struct Sentry {
 
 impl Sentry {
     pub(super) fn new(now: Instant, watchdog: OwnedFd, alarms: Arc<Alarms>) -> Self {
+        // The main thread knows nothing yet.
+        alarms.health.notify_one();
         Self { watchdog, alarms, last_look: now, last_command: now, is_calm: false }
     }
 

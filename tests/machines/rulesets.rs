@@ -51,7 +51,7 @@ fn saved_rule_set_can_be_loaded_at_any_time() {
     assert_eq!(machine.run("nft", &["list", "tables", "ip"]), "table ip own\n");
 }
 
-/// The parent polls twice a second. It does not wait that long after a notification.
+/// Other events lead to at most two checks a second. A change of the table does not wait for that.
 #[test]
 fn flushed_table_is_back_at_once() {
     let lab = Lab::new(1);

@@ -207,7 +207,6 @@ impl Worker {
             timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
             timer
         });
-        self.poll().await.map_err(|_| Error::PacketLoop)?;
         let mut reported = String::new();
         loop {
             let line =
