@@ -22,6 +22,11 @@ debian_arch() {
   esac
 }
 
+# Prints the directory of the static binary. Tests run the one in target/image, so other architectures have their own.
+image_directory() {
+  if [[ $ARCH == "$(uname -m)" ]]; then echo target/image; else echo "target/image-$ARCH"; fi
+}
+
 # programs PROGRAM:PACKAGE... installs the Debian packages of missing programs (as root).
 programs() {
   local missing=() pair

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Builds hushwire as a static program for packages and images, and a container image that contains only this program.
 #
-# target/image gets the program, the licences of all code in it, and the Dockerfile. The program uses the C library musl. A
-# static program with glibc loads libraries of the system to resolve names, and crashes if their version differs.
+# target/image gets the program, the licences of all code in it, and the Dockerfile; another architecture gets
+# target/image-ARCH. The program uses the C library musl. A static program with glibc loads libraries of the system to resolve
+# names, and crashes if their version differs.
 # `cargo auditable` adds the list of dependencies to the program.
 set -euo pipefail
 
@@ -25,6 +26,9 @@ main() {
   . scripts/common.sh
   cargo_home=${CARGO_HOME:-$HOME/.cargo}
   triple=$ARCH-unknown-linux-musl
+  directory=$(image_directory)
+  # A build for another architecture does not wait for the lock of the native one.
+  build=${directory/image/static}
   programs cc:build-essential musl-gcc:musl-tools
   crate cargo-auditable "$AUDITABLE" --debug
   [[ -d $(rustc --print target-libdir --target "$triple") ]] || rustup target add "$triple"
@@ -32,18 +36,18 @@ main() {
 
   # Paths in messages do not depend on the directory of the build.
   RUSTFLAGS="${RUSTFLAGS-} --remap-path-prefix=$cargo_home=/cargo --remap-path-prefix=$PWD=/hushwire" \
-    cargo auditable build --release --locked --quiet --target "$triple" --target-dir target/static
+    cargo auditable build --release --locked --quiet --target "$triple" --target-dir "$build"
   # Each file is replaced by a rename, because a test may be running the old binary.
-  mkdir -p target/image
+  mkdir -p "$directory"
   staged=$(mktemp -d target/image.XXXXXX)
   trap 'rm -r "$staged"' EXIT
-  cp "target/static/$triple/release/hushwire" config/docker/Dockerfile "$staged"
+  cp "$build/$triple/release/hushwire" config/docker/Dockerfile "$staged"
   licences >"$staged/copyright"
-  mv "$staged"/* target/image/
-  echo "target/image/hushwire: $(stat --format %s target/image/hushwire) bytes"
+  mv "$staged"/* "$directory/"
+  echo "$directory/hushwire: $(stat --format %s "$directory/hushwire") bytes"
   if [[ -n $name ]]; then
     # podman's own format has no health check.
-    BUILDAH_FORMAT=docker "$engine" build --quiet --platform "linux/$(debian_arch)" --tag "$name" target/image
+    BUILDAH_FORMAT=docker "$engine" build --quiet --platform "linux/$(debian_arch)" --tag "$name" "$directory"
   fi
 }
 

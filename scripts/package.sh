@@ -25,9 +25,9 @@ main() {
   trap 'rm -r "$work"' EXIT
   tree=$work/tree
   mkdir -p target/packages "$tree/etc/hushwire"
-  DESTDIR=$tree PREFIX=/usr BINARY=target/image/hushwire scripts/install.sh >/dev/null
+  DESTDIR=$tree PREFIX=/usr BINARY=$(image_directory)/hushwire scripts/install.sh >/dev/null
   gzip --best --no-name "$tree"/usr/share/man/man?/*
-  install -m 644 target/image/copyright "$tree/usr/share/doc/hushwire/"
+  install -m 644 "$(image_directory)/copyright" "$tree/usr/share/doc/hushwire/"
   # All files get the time of the last commit, so that two builds are equal.
   SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
   export SOURCE_DATE_EPOCH

@@ -43,7 +43,7 @@ image() {
   local file=$PWD/target/packages/hushwire-$VERSION-image.$ARCH.tar name=docker.io/library/hushwire:$VERSION work
   work=$(mktemp -d)
   podman build --quiet --timestamp "$committed" --format docker --platform "linux/$(debian_arch)" \
-    --tag "$name" target/image >/dev/null
+    --tag "$name" "$(image_directory)" >/dev/null
   podman save --quiet --format docker-archive "$name" | tar --extract --directory "$work"
   podman rmi "$name" >/dev/null
   (
@@ -71,7 +71,7 @@ tarball() {
   work=$(mktemp -d)
   mkdir "$work/$name"
   cp --parents --recursive LICENSE README.md config scripts/install.sh "$work/$name"
-  cp target/image/{hushwire,copyright} "$work/$name"
+  cp "$(image_directory)"/{hushwire,copyright} "$work/$name"
   pack --directory "$work" "$name" | gzip --best --no-name >"target/packages/$name.tar.gz"
   rm -r "$work"
   echo "target/packages/$name.tar.gz"
