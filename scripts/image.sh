@@ -7,9 +7,10 @@
 # `cargo auditable` adds the list of dependencies to the program.
 set -euo pipefail
 
-readonly USAGE='usage: [ARCH=aarch64] scripts/image.sh [--engine docker|podman] [NAME[:TAG]]
+readonly USAGE='usage: [ARCH=aarch64] [BINARIES=DIR] scripts/image.sh [--engine docker|podman] [NAME[:TAG]]
   builds the program and, with NAME, an image by the engine (default: docker)
-  ARCH  an architecture other than that of this machine'
+  ARCH      an architecture other than that of this machine
+  BINARIES  takes DIR/hushwire.ARCH instead of compiling'
 
 main() {
   local engine=docker name=
@@ -27,21 +28,16 @@ main() {
   cargo_home=${CARGO_HOME:-$HOME/.cargo}
   triple=$ARCH-unknown-linux-musl
   directory=$(image_directory)
-  # A build for another architecture does not wait for the lock of the native one.
-  build=${directory/image/static}
   programs cc:build-essential musl-gcc:musl-tools
-  crate cargo-auditable "$AUDITABLE" --debug
-  [[ -d $(rustc --print target-libdir --target "$triple") ]] || rustup target add "$triple"
-  [[ $ARCH == "$(uname -m)" ]] || cross_compiler
+  binary=${BINARIES:+$BINARIES/hushwire.$ARCH}
+  [[ -n $binary ]] || compile
 
-  # Paths in messages do not depend on the directory of the build.
-  RUSTFLAGS="${RUSTFLAGS-} --remap-path-prefix=$cargo_home=/cargo --remap-path-prefix=$PWD=/hushwire" \
-    cargo auditable build --release --locked --quiet --target "$triple" --target-dir "$build"
   # Each file is replaced by a rename, because a test may be running the old binary.
   mkdir -p "$directory"
   staged=$(mktemp -d target/image.XXXXXX)
   trap 'rm -r "$staged"' EXIT
-  cp "$build/$triple/release/hushwire" config/docker/Dockerfile "$staged"
+  cp "$binary" "$staged/hushwire"
+  cp config/docker/Dockerfile "$staged"
   licences >"$staged/copyright"
   mv "$staged"/* "$directory/"
   echo "$directory/hushwire: $(stat --format %s "$directory/hushwire") bytes"
@@ -51,10 +47,24 @@ main() {
   fi
 }
 
+compile() {
+  # A build for another architecture does not wait for the lock of the native one.
+  local build=${directory/image/static}
+  crate cargo-auditable "$AUDITABLE" --debug
+  [[ -d $(rustc --print target-libdir --target "$triple") ]] || rustup target add "$triple"
+  [[ $ARCH == "$(uname -m)" ]] || cross_compiler
+
+  # Paths in messages do not depend on the directory of the build.
+  RUSTFLAGS="${RUSTFLAGS-} --remap-path-prefix=$cargo_home=/cargo --remap-path-prefix=$PWD=/hushwire" \
+    cargo auditable build --release --locked --quiet --target "$triple" --target-dir "$build"
+  binary=$build/$triple/release/hushwire
+}
+
 # Debian's compilers for other architectures have glibc's headers. The code in C needs only what musl has too.
 cross_compiler() {
-  local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_}
-  programs "$compiler:gcc-$ARCH-linux-gnu"
+  local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_} headers=/usr/$ARCH-linux-gnu/include/stdint.h
+  programs "$compiler:gcc-${ARCH/_/-}-linux-gnu"
+  [[ -e $headers ]] || programs "$headers:libc6-dev-$(debian_arch)-cross"
   export "CC_$variable=$compiler" "CARGO_TARGET_${variable^^}_LINKER=$compiler"
 }
 
