@@ -5,19 +5,23 @@
 # Two builds of one commit by the same tools are equal, byte for byte.
 set -euo pipefail
 
-readonly USAGE='usage: [ARCH=aarch64] scripts/release.sh [--no-advisories] [--verify]
+readonly USAGE='usage: [ARCH=aarch64] scripts/release.sh [--no-advisories] [--verify] [--image NAME]
   --no-advisories  omits the check for known vulnerabilities, which needs GitHub
   --verify         builds the last commit again in another folder, and compares
+  --image NAME     the image for the examples in the chart; default: hushwire:VERSION
   ARCH             an architecture other than that of this machine'
 
 main() {
-  local advisories=advisories verify='' option
-  for option; do
-    case $option in
+  local advisories=advisories verify=''
+  published=
+  while (($#)); do
+    case $1 in
+      --image) published=${2:?"$USAGE"} && shift ;;
       --no-advisories) advisories= ;;
       --verify) verify=yes ;;
       *) echo "$USAGE" >&2 && exit 2 ;;
     esac
+    shift
   done
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/common.sh
@@ -26,7 +30,7 @@ main() {
   # shellcheck disable=SC2086
   cargo deny --config tests/deny.toml check licenses bans sources $advisories
 
-  rm -f target/packages/*{"$ARCH","$(debian_arch)"}*
+  rm -f target/packages/*{"$ARCH","$(debian_arch)"}* target/packages/SHA256SUMS.asc
   scripts/package.sh
   scripts/package.sh --rpm
   # All files get the time of the last commit.
@@ -77,12 +81,15 @@ tarball() {
   echo "target/packages/$name.tar.gz"
 }
 
-# The format is that of `helm package`, whose archives are not reproducible.
+# The format is that of `helm package`, whose archives are not reproducible. The chart runs no workload: the sidecar's image is
+# in the values for Alertmanager's charts, which it includes as examples.
 chart() {
   local file=target/packages/hushwire-$VERSION.tgz work
   work=$(mktemp -d)
   cp --recursive config/kubernetes/chart "$work/hushwire"
   cp LICENSE "$work/hushwire"
+  install -D -m 644 -t "$work/hushwire/examples" config/kubernetes/*.yaml
+  [[ -z $published ]] || sed -i "s|&image hushwire:.*|\&image $published|" "$work"/hushwire/examples/*
   pack --directory "$work" hushwire | gzip --best --no-name >"$file"
   rm -r "$work"
   echo "$file"
@@ -94,7 +101,7 @@ verify() {
   git clone --quiet . "$other"
   mkdir "$other/target"
   cp -r target/tools "$other/target/"
-  "$other/scripts/release.sh" --no-advisories >/dev/null
+  "$other/scripts/release.sh" --no-advisories ${published:+--image "$published"} >/dev/null
   (cd "$other/target/packages" && sha256sum --check --ignore-missing "$here/target/packages/SHA256SUMS") ||
     { echo "the builds in $here and $other differ" >&2; exit 1; }
   rm -rf "$other"
