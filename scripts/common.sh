@@ -54,6 +54,18 @@ crate() {
   cargo install "$1" --version "$2" --locked --quiet --root target/tools "${@:3}"
 }
 
+# conda_program PROGRAM PACKAGE installs a missing program that Debian 12 lacks from conda-forge to target/tools.
+conda_program() {
+  ! command -v "$1" >/dev/null || return 0
+  if ! command -v micromamba >/dev/null; then
+    echo "$1 is missing: install it, or micromamba to fetch it from conda-forge" >&2
+    return 1
+  fi
+  echo "installing $2 from conda-forge" >&2
+  micromamba create --quiet --yes --prefix "$PWD/target/tools/conda/$1" --channel conda-forge "$2" >&2 &&
+    mkdir -p target/tools/bin && ln -sf "../conda/$1/bin/$1" target/tools/bin/
+}
+
 # python_tools REQUIREMENT... installs programs from PyPI to target/tools/python.
 python_tools() {
   if [[ ! -x target/tools/python/bin/pip ]]; then
