@@ -1,0 +1,22 @@
+# Not yet run on GitHub: only actionlint has checked this workflow.
+name: test
+
+on: pull_request
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # The script installs Debian's packages, and the tests create namespaces and TUN devices.
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD"
+      - run: scripts/test.sh
