@@ -78,6 +78,7 @@ lane_checks() {
   part 'manifests' manifests
   part 'units and manual' units_and_manual
   [[ $mode == --all ]] || return 0
+  part 'workflows' actionlint
   part 'Python' python_checks
   part 'documentation' documentation
   part 'dependencies' dependencies
@@ -97,6 +98,7 @@ lane_simulations() {
   part 'lints of the test packages' lints_of_test_packages
   part 'other architectures' other_architectures
   part 'build of the fuzz targets' scripts/fuzz.sh --build
+  part 'build for publishing' tests/publish.sh --build
 }
 
 lane_transfers() {
@@ -107,6 +109,7 @@ lane_transfers() {
 lane_smoke() {
   HUSHWIRE=target/image/hushwire part 'bench, briefly' scripts/bench.sh --quick start
   SEED=1 part 'fuzz, briefly' scripts/fuzz.sh 10
+  HUSHWIRE=target/image/hushwire part 'publishing' as_root tests/publish.sh
 }
 
 lane_mistakes() {
@@ -173,7 +176,7 @@ install_programs() {
   programs $PROGRAMS || return 1
   [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || scripts/packages.sh tzdata || return 1
   # shellcheck disable=SC2086
-  [[ $mode != --all ]] || { programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN"; } || return 1
+  [[ $mode != --all ]] || { programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN" && tests/publish.sh --install; } || return 1
   for component in fmt clippy; do
     cargo "$component" --version >/dev/null 2>&1 && continue
     rustup component add "${component/fmt/rustfmt}" || return 1
@@ -187,6 +190,7 @@ format() {
 
 # --all-targets omits the suites netns and containers.
 lints() {
+  shellcheck --external-sources {scripts,tests}/publish.sh || return 1
   shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,unpack-unstable}.sh \
     tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
