@@ -148,7 +148,7 @@ END
   # With a file, oras looks for no credential helper of the desktop.
   echo '{"auths": {"registry.example.org": {}}}' >docker/config.json
   until oras login --username publisher --password-stdin $HOST:5000 <<<password >login.log 2>&1; do
-    ((SECONDS < deadline)) && kill -0 "$server" || fail "the registry does not start: $(cat login.log registry.log)"
+    { ((SECONDS < deadline)) && kill -0 "$server"; } || fail "the registry does not start: $(cat login.log registry.log)"
     sleep 0.2
   done
 }
