@@ -22,6 +22,11 @@ debian_arch() {
   esac
 }
 
+# Prints the directory of the static binary. Tests run the one in target/image, so other architectures have their own.
+image_directory() {
+  if [[ $ARCH == "$(uname -m)" ]]; then echo target/image; else echo "target/image-$ARCH"; fi
+}
+
 # programs PROGRAM:PACKAGE... installs the Debian packages of missing programs (as root).
 programs() {
   local missing=() pair
@@ -47,6 +52,18 @@ crate() {
   [[ ! -x target/tools/bin/$1 ]] || return 0
   echo "installing $1 $2 from crates.io, once; this takes a minute or two" >&2
   cargo install "$1" --version "$2" --locked --quiet --root target/tools "${@:3}"
+}
+
+# conda_program PROGRAM PACKAGE installs a missing program that Debian 12 lacks from conda-forge to target/tools.
+conda_program() {
+  ! command -v "$1" >/dev/null || return 0
+  if ! command -v micromamba >/dev/null; then
+    echo "$1 is missing: install it, or micromamba to fetch it from conda-forge" >&2
+    return 1
+  fi
+  echo "installing $2 from conda-forge" >&2
+  micromamba create --quiet --yes --prefix "$PWD/target/tools/conda/$1" --channel conda-forge "$2" >&2 &&
+    mkdir -p target/tools/bin && ln -sf "../conda/$1/bin/$1" target/tools/bin/
 }
 
 # python_tools REQUIREMENT... installs programs from PyPI to target/tools/python.

@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Builds hushwire as a static program for packages and images, and a container image that contains only this program.
 #
-# target/image gets the program, the licences of all code in it, and the Dockerfile. The program uses the C library musl. A
-# static program with glibc loads libraries of the system to resolve names, and crashes if their version differs.
+# target/image gets the program, the licences of all code in it, and the Dockerfile; another architecture gets
+# target/image-ARCH. The program uses the C library musl. A static program with glibc loads libraries of the system to resolve
+# names, and crashes if their version differs.
 # `cargo auditable` adds the list of dependencies to the program.
 set -euo pipefail
 
-readonly USAGE='usage: [ARCH=aarch64] scripts/image.sh [--engine docker|podman] [NAME[:TAG]]
+readonly USAGE='usage: [ARCH=aarch64] [BINARIES=DIR] scripts/image.sh [--engine docker|podman] [NAME[:TAG]]
   builds the program and, with NAME, an image by the engine (default: docker)
-  ARCH  an architecture other than that of this machine'
+  ARCH      an architecture other than that of this machine
+  BINARIES  takes DIR/hushwire.ARCH instead of compiling'
 
 main() {
   local engine=docker name=
@@ -25,32 +27,44 @@ main() {
   . scripts/common.sh
   cargo_home=${CARGO_HOME:-$HOME/.cargo}
   triple=$ARCH-unknown-linux-musl
+  directory=$(image_directory)
   programs cc:build-essential musl-gcc:musl-tools
+  binary=${BINARIES:+$BINARIES/hushwire.$ARCH}
+  [[ -n $binary ]] || compile
+
+  # Each file is replaced by a rename, because a test may be running the old binary.
+  mkdir -p "$directory"
+  staged=$(mktemp -d target/image.XXXXXX)
+  trap 'rm -r "$staged"' EXIT
+  cp "$binary" "$staged/hushwire"
+  cp config/docker/Dockerfile "$staged"
+  licences >"$staged/copyright"
+  mv "$staged"/* "$directory/"
+  echo "$directory/hushwire: $(stat --format %s "$directory/hushwire") bytes"
+  if [[ -n $name ]]; then
+    # podman's own format has no health check.
+    BUILDAH_FORMAT=docker "$engine" build --quiet --platform "linux/$(debian_arch)" --tag "$name" "$directory"
+  fi
+}
+
+compile() {
+  # A build for another architecture does not wait for the lock of the native one.
+  local build=${directory/image/static}
   crate cargo-auditable "$AUDITABLE" --debug
   [[ -d $(rustc --print target-libdir --target "$triple") ]] || rustup target add "$triple"
   [[ $ARCH == "$(uname -m)" ]] || cross_compiler
 
   # Paths in messages do not depend on the directory of the build.
   RUSTFLAGS="${RUSTFLAGS-} --remap-path-prefix=$cargo_home=/cargo --remap-path-prefix=$PWD=/hushwire" \
-    cargo auditable build --release --locked --quiet --target "$triple" --target-dir target/static
-  # Each file is replaced by a rename, because a test may be running the old binary.
-  mkdir -p target/image
-  staged=$(mktemp -d target/image.XXXXXX)
-  trap 'rm -r "$staged"' EXIT
-  cp "target/static/$triple/release/hushwire" config/docker/Dockerfile "$staged"
-  licences >"$staged/copyright"
-  mv "$staged"/* target/image/
-  echo "target/image/hushwire: $(stat --format %s target/image/hushwire) bytes"
-  if [[ -n $name ]]; then
-    # podman's own format has no health check.
-    BUILDAH_FORMAT=docker "$engine" build --quiet --platform "linux/$(debian_arch)" --tag "$name" target/image
-  fi
+    cargo auditable build --release --locked --quiet --target "$triple" --target-dir "$build"
+  binary=$build/$triple/release/hushwire
 }
 
 # Debian's compilers for other architectures have glibc's headers. The code in C needs only what musl has too.
 cross_compiler() {
-  local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_}
-  programs "$compiler:gcc-$ARCH-linux-gnu"
+  local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_} headers=/usr/$ARCH-linux-gnu/include/stdint.h
+  programs "$compiler:gcc-${ARCH/_/-}-linux-gnu"
+  [[ -e $headers ]] || programs "$headers:libc6-dev-$(debian_arch)-cross"
   export "CC_$variable=$compiler" "CARGO_TARGET_${variable^^}_LINKER=$compiler"
 }
 
