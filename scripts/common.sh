@@ -7,7 +7,8 @@ readonly BORINGTUN=0.7.1 GOTATUN=0.10.2 DENY=0.20.2 AUDITABLE=0.7.7
 # Linter and type checker for the Python code in tests/, from PyPI.
 readonly RUFF=0.17.8 MYPY=2.5.0
 
-PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin:$PWD/target/tools/bin
+# On Debian, an ordinary user's PATH lacks the directories of nft and other programs.
+PATH=$PATH:/usr/sbin:/sbin:${CARGO_HOME:-$HOME/.cargo}/bin:$PWD/target/tools/bin
 
 # Version and architecture of the packages.
 VERSION=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)

@@ -5,14 +5,19 @@
 # namespaces run in a new network and mount namespace, and without root also in a new user namespace.
 set -euo pipefail
 
-readonly USAGE='usage: scripts/test.sh [--quick | --all]
+readonly USAGE='usage: scripts/test.sh [--quick | --all | SUITE [FILTER...]]
   --quick  also omits the tests that wait longest
   --all    also runs tests/netns, the migrations and simulations, the fuzz
            targets, the benchmark, and the tests with boringtun-cli, Docker,
            podman, systemd and Kubernetes; builds all packages, and checks
-           rustdoc, the Python code and the dependencies'
+           rustdoc, the Python code and the dependencies
+  SUITE    runs only this suite of tests/, or with "lib" the unit tests'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
+# Tests of tests/machines that need a second user id. The user namespace of an ordinary user has only one.
+readonly SECOND_USER=(start_by_hand_names_the_service_that_owns_its_directory)
+# The small suites that open /dev/net/tun.
+readonly TUN_SUITES=(compromised_worker overlay promises sys)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
   ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go cc:build-essential
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
@@ -29,9 +34,13 @@ readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target
 # Builds need the CPUs, and most tests wait. So each stage has several lanes, which run at the same time.
 main() {
   mode=${1-}
-  [[ $# -le 1 && $mode =~ ^(--quick|--all)?$ ]] || { echo "$USAGE" >&2; exit 2; }
+  [[ $mode == [a-z]* || ($# -le 1 && $mode =~ ^(--quick|--all)?$) ]] || { echo "$USAGE" >&2; exit 2; }
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/common.sh
+  if [[ $mode == [a-z]* ]]; then
+    one_suite "$@"
+    return
+  fi
   results=$(mktemp -d)
   trap finish EXIT
 
@@ -60,12 +69,13 @@ lane_tools() {
 }
 
 lane_machines() {
-  part 'machines' machines
+  part 'machines' with_tun machines
 }
 
 # These tests mostly wait, and would hold up the others.
 lane_slow_machines() {
-  [[ $mode == --quick ]] || part 'machines, slow tests' run_tests --test machines -- --test-threads=3 --show-output "${SLOW[@]}"
+  [[ $mode == --quick ]] ||
+    part 'machines, slow tests' with_tun run_tests --test machines -- --test-threads=3 --show-output "${SLOW[@]}"
 }
 
 lane_small_suites() {
@@ -86,7 +96,7 @@ lane_checks() {
 lane_systems() {
   part 'packages' scripts/release.sh --no-advisories
   part 'Kubernetes' kubernetes
-  part 'containers' containers
+  part 'containers' as_root containers
   part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
   part 'booted system' as_root scripts/boot.sh --short
 }
@@ -100,12 +110,12 @@ lane_simulations() {
 }
 
 lane_transfers() {
-  HUSHWIRE=$PWD/target/image/hushwire part 'netns, with the packaged binary' netns
+  HUSHWIRE=$PWD/target/image/hushwire part 'netns, with the packaged binary' with_tun netns
 }
 
 # A short run of the fuzzers finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.
 lane_smoke() {
-  HUSHWIRE=target/image/hushwire part 'bench, briefly' scripts/bench.sh --quick start
+  HUSHWIRE=target/image/hushwire part 'bench, briefly' with_tun scripts/bench.sh --quick start
   SEED=1 part 'fuzz, briefly' scripts/fuzz.sh 10
 }
 
@@ -114,7 +124,7 @@ lane_mistakes() {
 }
 
 lane_migrations() {
-  part 'migrations' run_tests --test machines -- --test-threads=8 --show-output notified_once
+  part 'migrations' with_tun run_tests --test machines -- --test-threads=8 --show-output notified_once
 }
 
 lane_notifications() {
@@ -154,6 +164,7 @@ finish() {
 
 # Says which tests did not run, and which command runs them.
 omitted() {
+  [[ ! -e $results/not-run ]] || sort "$results/not-run"
   if [[ $mode == --quick ]]; then
     echo 'Omitted, scripts/test.sh runs them: tests with these words:'
     echo "  ${SLOW[*]}"
@@ -185,11 +196,11 @@ format() {
   cargo fmt --check && cargo fmt --all --check --manifest-path tests/Cargo.toml
 }
 
-# --all-targets omits the suites netns and containers.
+# --all-targets omits the suites with `test = false`, and overrides --test.
 lints() {
   shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,unpack-unstable}.sh \
     tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
-  cargo clippy --locked --all-targets --test netns --test containers --quiet -- -D warnings
+  cargo clippy --locked --all-targets --quiet -- -D warnings && cargo clippy --locked --test '*' --quiet -- -D warnings
 }
 
 lints_of_test_packages() {
@@ -232,9 +243,7 @@ notifications() {
 
 # Builds everything before the tests, which run without a network.
 build() {
-  local suites=(--all-targets)
-  [[ $mode != --all ]] || suites+=(--test netns --test containers)
-  cargo test --locked --no-run --quiet "${suites[@]}"
+  cargo test --locked --no-run --quiet --lib --bins --test '*'
 }
 
 documentation() {
@@ -306,7 +315,21 @@ virtual_time() {
 }
 
 as_root() {
-  if ((EUID == 0)); then "$@"; else echo "NOT RUN, because it needs root: $*"; fi
+  if ((EUID == 0)); then "$@"; else not_run 'root' "$*"; fi
+}
+
+with_tun() {
+  if has_tun; then "$@"; else not_run 'access to /dev/net/tun' "$*"; fi
+}
+
+# A user namespace gives no access to the device; most systems give it to all users. For root, a missing one is a failure.
+has_tun() {
+  ((EUID == 0)) || [[ -r /dev/net/tun && -w /dev/net/tun ]]
+}
+
+# not_run NEED WHAT: says what this user cannot run. `omitted` repeats it at the end.
+not_run() {
+  echo "NOT RUN, because it needs $1: $2" | tee --append "$results/not-run"
 }
 
 # The script exits with 77, and says why, on a machine that cannot run the clusters.
@@ -316,32 +339,46 @@ kubernetes() {
 
 # Each test starts Docker or podman, which needs root.
 containers() {
-  if ((EUID != 0)); then
-    echo 'not root: tests/containers is omitted'
-    return
-  fi
   cargo test --locked --test containers --no-run --quiet &&
     run_tests --test containers -- --test-threads=3 --show-output
 }
 
+# Tests create control sockets in /run, so they get an empty one.
 run_tests() {
-  in_namespaces cargo test --locked --offline --quiet "$@"
+  in_namespaces sh -c 'mount -t tmpfs -o mode=755 tests /run && exec "$@"' - cargo test --locked --offline --quiet "$@"
+}
+
+# one_suite SUITE FILTER...
+one_suite() {
+  local suite=(--test "$1") ignored=(--include-ignored)
+  [[ $1 != lib ]] || suite=(--lib)
+  # The ignored tests of this suite are for scripts/unstable.sh.
+  [[ $1 != machines ]] || ignored=()
+  cargo test --locked --no-run --quiet "${suite[@]}" && run_tests "${suite[@]}" -- "${ignored[@]}" "${@:2}"
 }
 
 machines() {
   local skipped=(notified_once "${SLOW[@]}")
   # Building boringtun-cli takes longer than its tests.
   [[ $mode == --all ]] || skipped+=(boringtun)
+  if ((EUID != 0)); then
+    not_run 'a second user id' "${SECOND_USER[*]}"
+    skipped+=("${SECOND_USER[@]}")
+  fi
   run_tests --test machines -- --test-threads=12 --show-output "${skipped[@]/#/--skip=}"
 }
 
-# Runs the suites of `cargo test`, except tests/machines.
+# Runs all suites that have no part of their own, with the tests that plain `cargo test` ignores.
 small_suites() {
-  local suites
-  suites=$(cargo metadata --no-deps --format-version 1 | jq --raw-output --exit-status '.packages[0].targets[] |
-    select(.kind == ["test"] and .test and .name != "machines") | "--test=" + .name') || return 1
+  local suites skipped=(machines netns containers)
+  if ! has_tun; then
+    not_run 'access to /dev/net/tun' "${TUN_SUITES[*]}"
+    skipped+=("${TUN_SUITES[@]}")
+  fi
+  suites=$(cargo metadata --no-deps --format-version 1 | jq --raw-output --exit-status '[.packages[0].targets[] |
+    select(.kind == ["test"]) | .name] - $ARGS.positional | "--test=" + .[]' --args "${skipped[@]}") || return 1
   # shellcheck disable=SC2086
-  run_tests --lib --bins $suites -- --test-threads=4 --show-output
+  run_tests --lib --bins $suites -- --include-ignored --test-threads=4 --show-output
 }
 
 netns() {

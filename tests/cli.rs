@@ -176,7 +176,7 @@ fn init_writes_a_key_and_prints_a_peer_block() {
     assert_code(&output, 0);
     assert_eq!(std::fs::metadata(&key_file).unwrap().permissions().mode() & 0o7777, 0o600);
     let key = std::fs::read(&key_file).unwrap();
-    let public_key = run("wg", &["pubkey"], &key);
+    let public_key = hushwire_with_input(&["pubkey"], &key);
     assert_code(&public_key, 0);
     assert_eq!(
         text(&output.stdout),
@@ -215,6 +215,7 @@ fn init_writes_a_key_and_prints_a_peer_block() {
 
 /// The service runs as another user, which must be able to read the configuration.
 #[test]
+#[ignore = "needs script(1): scripts/test.sh runs it"]
 fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     let scratch = Scratch::new();
     let config = scratch.path(&"long/".repeat(12)) + "hushwire.toml";
@@ -343,6 +344,7 @@ fn only_a_closed_pipe_may_lose_output() {
 }
 
 #[test]
+#[ignore = "needs wg: scripts/test.sh runs it"]
 fn keys_match_those_of_wg() {
     let key = hushwire(&["genkey"]);
     assert_code(&key, 0);
@@ -405,6 +407,7 @@ fn key_file_loads_as_powershell_saves_it() {
 }
 
 #[test]
+#[ignore = "needs wg: scripts/test.sh runs it"]
 fn pubkey_accepts_the_same_input_as_wg() {
     let key = "yAnz5TF+lXXJte14tji3zlMNq+hd2rYUIgJBgB3fBmk=";
     let long = format!("{key}{}x", "\n".repeat(5000));
@@ -434,6 +437,7 @@ fn pubkey_accepts_the_same_input_as_wg() {
 }
 
 #[test]
+#[ignore = "needs wg: scripts/test.sh runs it"]
 fn genkey_warns_of_a_readable_file_as_wg_does() {
     let scratch = Scratch::new();
     for (mode, command) in
@@ -463,7 +467,7 @@ fn write_cluster(scratch: &Scratch, interface: &str) -> String {
         &["--name", "machine1", "--address", "10.99.0.1", "--endpoint", "192.0.2.1:51820"],
     );
     assert_code(&output, 0);
-    let other = run("wg", &["pubkey"], &hushwire(&["genkey"]).stdout);
+    let other = hushwire_with_input(&["pubkey"], &hushwire(&["genkey"]).stdout);
     let other = text(&other.stdout).trim();
     std::fs::write(
         &config,
@@ -569,7 +573,8 @@ fn check_reports_files_that_the_service_cannot_read() {
     // A user who cannot read it, such as that of the service, gets the same advice.
     mode(0).unwrap();
     let without_rights = ["--bounding-set=-all", program, "check", "--config", &config];
-    let output = run("setpriv", &without_rights, b"");
+    let is_root = nix::unistd::geteuid().is_root();
+    let output = if is_root { run("setpriv", &without_rights, b"") } else { check() };
     assert_code(&output, 2);
     assert!(words(&output).contains(&fix), "{}", words(&output));
     mode(0o644).unwrap();
@@ -582,6 +587,7 @@ fn check_reports_files_that_the_service_cannot_read() {
 }
 
 #[test]
+#[ignore = "needs namespaces: scripts/test.sh runs it"]
 fn check_reports_files_that_the_sandbox_of_the_service_hides() {
     let scratch = Scratch::new();
     let config = write_cluster(&scratch, "");

@@ -64,6 +64,7 @@ fn chart_has_copies_of_the_alerts_and_the_dashboard() {
 }
 
 #[test]
+#[ignore = "needs promtool: scripts/test.sh runs it"]
 fn alerts_fire_for_their_reasons_alone() {
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "tests/alerts.yml"]).current_dir(env!("CARGO_MANIFEST_DIR"));

@@ -116,6 +116,7 @@ fn compatibility_table_names_the_versions_that_reject_a_key() {
 }
 
 #[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn commands_of_earlier_versions_do_the_same() {
     for program in ["jq", "curl", "wg"] {
         need(program);
@@ -152,6 +153,7 @@ fn commands_of_earlier_versions_do_the_same() {
 
 /// Version 0.3 wrote these files for /run/hushwire.toml. It was stopped once, and machine3 was removed meanwhile.
 #[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_3_is_read() {
     let machine = Machine::new("machine1");
     let state = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/state_of_0_3");
@@ -176,6 +178,7 @@ fn state_of_version_0_3_is_read() {
 /// Version 0.4 wrote these files for /run/hushwire.toml, with `strict` for root. machine3 was removed, then the link
 /// went down twice, and hushwire was stopped.
 #[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_4_is_read() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
@@ -210,6 +213,7 @@ fn state_of_version_0_4_is_read() {
 
 /// `init-site` of version 0.4 wrote these keys and blocks, at the start of a key rotation.
 #[test]
+#[ignore = "needs namespaces: scripts/test.sh runs it"]
 fn site_of_version_0_4_keeps_its_keys() {
     let machine = Machine::new("machine1");
     let site = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/site_of_0_4");

@@ -1,7 +1,7 @@
 //! `hushwire status` and `hushwire wait` with a real control socket that reports made-up states.
 //!
-//! The tests need write access to /var/run/wireguard, as `hushwire up` does. The names of their interfaces contain
-//! the process id.
+//! The tests write to /var/run/wireguard, as `hushwire up` does; `scripts/test.sh running` gives them a /run of their
+//! own. The names of their interfaces contain the process id.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock")]
 
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ impl Server {
                 }
             });
         });
-        bound.recv().expect("cannot make the socket: this test needs root");
+        bound.recv().expect("cannot make the socket: use `scripts/test.sh running`");
         Self { interface, status, stop: Some(stop), thread: Some(thread) }
     }
 
@@ -439,7 +439,7 @@ fn wait_ends_in_time_if_hushwire_does_not_answer() {
     let interface = format!("hwr{}q", std::process::id());
     let socket = format!("/var/run/wireguard/{interface}.sock");
     // Connections wait in its queue, and are never accepted.
-    let _silent = UnixListener::bind(&socket).expect("this test needs root");
+    let _silent = UnixListener::bind(&socket).expect("use `scripts/test.sh running`");
     let watch = Stopwatch::start();
     let output = Command::new(env!("CARGO_BIN_EXE_hushwire"))
         .args(["wait", "--timeout", "0.5", "--interface", &interface])

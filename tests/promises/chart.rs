@@ -13,6 +13,7 @@ const DEFAULTS: &str = include_str!("../../config/kubernetes/chart/values.yaml")
 const SCHEMA: &str = include_str!("../../config/kubernetes/chart/values.schema.json");
 
 #[test]
+#[ignore = "needs jq: scripts/test.sh runs it"]
 fn values_of_earlier_versions_are_accepted() {
     let defaults = Yaml::load_from_str(DEFAULTS).expect("YAML");
     let schema: Value = serde_json::from_str(SCHEMA).expect("JSON");

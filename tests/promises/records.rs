@@ -31,6 +31,7 @@ const UNITS: [(&str, &str, &str, &str); 9] = [
 ];
 
 #[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn records_of_version_0_4_start_their_units() {
     let machine = Machine::new("machine1");
     let identities = Identity::all(2, Family::V4, &[Family::V4]);

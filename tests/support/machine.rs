@@ -46,8 +46,7 @@ impl Machine {
         let _ = BufReader::new(output).read_line(&mut line);
         assert_eq!(
             line, "held\n",
-            "cannot make namespaces: these tests need root, or `unshare --user --map-root-user --net \
-             --mount` around them (scripts/test.sh does that)"
+            "cannot make namespaces: run this test with `scripts/test.sh SUITE NAME`"
         );
         let network = File::open(format!("/proc/{}/ns/net", holder.id())).expect("no such holder");
         Self { name: name.to_owned(), holder, network }

@@ -6,9 +6,8 @@
 //!   +-----------------------------------------------------------------+
 //! ```
 //!
-//! The tests need root, or `unshare --user --map-root-user --net --mount cargo test --test sys`, and the program `ip`,
-//! which shows the kernel's state. TUN names differ between tests, because `/proc/PID/fdinfo` shows the TUNs of all
-//! namespaces.
+//! `scripts/test.sh sys` runs them. The program `ip` shows the kernel's state. TUN names differ between tests, because
+//! `/proc/PID/fdinfo` shows the TUNs of all namespaces.
 
 mod descriptors;
 mod netns;

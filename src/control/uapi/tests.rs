@@ -486,8 +486,8 @@ fn wg(arguments: &[&str], input: &str) -> (bool, String) {
     (output.status.success(), text)
 }
 
-/// This test must be able to write to /var/run/wireguard.
 #[test]
+#[ignore = "needs wg and a writable /run: scripts/test.sh runs it"]
 fn wg_shows_and_sets_the_device() {
     let interface = format!("hwu{}", std::process::id());
     let mut first = peer(1);

@@ -72,6 +72,7 @@ fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
 }
 
 #[test]
+#[ignore = "needs namespaces: scripts/test.sh runs it"]
 fn table_does_without_a_set_that_the_kernel_refuses() {
     use UdpReplies::{Conntrack, Set};
     for (refused, replies_pass) in [(&[][..], true), (&[Set], true), (&[Set, Conntrack], false)] {
@@ -81,6 +82,7 @@ fn table_does_without_a_set_that_the_kernel_refuses() {
 }
 
 #[test]
+#[ignore = "needs namespaces: scripts/test.sh runs it"]
 fn table_with_strict_needs_no_optional_feature() {
     let check = || {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
