@@ -158,10 +158,10 @@ fn status_and_wait_fail_if_hushwire_does_not_run() {
     }
 }
 
-/// Measures the unoptimised program after some traffic. Its code is larger than that of a release, so the limit
-/// holds for both.
+/// Counts heap, stacks and written data after some traffic, which no other process shares. The rest of the resident
+/// memory is code, whose size depends on the build; tests/bench measures the sum for a release.
 #[test]
-fn memory_stays_under_8_mb_with_two_peers() {
+fn private_memory_stays_under_4_mib_with_two_peers() {
     let lab = Lab::new(3);
     let mut tunnels = Tunnel::start_all(&lab, &Identity::all(3, Family::V4, &[Family::V4]));
     for peer in [2, 3] {
@@ -170,10 +170,9 @@ fn memory_stays_under_8_mb_with_two_peers() {
     }
     for (number, tunnel) in (1..).zip(&mut tunnels) {
         let both = [tunnel.process().id(), tunnel.worker()];
-        // Proportional memory: the processes share their code.
-        let used = both.map(|process| memory(process, "smaps_rollup", "Pss:"));
+        let used = both.map(|process| memory(process, "smaps_rollup", "Anonymous:"));
         println!("machine{number}: {:?} kB, parent and worker", used.map(|bytes| bytes / 1024));
-        assert!(used.iter().sum::<u64>() < 8 << 20, "{used:?} bytes");
+        assert!(used.iter().sum::<u64>() < 4 << 20, "{used:?} bytes");
     }
 }
 
