@@ -1,5 +1,6 @@
 //! `hushwire reload`: its output, its errors, and a change of every setting in the file.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -14,7 +15,7 @@ use hushwire::tunnel::PrivateKey;
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
 use crate::support::manager::Manager;
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{millis, random_bytes, seconds, wait_for};
 
 /// Runs `hushwire reload`; returns the exit code and both outputs.
@@ -24,8 +25,114 @@ fn reload(machine: &Machine, config: &Path) -> (i32, String, String) {
     (output.status.code().expect("it ends by itself"), text(output.stdout), text(output.stderr))
 }
 
+/// Each setting: its section, a line that changes it, and a shell condition that holds only after the change.
+///
+/// `<KEY>` is a second public key, whose private key is in `other.key`. The block `[[peer]]` is that of machine2.
+const SETTINGS: [(&str, &str, &str); 23] = [
+    ("[interface]", "name = 'hush1'", "ip link show hush1"),
+    ("[interface]", "private_key_file = 'other.key'", "wg show hush0 public-key | grep -F <KEY>"),
+    ("[interface]", "address = ['10.99.0.1/24']", "ip address | grep 10.99.0.1/24"),
+    ("[interface]", "listen_port = 31999", "ss -uln | grep :31999"),
+    ("[interface]", "mtu = 1300", "ip link show hush0 | grep 'mtu 1300'"),
+    ("[interface]", "fwmark = 7", "ss -ulne | grep fwmark:0x7"),
+    ("[interface]", "netns = '/run/netns/am'", "ip -n am link show hush0"),
+    ("[interface]", "preshared_key_file = 'cluster.psk'", "wg show hush0 | grep preshared"),
+    ("[filter]", "allow = ['tcp/4321']", "nft list ruleset | grep 'dport 4321'"),
+    ("[filter]", "network = '10.99.0.0/20'", "nft list ruleset | grep -E '255.255.240.0|0/20'"),
+    ("[filter]", "strict = 54321", "nft list ruleset | grep -w 54321"),
+    ("[gossip]", "port = 9194", "grep 10.99.0.1:9194 /run/state/*.member"),
+    (
+        "[gossip]",
+        "resend = '100ms'",
+        "echo gossip | socat -u - UDP:10.99.0.2:9094; sleep 0.2; hushwire status | grep gossip_expired",
+    ),
+    ("[docker]", "socket = '/run/other.sock'", "hushwire status | grep /run/other.sock"),
+    ("[docker]", "plugin = true", "test -S /run/docker/plugins/hushwire.sock"),
+    ("[metrics]", "listen = '127.0.0.1:9586'", "curl -s 127.0.0.1:9586/metrics | grep hushwire_"),
+    ("[[peer]]", "name = 'renamed'", "hushwire status | grep renamed"),
+    ("[[peer]]", "public_key = '<KEY>'", "wg show hush0 peers | grep -F <KEY>"),
+    ("[[peer]]", "endpoint = '192.0.2.7:51820'", "wg show hush0 endpoints | grep 192.0.2.7"),
+    ("[[peer]]", "allowed_ips = ['10.99.0.22/32']", "ip route show dev hush0 | grep 10.99.0.22"),
+    ("[[peer]]", "preshared_key_file = 'cluster.psk'", "wg show hush0 | grep preshared"),
+    ("[[peer]]", "allow = ['tcp/4321']", "nft list ruleset | grep 'dport 4321'"),
+    ("[[peer]]", "alertmanager = false", "grep -vF 10.99.0.2 /run/state/*.member"),
+];
+
 #[test]
 fn reload_changes_every_setting() {
+    let changed = SETTINGS.map(|(section, line, _)| (section, key_of(line)));
+    assert_eq!(BTreeSet::from(changed), documented_settings());
+
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let [other, preshared] = [(); 2].map(|()| PrivateKey::from_random(random_bytes()));
+    let other_key = other.public_key().to_string();
+    let (other, preshared) = (other.to_base64(), preshared.to_base64());
+    let secrets = [("other.key", other.as_str()), ("cluster.psk", preshared.as_str())];
+    for (section, line, condition) in SETTINGS {
+        let lab = Lab::new(1);
+        let machine = lab.machine(1);
+        machine.run("sh", &["-ec", "ip netns add first; ip netns add am"]);
+        let [before, after] =
+            files_around(section, line, &identities).map(|file| file.replace("<KEY>", &other_key));
+        let condition = condition.replace("<KEY>", &other_key);
+        let condition = condition.replace("hushwire status", "\"$0\" status --interface hush0");
+        let holds = || machine.attempt("sh", &["-c", &condition, HUSHWIRE]).status.success();
+
+        let tunnel = Tunnel::start_with(machine, &identities[0], &before, &secrets);
+        wait_for("hushwire to start", seconds(10), || {
+            tunnel.try_status().filter(|status| status.interface.attached || section == "[docker]")
+        });
+        assert!(!holds(), "{section} {line}: the condition holds without the change");
+        tunnel.write_config(&after);
+        let (code, _, error) = reload(machine, &tunnel.config_path());
+        assert_eq!(code, 0, "{section} {line}: {error}");
+        wait_for(&format!("the effect of {section} {line}"), seconds(10), || holds().then_some(()));
+    }
+}
+
+fn key_of(line: &str) -> &str {
+    line.split(' ').next().unwrap_or_default()
+}
+
+/// Returns the file before and after a line of [`SETTINGS`] is added.
+fn files_around(section: &str, line: &str, identities: &[Identity]) -> [String; 2] {
+    let file = |head: &str| shared_file(head, identities);
+    let with_line = |head: &str| [file(head), file(&format!("{head}\n{line}"))];
+    match (section, key_of(line)) {
+        ("[[peer]]", key) => {
+            let block = shared_file("", &identities[1..]);
+            let kept = block.lines().filter(|old| key_of(old) != key);
+            let block: Vec<_> = kept.chain([line]).collect();
+            [file(""), shared_file("", &identities[..1]) + &block.join("\n")]
+        }
+        (_, "private_key_file") => {
+            let own = format!("\"{}\"", identities[0].public_key());
+            with_line(section).map(|file| file.replace(&own, &format!("[{own}, '<KEY>']")))
+        }
+        // Start in another namespace: otherwise hushwire gives up the capability to enter one.
+        (_, "netns" | "plugin") => {
+            [file("[interface]\nnetns = '/run/netns/first'"), file(&format!("{section}\n{line}"))]
+        }
+        (_, "socket") => with_line("[interface]\nnetns = 'docker:am'\n[docker]"),
+        (_, "allow") => [file(GOSSIP_ONLY), file(&format!("{section}\n{line}"))],
+        ("[filter]", _) => with_line(GOSSIP_ONLY),
+        _ => with_line(section),
+    }
+}
+
+/// Returns section and key of each setting in the manual. tests/manual.rs checks that the loader has no others.
+fn documented_settings() -> BTreeSet<(&'static str, &'static str)> {
+    let manual = include_str!("../../config/man/hushwire.toml.5");
+    let settings = manual.split("\n.SS ").skip(1).flat_map(|text| {
+        let (section, text) = text.split_once('\n').expect("a heading, then text");
+        let items = text.split("\n.SH ").next().unwrap_or_default().split(".TP\n.B ").skip(1);
+        items.filter_map(move |item| Some((section, item.lines().next()?)))
+    });
+    settings.collect()
+}
+
+#[test]
+fn peer_reaches_an_interface_that_a_reload_has_moved_or_changed() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
@@ -59,11 +166,6 @@ fn reload_changes_every_setting() {
         let links = links.concat();
         assert_eq!(links.matches("hush").count(), 1, "{head}: {links}");
         lab.machine(2).wait_for_echo(&overlay(1, Family::V4));
-        let shown = machine.run("wg", &["show", name]);
-        assert_eq!(shown.contains("51999"), head.starts_with("listen_port"), "{shown}");
-        assert_eq!(shown.contains("fwmark: 0x7"), head.starts_with("fwmark"), "{shown}");
-        let mtu = tunnels[0].hushwire("status", &["--interface", name]).stdout;
-        assert_eq!(String::from_utf8_lossy(&mtu).contains("mtu 1300"), head.starts_with("mtu"));
     }
     assert!(tunnels[0].process().ended().is_none());
 }
