@@ -5,12 +5,13 @@
 //!
 //! - `text` normalizes encodings and look-alike characters
 //! - `syntax` parses TOML, and explains the first error
-//! - `load` reads the entire file, `section` reads a section key by key
+//! - `parser` reads the entire file without its keys, `section` reads one section
+//! - `loader` reads the keys, which `keyfile` locates, and finds this machine
 //! - `blocks` reads the `[[peer]]` blocks and compares them
 //! - `endpoint` parses the underlay addresses of a machine
 //! - `netns` parses the network namespace of the interface
 //! - `network` suggests the overlay's subnet, `members` finds the addresses of the Alertmanagers
-//! - `values` parses single values, `keyfile` reads keys
+//! - `values` parses single values
 //! - `strict` parses whose gossip is confined to the tunnel
 //! - `revoked` finds keys that an invalid file no longer has
 //! - `service` finds files that the systemd service cannot read
@@ -21,10 +22,11 @@ mod blocks;
 mod endpoint;
 mod error;
 mod keyfile;
-mod load;
+mod loader;
 mod members;
 pub mod netns;
 pub mod network;
+mod parser;
 mod preshared;
 mod revoked;
 mod section;
@@ -46,13 +48,13 @@ use crate::tunnel::{Gossip, PresharedKey, PrivateKey, PublicKey};
 
 pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
-pub(crate) use keyfile::{decode_key, key_paths, read_key};
-use load::DEFAULT_LISTEN_PORT;
-pub(crate) use load::{AllKeys, parse_with_additions, parse_with_standby_keys};
-pub use load::{
-    DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, load, parse, parse_for_all, read,
-};
+pub(crate) use keyfile::key_paths;
+pub(crate) use loader::{decode_key, parse_with_standby_keys, read_key};
+pub use loader::{load, parse};
 pub use netns::Netns;
+use parser::DEFAULT_LISTEN_PORT;
+pub(crate) use parser::parse_with_additions;
+pub use parser::{DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, parse_for_all, read};
 pub use revoked::Revoked;
 pub use service::ServiceUser;
 pub(crate) use site::Site;
@@ -208,6 +210,9 @@ pub struct Keys {
 
 /// The second preshared key of each peer that has two, by its public key. `None` stands for no preshared key.
 pub(crate) type StandbyKeys = std::collections::BTreeMap<PublicKey, Option<PresharedKey>>;
+
+/// The keys in use, and their alternatives during a rotation.
+pub(crate) type AllKeys = (Keys, StandbyKeys);
 
 /// This machine: `[interface]`, with defaults from our own `[[peer]]` block.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,6 @@
-//! Reads a configuration file: first the part for all machines, then `[interface]` for this machine.
+//! Parses a configuration file into the part that is the same on all machines.
+//!
+//! The privileged parent runs this code, so it must never open a key file. `loader` does that, and finds this machine.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,14 +16,11 @@ use super::netns::{DOCKER_SOCKET, Netns};
 use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
-use super::site::{Site, own_ordinal};
 use super::strict::{self, Strict};
 use super::syntax::document;
-use super::{
-    Additions, Config, Environment, Interface, Keys, Mtu, Rule, StandbyKeys, text, values,
-};
+use super::{Additions, Config, Interface, Mtu, Rule, text, values};
 use crate::sys::file;
-use crate::tunnel::{Gossip, PublicKey};
+use crate::tunnel::Gossip;
 
 /// The default name of the interface.
 pub const DEFAULT_NAME: &str = "hush0";
@@ -35,14 +34,6 @@ pub const DEFAULT_GOSSIP_PORT: u16 = 9094;
 const GRAFANA_PORT: u16 = 9095;
 /// Half of Alertmanager's push/pull interval.
 const DEFAULT_RESEND: Duration = Duration::from_secs(30);
-
-/// Reads a configuration file and its key files.
-///
-/// # Errors
-/// All errors of these files.
-pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    parse(&read(path)?, path, environment)
-}
 
 /// Reads the text of a configuration file. A last good configuration that was copied back reads as its original.
 ///
@@ -59,30 +50,6 @@ pub fn read(path: &Path) -> Result<String, Errors> {
     report.result(bytes.ok().map(|bytes| strict::reveal(&text::decode(&bytes))))
 }
 
-/// Reads a configuration from its text, as [`load`] does, and its key files.
-///
-/// # Errors
-/// All errors of the text and the key files.
-pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    parse_with_standby_keys(text, path, environment).map(|(config, (keys, _))| (config, keys))
-}
-
-/// Reads a configuration as [`parse`] does, with the second preshared keys of a rotation.
-pub(crate) fn parse_with_standby_keys(
-    text: &str,
-    path: &Path,
-    environment: &Environment,
-) -> Result<(Config, AllKeys), Errors> {
-    let text = text::plain(text);
-    let report = Report::new(path, &text);
-    let document = document(&text, &report)?;
-    let read = read_document(&document, &report, Some(environment));
-    if let Some(service) = &environment.service {
-        service.check_configuration(&report);
-    }
-    report.result(read.and_then(|(config, _, keys)| Some((config, keys?))))
-}
-
 /// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.
 ///
 /// # Errors
@@ -96,8 +63,8 @@ pub(crate) fn parse_with_additions(text: &str, path: &Path) -> Result<(Config, A
     let text = text::plain(text);
     let report = Report::new(path, &text);
     let document = document(&text, &report)?;
-    let read = read_document(&document, &report, None);
-    report.result(read.map(|(config, additions, _)| (config, additions)))
+    let (config, additions) = report.result(read_document(&document, &report).for_all)?;
+    Ok((Config { warnings: report.warnings(), ..config }, additions))
 }
 
 /// Reads only the name of the interface, even if other values have errors.
@@ -114,17 +81,20 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
     report.result(Some(name.unwrap_or_else(|| DEFAULT_NAME.to_owned())))
 }
 
-/// The keys in use, and their alternatives during a rotation.
-pub(crate) type AllKeys = (Keys, StandbyKeys);
+/// A file whose values have been read. An invalid value is missing.
+pub(super) struct Parsed<'a> {
+    /// The configuration for all machines, without its warnings. `None` only after an error.
+    pub(super) for_all: Option<(Config, Additions)>,
+    pub(super) interface: Section<'a>,
+    pub(super) key_files: KeyFiles,
+    /// The addresses in `[interface]`, each with its place in the file.
+    pub(super) address: Vec<(usize, IpNet)>,
+    pub(super) blocks: Vec<Block<'a>>,
+    pub(super) are_blocks_valid: bool,
+}
 
-/// Reads the entire file. Returns `None` only after an error.
-///
-/// With an environment, it also reads the keys, and finds the block of this machine by its private key.
-fn read_document(
-    document: &DeTable<'_>,
-    report: &Report<'_>,
-    environment: Option<&Environment>,
-) -> Option<(Config, Additions, Option<AllKeys>)> {
+/// Reads the entire file, and adds its errors and warnings to the report.
+pub(super) fn read_document<'a>(document: &'a DeTable<'a>, report: &'a Report<'a>) -> Parsed<'a> {
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
     let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
@@ -152,10 +122,6 @@ fn read_document(
         preshared: Preshared::read(&mut section),
     };
     blocks::refuse_two_rotations(files.preshared.as_ref(), &blocks);
-    let read =
-        environment.and_then(|environment| files.read(&section, &blocks, report.path, environment));
-    let (own, keys) = read.map_or((None, None), |(own, keys)| (own, Some(keys)));
-    let site = own.and_then(|own| read_site(blocks.get(own)?, &section, report));
     let address = section.list("address", values::overlay_address).unwrap_or_default();
     let interface = Interface {
         name: name.unwrap_or_else(|| DEFAULT_NAME.to_owned()),
@@ -174,13 +140,6 @@ fn read_document(
         netns: section.text("netns", |text| Netns::parse(text, &socket)),
     };
     section.end();
-    // An error in a block can be the cause of a missing or wrong address.
-    if let (Some((keys, _)), true) = (&keys, are_blocks_valid) {
-        let block = own.and_then(|own| blocks.get(own));
-        let own_addresses = || block.map(Block::single_addresses).unwrap_or_default();
-        let address = if address.is_empty() { own_addresses() } else { address.clone() };
-        check_address(&address, &section, &blocks, own, &keys.private.public_key());
-    }
     if docker_plugin && interface.netns.is_some() {
         let problem = "Docker chooses the namespace, because of plugin = true in [docker]";
         section.error("netns", ValueError::new(problem).hint("remove one of the two"));
@@ -194,14 +153,9 @@ fn read_document(
         section.error("mtu", ValueError::new(problem).allowed(allowed));
     }
 
-    if let Some(own) = own {
-        blocks::compare_with_own_endpoints(&blocks, own, interface.listen_port);
-    }
-
-    let peers = blocks.iter().map(Block::peer).collect::<Option<_>>()?;
-    let (path, warnings) = (report.path.to_owned(), report.warnings());
-    let config = Config {
-        path,
+    let peers: Option<_> = blocks.iter().map(Block::peer).collect();
+    let config = peers.map(|peers| Config {
+        path: report.path.to_owned(),
         interface,
         peers,
         has_new_endpoints: blocks.iter().any(blocks::has_new_endpoints),
@@ -210,61 +164,21 @@ fn read_document(
         network,
         docker_plugin,
         metrics,
-        warnings,
-    };
-    let mut config = if environment.is_some() { config.for_block(own) } else { config };
-    site.inspect(|site| site.add_services(&mut config));
+        warnings: Vec::new(),
+    });
+    let for_all = config.map(|config| (config, additions(strict, &files, &blocks)));
+    Parsed { for_all, interface: section, key_files: files, address, blocks, are_blocks_valid }
+}
+
+fn additions(strict: Strict, files: &KeyFiles, blocks: &[Block<'_>]) -> Additions {
     let first = |files: &Option<Preshared<PathBuf>>| files.as_ref().and_then(|it| it.first.clone());
-    let common_key_file = first(&files.preshared);
-    let block_key_files = blocks.iter().map(|block| first(&block.preshared)).collect();
     let preshared =
         blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(&files.preshared);
-    let key_files = preshared.flat_map(Preshared::files).cloned().chain([files.private]).collect();
-    Some((config, Additions { strict, key_files, common_key_file, block_key_files }, keys))
-}
-
-/// Reads the Kubernetes site of this machine, and reports a private key that belongs to another pod.
-fn read_site(own: &Block<'_>, interface: &Section<'_>, report: &Report<'_>) -> Option<Site> {
-    let site = Site::read(report.path).inspect_err(|warning| report.warn(None, warning)).ok()??;
-    let owner = own.name.clone().unwrap_or_else(|| own.to_string());
-    if let Err(error) = site.check_key(&owner, own_ordinal()) {
-        interface.error("private_key_file", error);
-    }
-    Some(site)
-}
-
-/// Reports an overlay address outside our own `[[peer]]` block: peers would drop its packets.
-fn check_address(
-    addresses: &[(usize, IpNet)],
-    interface: &Section<'_>,
-    blocks: &[Block<'_>],
-    own: Option<usize>,
-    key: &PublicKey,
-) {
-    if addresses.is_empty() {
-        let hint = match own.and_then(|own| blocks.get(own)) {
-            Some(block) => format!("add one to allowed_ips of {block}, such as \"10.99.0.2/32\""),
-            None => format!(
-                "the [[peer]] block of this machine needs public_key = \"{key}\" and one address in \
-                 allowed_ips; or give address in [interface]"
-            ),
-        };
-        let error = ValueError::new("this machine has no overlay address").hint(hint);
-        interface.error("address", error);
-    }
-    for (at, net) in addresses {
-        let is_in =
-            |block: &Block<'_>| block.allowed_ips.iter().any(|(_, it)| it.contains(&net.addr()));
-        let holder = blocks.iter().position(is_in);
-        if holder != own {
-            let problem = match holder.and_then(|holder| blocks.get(holder)) {
-                Some(holder) => format!("{net} belongs to {holder}"),
-                None => format!("{net} is not in allowed_ips of this machine's own block"),
-            };
-            let hint =
-                "other machines accept packets only from the addresses in our [[peer]] block";
-            interface.error_at(*at, "address", ValueError::new(problem).hint(hint));
-        }
+    Additions {
+        strict,
+        key_files: preshared.flat_map(Preshared::files).chain([&files.private]).cloned().collect(),
+        common_key_file: first(&files.preshared),
+        block_key_files: blocks.iter().map(|block| first(&block.preshared)).collect(),
     }
 }
 

@@ -1,0 +1,243 @@
+//! Reads the keys of a configuration, and finds this machine in it by its private key.
+//!
+//! No other module reads a key file. Only the worker and the commands may name the functions of this one, which
+//! tests/architecture.rs checks. The text of a key is zeroized after use, and never appears in an error.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::{fs, io};
+
+use ipnet::IpNet;
+use zeroize::Zeroizing;
+
+use super::blocks::{self, Block};
+use super::error::{Errors, Report, ValueError};
+use super::keyfile::credentials;
+use super::parser::{self, Parsed};
+use super::preshared::{self, Preshared};
+use super::section::Section;
+use super::site::{Site, own_ordinal};
+use super::syntax::document;
+use super::{AllKeys, Config, Environment, Keys, StandbyKeys, text};
+use crate::sys::file;
+use crate::tunnel::{KeyError, PresharedKey, PrivateKey, PublicKey};
+
+/// The maximum size of a key file, in bytes. A key and its newline take 45.
+const SIZE_MAX: usize = 4096;
+const NEW_KEY: &str =
+    "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
+
+/// Reads a configuration file and its key files.
+///
+/// # Errors
+/// All errors of these files.
+pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+    parse(&parser::read(path)?, path, environment)
+}
+
+/// Reads a configuration from its text, as [`load`] does, and its key files.
+///
+/// # Errors
+/// All errors of the text and the key files.
+pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+    parse_with_standby_keys(text, path, environment).map(|(config, (keys, _))| (config, keys))
+}
+
+/// Reads a configuration as [`parse`] does, with the second preshared keys of a rotation.
+pub(crate) fn parse_with_standby_keys(
+    text: &str,
+    path: &Path,
+    environment: &Environment,
+) -> Result<(Config, AllKeys), Errors> {
+    let text = text::plain(text);
+    let report = Report::new(path, &text);
+    let document = document(&text, &report)?;
+    let read = for_this_machine(parser::read_document(&document, &report), &report, environment);
+    if let Some(service) = &environment.service {
+        service.check_configuration(&report);
+    }
+    report.result(read)
+}
+
+/// Reads the keys, and narrows the configuration to the machine that has them. Returns `None` only after an error.
+fn for_this_machine(
+    parsed: Parsed<'_>,
+    report: &Report<'_>,
+    environment: &Environment,
+) -> Option<(Config, AllKeys)> {
+    let (own, keys) = read_keys(&parsed, report.path, environment)?;
+    let Parsed { for_all, interface, mut address, blocks, are_blocks_valid, .. } = parsed;
+    let block = own.and_then(|own| blocks.get(own));
+    let site = block.and_then(|block| read_site(block, &interface, report));
+    // An error in a block can be the cause of a missing or wrong address.
+    if are_blocks_valid {
+        if address.is_empty() {
+            address = block.map(Block::single_addresses).unwrap_or_default();
+        }
+        check_address(&address, &interface, &blocks, own, &keys.0.private.public_key());
+    }
+    let (config, _) = for_all?;
+    if let Some(own) = own {
+        blocks::compare_with_own_endpoints(&blocks, own, config.interface.listen_port);
+    }
+    let mut config = Config { warnings: report.warnings(), ..config }.for_block(own);
+    site.inspect(|site| site.add_services(&mut config));
+    Some((config, keys))
+}
+
+/// Reads all keys, and finds the block of this machine by its private key.
+///
+/// Reports each key that cannot be read. Returns `None` if the private key is among them.
+fn read_keys(
+    Parsed { interface, key_files, blocks, .. }: &Parsed<'_>,
+    configuration: &Path,
+    environment: &Environment,
+) -> Option<(Option<usize>, AllKeys)> {
+    let private = find(&key_files.private, configuration, environment);
+    let private = private.map_err(|error| interface.error("private_key_file", error)).ok();
+    let read = |section: &Section<'_>, files: &Preshared<PathBuf>| {
+        files.load(|file| {
+            let key = find::<PresharedKey>(file, configuration, environment);
+            key.map_err(|error| section.error(preshared::KEY, error)).ok()
+        })
+    };
+    let cluster = key_files.preshared.as_ref().map(|files| read(interface, files));
+    // Without the private key, our own block is unknown. Its preshared key is a file that only peers have.
+    let private: PrivateKey = private?;
+    for block in blocks {
+        if block.public_keys.iter().any(|(_, key)| key.as_bytes() == private.as_bytes()) {
+            let error = ValueError::new("this is the private key of this machine");
+            let hint = "other users could read it in this file: rotate the key";
+            block.section.error("public_key", error.hint(hint));
+        }
+    }
+    let public_key = private.public_key();
+    let own = blocks.iter().position(|block| block.has_key(&public_key));
+    let (mut preshared, mut standby) = (Vec::with_capacity(blocks.len()), StandbyKeys::new());
+    for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
+        let of_block = block.preshared.as_ref().map(|files| read(&block.section, files));
+        let keys = of_block.as_ref().or(cluster.as_ref());
+        preshared.push(keys.and_then(|keys| keys.first.clone()));
+        let peer = block.public_keys.first().map(|(_, key)| *key);
+        standby.extend(peer.zip(keys.and_then(|keys| keys.second.clone())));
+    }
+    Some((own, (Keys { private, preshared }, standby)))
+}
+
+/// Reads the Kubernetes site of this machine, and reports a private key that belongs to another pod.
+fn read_site(own: &Block<'_>, interface: &Section<'_>, report: &Report<'_>) -> Option<Site> {
+    let site = Site::read(report.path).inspect_err(|warning| report.warn(None, warning)).ok()??;
+    let owner = own.name.clone().unwrap_or_else(|| own.to_string());
+    if let Err(error) = site.check_key(&owner, own_ordinal()) {
+        interface.error("private_key_file", error);
+    }
+    Some(site)
+}
+
+/// Reports an overlay address outside our own `[[peer]]` block: peers would drop its packets.
+fn check_address(
+    addresses: &[(usize, IpNet)],
+    interface: &Section<'_>,
+    blocks: &[Block<'_>],
+    own: Option<usize>,
+    key: &PublicKey,
+) {
+    if addresses.is_empty() {
+        let hint = match own.and_then(|own| blocks.get(own)) {
+            Some(block) => format!("add one to allowed_ips of {block}, such as \"10.99.0.2/32\""),
+            None => format!(
+                "the [[peer]] block of this machine needs public_key = \"{key}\" and one address in \
+                 allowed_ips; or give address in [interface]"
+            ),
+        };
+        let error = ValueError::new("this machine has no overlay address").hint(hint);
+        interface.error("address", error);
+    }
+    for (at, net) in addresses {
+        let is_in =
+            |block: &Block<'_>| block.allowed_ips.iter().any(|(_, it)| it.contains(&net.addr()));
+        let holder = blocks.iter().position(is_in);
+        if holder != own {
+            let problem = match holder.and_then(|holder| blocks.get(holder)) {
+                Some(holder) => format!("{net} belongs to {holder}"),
+                None => format!("{net} is not in allowed_ips of this machine's own block"),
+            };
+            let hint =
+                "other machines accept packets only from the addresses in our [[peer]] block";
+            interface.error_at(*at, "address", ValueError::new(problem).hint(hint));
+        }
+    }
+}
+
+/// Reads a key from the service's credentials, or else from a file next to the configuration.
+fn find<K: FromStr<Err = KeyError>>(
+    file: &Path,
+    configuration: &Path,
+    environment: &Environment,
+) -> Result<K, ValueError> {
+    if let Some(path) = credentials(file, environment).find(|path| path.exists()) {
+        if let Some(service) = &environment.service {
+            service.check_key(file, &path)?;
+        }
+        return read_key(&path);
+    }
+    let copied = environment.service.as_ref().and_then(|service| service.source(file));
+    let path = configuration.with_file_name(copied.unwrap_or(file));
+    let metadata = fs::metadata(&path).map_err(|error| {
+        let error = unreadable(&path, &error);
+        let tried: Vec<_> =
+            credentials(file, environment).map(|it| it.display().to_string()).collect();
+        if tried.is_empty() {
+            error
+        } else {
+            error.hint(format!("also tried {}", tried.join(" and ")))
+        }
+    })?;
+    let mode = metadata.permissions().mode() & 0o777;
+    if mode & 0o077 != 0 {
+        let problem = format!("{} has mode {mode:04o}: others can use the key", path.display());
+        let hint = "run `chmod 600`; if others may have read the key, rotate it";
+        return Err(ValueError::new(problem).hint(hint));
+    }
+    if let Some(service) = &environment.service {
+        service.check_key(file, &path)?;
+    }
+    read_key(&path)
+}
+
+/// Reads a key file, regardless of its mode.
+pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
+    let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
+    let text = decode_key(text);
+    let text = str::from_utf8(text.trim_ascii()).map_err(|_| KeyError::Encoding);
+    text.and_then(str::parse).map_err(|error| {
+        ValueError::new(format!("{} has no valid key: {error}", path.display())).hint(NEW_KEY)
+    })
+}
+
+/// Strips the byte order mark from a key, and converts PowerShell's UTF-16 to ASCII.
+///
+/// It works in place, so that no copy of the key stays in memory.
+pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
+    let (mark, is_utf_16) = match text[..] {
+        [0xef, 0xbb, 0xbf, ..] => (3, false),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => (2, true),
+        [0, _, 0, ..] | [_, 0, _, 0, ..] => (0, true),
+        _ => (0, false),
+    };
+    text.drain(..mark);
+    if is_utf_16 {
+        text.retain(|byte| *byte != 0);
+    }
+    text
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> ValueError {
+    match error.kind() {
+        io::ErrorKind::NotFound => {
+            ValueError::new(format!("{} does not exist", path.display())).hint(NEW_KEY)
+        }
+        _ => ValueError::new(format!("{} cannot be read: {error}", path.display())),
+    }
+}
