@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 
 use super::parallel;
-use crate::net::ip::Headers;
 
 /// The number of small requests to each address. As many large ones cannot all be lost by chance if the small ones pass.
 pub(super) const COUNT: usize = 20;
@@ -136,9 +135,11 @@ impl Socket {
             self.socket.set_read_timeout(Some(left))?;
             let Ok((length, from)) = self.socket.recv_from(&mut buffer) else { return Ok(None) };
             let received = buffer.get(..length).unwrap_or_default();
-            // With IPv4, a raw socket returns the IP header as well.
-            let header =
-                if self.is_ipv4 { Headers::of(received).map_or(0, |it| it.transport) } else { 0 };
+            // With IPv4, a raw socket returns the IP header as well. A bare echo reply begins with 0.
+            let header = match received {
+                [first, ..] if self.is_ipv4 => 4 * usize::from(first & 0x0f),
+                _ => 0,
+            };
             let reply = received.get(header..).unwrap_or_default();
             if let [kind, _, _, _, _, _, high, low, payload @ ..] = reply
                 && *kind == if self.is_ipv4 { 0 } else { 129 }
