@@ -1,12 +1,16 @@
 //! Reads Alertmanager's status, metrics and alerts from its HTTP API.
+//!
+//! Any program can listen on that port, and anybody can post alerts. So [`super::decoder`] parses the responses.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io::{self, BufRead, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
+use super::decoder::Format;
 use super::listeners;
 use super::memberlist::Alive;
 use crate::sys::http::{self, Response};
@@ -16,6 +20,19 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// For the metrics and the alerts, of which there may be thousands.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_PATH: &str = "/api/v2/status";
+
+pub(crate) const STATUS: Format<Reply<Status>> = Format {
+    name: "status",
+    decode: |input, _| Reply::decode(input, |body| serde_json::from_slice(body).ok()),
+};
+pub(crate) const METRICS: Format<Reply<Metrics>> = Format {
+    name: "metrics",
+    decode: |input, _| Reply::decode(input, |body| Some(Metrics::parse(body))),
+};
+pub(crate) const ALERTS: Format<Reply<Vec<Alert>>> = Format {
+    name: "alerts",
+    decode: |input, _| Reply::decode(input, |body| serde_json::from_slice(body).ok()),
+};
 
 /// An API that has answered, and its status at that time.
 pub(crate) struct Api {
@@ -31,12 +48,24 @@ pub(crate) struct Api {
 /// The labels of an alert.
 pub(crate) type Labels = BTreeMap<String, String>;
 
-/// Metrics in Prometheus's text format.
-pub(crate) struct Metrics(String);
+/// The samples of a scrape: each metric's name with its labels as they are written, and the value.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Metrics(Vec<(String, f64)>);
+
+/// A decoded HTTP response.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Reply<T> {
+    status: u16,
+    /// The target of a redirect.
+    location: Option<String>,
+    requires_tls: bool,
+    /// `None` if the body is not what was requested.
+    content: Option<T>,
+}
 
 /// The reply to `/api/v2/status`.
-#[derive(Deserialize)]
-struct Status {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Status {
     cluster: Cluster,
     #[serde(rename = "versionInfo")]
     version: Version,
@@ -44,7 +73,7 @@ struct Status {
     config: Configuration,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Cluster {
     /// The name of this member.
@@ -53,24 +82,24 @@ struct Cluster {
     peers: Vec<Member>,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Member {
     name: String,
     address: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Version {
     version: String,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Configuration {
     original: String,
 }
 
-#[derive(Deserialize)]
-struct Alert {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Alert {
     labels: Labels,
 }
 
@@ -100,19 +129,25 @@ impl Api {
 
     /// Requests its metrics.
     pub(crate) fn metrics(&self) -> io::Result<Metrics> {
-        Ok(Metrics(String::from_utf8_lossy(&self.list("/metrics")?).into_owned()))
+        self.list("/metrics", &METRICS)
     }
 
     /// Requests the labels of its firing alerts.
     pub(crate) fn alerts(&self) -> io::Result<Vec<Labels>> {
-        let alerts: Vec<Alert> = serde_json::from_slice(&self.list("/api/v2/alerts")?)?;
+        let alerts = self.list("/api/v2/alerts", &ALERTS)?;
         Ok(alerts.into_iter().map(|alert| alert.labels).collect())
     }
 
-    fn list(&self, path: &str) -> io::Result<Vec<u8>> {
-        let response = get(self.address, &format!("{}{path}", self.prefix), LIST_TIMEOUT)?;
-        match response.status {
-            200 => Ok(response.body),
+    fn list<T: Serialize + DeserializeOwned>(
+        &self,
+        path: &str,
+        format: &Format<Reply<T>>,
+    ) -> io::Result<T> {
+        let reply = get(self.address, &format!("{}{path}", self.prefix), format, LIST_TIMEOUT)?;
+        match reply.status {
+            200 => reply
+                .content
+                .ok_or_else(|| io::Error::other(format!("{path} returns an unknown format"))),
             status => Err(io::Error::other(format!("{path} returns status {status}"))),
         }
     }
@@ -121,11 +156,28 @@ impl Api {
 impl Metrics {
     /// Returns the samples of a metric: the labels as they are written, and the value.
     pub(crate) fn samples<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
-        self.0.lines().filter_map(move |line| {
-            let rest = line.strip_prefix(name).filter(|rest| rest.starts_with([' ', '{']))?;
-            let (labels, value) = rest.rsplit_once(' ')?;
-            Some((labels, value.parse().ok()?))
+        self.0.iter().filter_map(move |(series, value)| {
+            let labels = series.strip_prefix(name)?;
+            (labels.is_empty() || labels.starts_with('{')).then_some((labels, *value))
         })
+    }
+
+    /// Parses Prometheus's text format. It omits values such as NaN, which JSON lacks.
+    fn parse(text: &[u8]) -> Self {
+        let sample = |line: &str| {
+            let (series, value) = line.rsplit_once(' ')?;
+            Some((series.to_owned(), value.parse().ok().filter(|value: &f64| value.is_finite())?))
+        };
+        Self(String::from_utf8_lossy(text).lines().filter_map(sample).collect())
+    }
+}
+
+impl<T> Reply<T> {
+    fn decode(input: &mut dyn BufRead, parse: fn(&[u8]) -> Option<T>) -> io::Result<Self> {
+        let Response { status, location, body } = http::read_response(input)?;
+        let requires_tls =
+            status == 400 && String::from_utf8_lossy(&body).contains("to an HTTPS server");
+        Ok(Self { status, location, requires_tls, content: parse(&body) })
     }
 }
 
@@ -152,30 +204,37 @@ pub(super) fn answers(listener: SocketAddr) -> bool {
 
 fn ask(listener: SocketAddr) -> io::Result<Api> {
     let address = listeners::local(listener);
-    let get = |path: &str| get(address, path, STATUS_TIMEOUT);
-    let (prefix, status) = match serde_json::from_slice(&get(STATUS_PATH)?.body) {
-        Ok(status) => (String::new(), status),
-        Err(_) => {
+    let get = |path: &str| get(address, path, &STATUS, STATUS_TIMEOUT);
+    let (prefix, status) = match get(STATUS_PATH)?.content {
+        Some(status) => (String::new(), status),
+        None => {
             // With --web.route-prefix, the root redirects to the prefix.
             let location = get("/")?.location.ok_or(ErrorKind::InvalidData)?;
             let prefix = location.trim_end_matches('/').to_owned();
-            let status = serde_json::from_slice(&get(&format!("{prefix}{STATUS_PATH}"))?.body)?;
-            (prefix, status)
+            let status = get(&format!("{prefix}{STATUS_PATH}"))?.content;
+            (prefix, status.ok_or(ErrorKind::InvalidData)?)
         }
     };
     let Status { cluster, version, config } = status;
     Ok(Api { address, prefix, cluster, version: version.version, configuration: config.original })
 }
 
-fn get(address: SocketAddr, path: &str, timeout: Duration) -> io::Result<Response> {
-    let response = http::get(TimedStream::tcp(address, timeout)?, &address.to_string(), path)?;
+fn get<T: Serialize + DeserializeOwned>(
+    address: SocketAddr,
+    path: &str,
+    format: &Format<Reply<T>>,
+    timeout: Duration,
+) -> io::Result<Reply<T>> {
+    let mut stream = TimedStream::tcp(address, timeout)?;
+    http::request(&mut stream, &address.to_string(), path)?;
+    // A silent port needs no decoder.
+    stream.peek()?.ok_or(ErrorKind::InvalidData)?;
+    let reply = format.read(stream, &mut |_| {})?;
     let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
-    match response.status {
-        401 => denied("requires a password"),
-        400 if String::from_utf8_lossy(&response.body).contains("to an HTTPS server") => {
-            denied("requires TLS")
-        }
-        _ => Ok(response),
+    match reply {
+        Reply { status: 401, .. } => denied("requires a password"),
+        Reply { requires_tls: true, .. } => denied("requires TLS"),
+        _ => Ok(reply),
     }
 }
 

@@ -14,7 +14,7 @@
 //! - [`strict`]: the users whose gossip must stay in the tunnel, which [`accounts`] looks up
 //! - [`observed`]: what `doctor`, `wait` and `attach` see of the local Alertmanager, through the modules below
 //! - [`discover`], [`listeners`]: the running Alertmanagers and their sockets; [`sockets`]: what the daemon sees of them
-//! - [`api`], [`memberlist`]: clients of its HTTP API and its gossip port
+//! - [`api`], [`memberlist`]: clients of its HTTP API and its gossip port; [`decoder`]: the sandbox for their responses
 //! - [`convergence`]: whether the next member may restart
 
 pub(crate) mod accounts;
@@ -23,6 +23,7 @@ pub(crate) mod attach;
 pub(crate) mod command;
 pub(crate) mod convergence;
 pub(crate) mod debian;
+pub(crate) mod decoder;
 pub(crate) mod discover;
 pub(crate) mod edit;
 pub(crate) mod flags;

@@ -138,6 +138,10 @@ Exit codes:
     #[command(hide = true, subcommand)]
     MaintainerScript(Script),
 
+    /// Decode a response of Alertmanager; other commands run this for each one
+    #[command(hide = true)]
+    DecodeInSandbox { format: String },
+
     /// Copy this binary into a directory, for a container
     ///
     /// Alertmanager's container mounts the copy and uses `hushwire exec` as its

@@ -50,7 +50,7 @@ pub fn ask(members: &[Member], label: &str, timeout: Duration) -> Vec<Result<Sta
     let state = |(list, entries)| match list {
         Ok(alive) => Ok(State { alive, entries }),
         Err(Error::Closed | Error::Timeout(_) | Error::Tls) => Err(Refusal::NoAnswer),
-        Err(Error::Malformed) => Err(Refusal::Unreadable),
+        Err(Error::Malformed | Error::Decoder(_)) => Err(Refusal::Unreadable),
         Err(Error::Connect(error) | Error::Truncated(error)) => Err(Refusal::Unreachable(error)),
     };
     lists.into_iter().zip(entries).map(state).collect()

@@ -22,9 +22,14 @@ pub(crate) struct Response {
 /// # Errors
 /// `TimedOut` after the stream's deadline, and `InvalidData` if the server does not speak HTTP.
 pub(crate) fn get(mut stream: TimedStream, host: &str, path: &str) -> io::Result<Response> {
-    // HTTP/1.0 rules out chunked encoding.
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
+    request(&mut stream, host, path)?;
     read_response(stream)
+}
+
+/// Sends a GET request.
+pub(crate) fn request(stream: &mut TimedStream, host: &str, path: &str) -> io::Result<()> {
+    // HTTP/1.0 rules out chunked encoding.
+    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())
 }
 
 /// Percent-encodes text for use in a URL (RFC 3986, section 2.1).
@@ -38,7 +43,8 @@ pub(crate) fn escape(text: &str) -> String {
     text.bytes().map(escape).collect()
 }
 
-fn read_response(mut stream: impl Read) -> io::Result<Response> {
+/// Reads the response to a [`request`].
+pub(crate) fn read_response(mut stream: impl Read) -> io::Result<Response> {
     let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
     let (mut response, content_length) = loop {
         let length = stream.read(&mut chunk)?;

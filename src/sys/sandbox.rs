@@ -7,7 +7,10 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use rustix::process::{
+    DumpableBehavior, Gid, Resource, Rlimit, Signal, Uid, set_dumpable_behavior,
+    set_parent_process_death_signal, setrlimit,
+};
 use rustix::thread::{self, CapabilitiesSecureBits, CapabilitySet, CapabilitySets};
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +44,10 @@ pub(crate) use untrusted::is_untrusted;
 )))]
 mod seccomp {
     pub(super) fn restrict(_is_isolated: bool) -> std::io::Result<bool> {
+        Ok(false)
+    }
+
+    pub(super) fn restrict_to_standard_streams() -> std::io::Result<bool> {
         Ok(false)
     }
 }
@@ -203,6 +210,38 @@ pub(crate) fn hide_keys(paths: &[PathBuf]) -> Result<(), SandboxError> {
 /// [`SandboxError`] if the kernel refuses; one that cannot restrict sockets is not an error.
 pub(crate) fn only_connect_to(paths: &[&str]) -> Result<(), SandboxError> {
     step("Unix sockets", files::restrict_sockets(paths))
+}
+
+/// Restricts this process to its memory, standard input and standard output, and makes it exit with its parent.
+///
+/// Call this before opening any descriptor.
+///
+/// # Errors
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not an error.
+pub(crate) fn only_standard_streams() -> Result<(), SandboxError> {
+    // The command's caller may have left descriptors open. Before Linux 5.9 they stay, and the filter denies reading them.
+    // SAFETY: this process has opened nothing yet, so no value owns one of these descriptors.
+    unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, 0) };
+    // The parent has the same capabilities, and needs CAP_KILL to stop a process of another user.
+    let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
+    drop_rights(needed)?;
+    if thread::capabilities(None).is_ok_and(|sets| sets.effective.contains(needed)) {
+        become_nobody();
+    }
+    // A change of user resets the flag against core dumps, and the signal.
+    drop_rights(CapabilitySet::empty())?;
+    step("its lifetime", set_parent_process_death_signal(Some(Signal::KILL)))?;
+    confine(&Files::default())?;
+    step("system calls", seccomp::restrict_to_standard_streams()).map(|_| ())
+}
+
+/// Changes to the user and group `nobody`, as far as the user namespace has them.
+fn become_nobody() {
+    const NOBODY: u32 = 65534;
+    let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+    let _ = thread::set_thread_groups(&[]);
+    let _ = thread::set_thread_res_gid(group, group, group);
+    let _ = thread::set_thread_res_uid(user, user, user);
 }
 
 /// Returns the names of the capabilities that the calling thread can use.

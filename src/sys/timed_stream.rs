@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use rustix::net::{self, AddressFamily, SendFlags, SocketAddrUnix, SocketFlags, SocketType};
+use rustix::net::{
+    self, AddressFamily, RecvFlags, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
+};
 
 /// A connected socket. After the deadline, every operation fails with `TimedOut`.
 pub(crate) struct TimedStream {
@@ -18,6 +20,10 @@ pub(crate) struct TimedStream {
 }
 
 impl TimedStream {
+    pub(crate) fn new(socket: OwnedFd, timeout: Duration) -> Self {
+        Self { socket, deadline: Instant::now() + timeout }
+    }
+
     pub(crate) fn tcp(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
         let deadline = Instant::now() + timeout;
         Ok(Self { socket: TcpStream::connect_timeout(&address, timeout)?.into(), deadline })
@@ -26,11 +32,29 @@ impl TimedStream {
     pub(crate) fn unix(path: &Path, timeout: Duration) -> io::Result<Self> {
         let socket =
             net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        let (stream, address) =
-            (Self { socket, deadline: Instant::now() + timeout }, SocketAddrUnix::new(path)?);
+        let (stream, address) = (Self::new(socket, timeout), SocketAddrUnix::new(path)?);
         // `connect` blocks while the server's backlog is full.
         stream.run(Timeout::Send, |socket| net::connect(socket, &address))?;
         Ok(stream)
+    }
+
+    /// Moves the deadline to this long from now.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        self.deadline = Instant::now() + timeout;
+    }
+
+    /// Waits for the next byte, and leaves it in the socket. Returns `None` at the end of the stream.
+    pub(crate) fn peek(&self) -> io::Result<Option<u8>> {
+        let mut byte = [0];
+        let (length, _) =
+            self.run(Timeout::Recv, |socket| net::recv(socket, &mut byte, RecvFlags::PEEK))?;
+        Ok(Some(u8::from_ne_bytes(byte)).filter(|_| length > 0))
+    }
+
+    /// Returns the socket, from which reads then wait forever, and the time that was left.
+    pub(crate) fn into_socket(self) -> io::Result<(OwnedFd, Duration)> {
+        set_socket_timeout(&self.socket, Timeout::Recv, None)?;
+        Ok((self.socket, self.deadline.saturating_duration_since(Instant::now())))
     }
 
     fn run<T>(

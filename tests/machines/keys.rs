@@ -42,7 +42,7 @@ fn mappings(pid: u32) -> Vec<Mapping> {
 }
 
 /// Finds bytes in the memory of a process; returns name and flags of the mapping for each occurrence.
-fn places(pid: u32, needle: &[u8]) -> Vec<(String, Vec<String>)> {
+pub(crate) fn places(pid: u32, needle: &[u8]) -> Vec<(String, Vec<String>)> {
     let memory = std::fs::File::open(format!("/proc/{pid}/mem")).expect("we may trace it");
     let mut found = Vec::new();
     // Code, and address space that is only reserved, are most of the mappings.

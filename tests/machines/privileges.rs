@@ -1,15 +1,19 @@
 //! The capabilities and file access of hushwire's processes.
 
 use std::fs;
+use std::io::Write;
+use std::net::{TcpListener, TcpStream};
 
 use hushwire::sys::sandbox::{self, Files, Landlock};
 use landlock::{AccessFs, CompatLevel, Compatible, Ruleset, RulesetAttr};
 use nix::sys::signal::Signal;
 
 use crate::bare::Device;
+use crate::keys::places;
 use crate::names::{self, fake_program};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
+use crate::support::process::Process;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
@@ -171,6 +175,105 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
 fn can_restrict_sockets() -> bool {
     let ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
     ruleset.handle_access(AccessFs::ResolveUnix).is_ok()
+}
+
+/// The servers send the first byte of a response and no more, so that the decoder stays while it is inspected.
+#[test]
+fn commands_decode_responses_in_a_child_without_privileges_or_keys() {
+    const PUSH_PULL: u8 = 6;
+    let lab = Lab::new(1);
+    let (machine, identities) = (lab.machine(1), Identity::all(1, Family::V4, &[Family::V4]));
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    let config = tunnels[0].config_path().display().to_string();
+    let key = &identities[0].private_key;
+    assert!(!places(tunnels[0].worker(), key.as_bytes()).is_empty(), "the search finds no key");
+    // Without root, these tests run in a user namespace that may have no other user.
+    let has_nobody = machine.attempt("setpriv", &["--reuid=65534", "true"]).status.success();
+    let unprivileged = if has_nobody { "65534" } else { "0" };
+    let (wait, doctor) = ("wait --cluster --timeout 60", "doctor");
+    for (before, command, format, user) in [
+        ("env", wait, "state", unprivileged),
+        ("env", doctor, "state", unprivileged),
+        ("env", doctor, "status", unprivileged),
+        // As in a pod, where it cannot change its user.
+        ("setpriv --bounding-set=-all,+setpcap", wait, "state", "0"),
+        ("unshare --user --map-root-user", wait, "state", "0"),
+    ] {
+        let what = format!("the decoder of the {format} for `{before} hushwire {command}`");
+        let gossip = machine.listen("10.99.0.1:9094").expect("a free port");
+        let api = (format == "status").then(|| machine.listen("127.0.0.1:9093").expect("a port"));
+        let words = before.split(' ').chain([HUSHWIRE]).chain(command.split(' '));
+        let words: Vec<_> = words.chain(["--config", &config]).collect();
+        let (mut parent, mut clients) = (machine.start(words[0], &words[1..]), Vec::new());
+        let (decoder, _) = wait_for(&what, seconds(60), || {
+            if parent.ended().is_some() {
+                parent = machine.start(words[0], &words[1..]);
+            }
+            clients.extend(begin_response(&gossip, PUSH_PULL));
+            clients.extend(api.iter().filter_map(|api| begin_response(api, b'H')));
+            frozen_decoder(&parent, format)
+        });
+
+        assert_rights(&what, decoder, 0);
+        let read = |file| fs::read_to_string(format!("/proc/{decoder}/{file}")).expect("it runs");
+        let status = read("status");
+        for ids in ["Uid", "Gid"] {
+            assert!(status.contains(&format!("\n{ids}:\t{user}\t{user}\t{user}\t")), "{status}");
+        }
+        assert!(status.contains("\nSeccomp:\t2\n"), "{what} has no filter");
+        assert_eq!(read("environ"), "", "{what}");
+        let descriptors = fs::read_dir(format!("/proc/{decoder}/fd")).expect("it runs");
+        assert_eq!(descriptors.count(), 3, "{what}");
+        assert_eq!(places(decoder, key.as_bytes()), [], "{what}");
+        assert_eq!(places(decoder, key.to_base64().as_bytes()), [], "{what}");
+
+        // Its connection is still open.
+        parent.kill();
+        wait_for("the decoder to exit with its command", seconds(10), || {
+            let command = fs::read(format!("/proc/{decoder}/cmdline")).unwrap_or_default();
+            command.is_empty().then_some(())
+        });
+    }
+}
+
+/// Accepts a waiting client, and sends it the first byte of a response.
+fn begin_response(listener: &TcpListener, first: u8) -> Option<TcpStream> {
+    listener.set_nonblocking(true).expect("an option of sockets");
+    let (mut client, _) = listener.accept().ok()?;
+    client.write_all(&[first]).ok().map(|()| client)
+}
+
+/// Returns a decoder that is in its sandbox, and suspends its command, which would kill it at a deadline.
+fn frozen_decoder(command: &Process, format: &str) -> Option<u32> {
+    // Threads come and go.
+    let of_threads = |file| {
+        let threads = fs::read_dir(format!("/proc/{}/task", command.id())).expect("it exists");
+        threads
+            .flatten()
+            .flat_map(|it| fs::read_to_string(it.path().join(file)))
+            .collect::<Vec<_>>()
+    };
+    let find = || {
+        let children = of_threads("children").join(" ");
+        children.split_whitespace().flat_map(str::parse).find(|child: &u32| {
+            let read = |file| fs::read_to_string(format!("/proc/{child}/{file}"));
+            let is_decoder = read("cmdline").is_ok_and(|it| it.ends_with(&format!("\0{format}\0")));
+            // It reads standard input only in its sandbox. A filter alone may be that of a container.
+            let reading = format!("{} 0x0 ", libc::SYS_read);
+            is_decoder && read("syscall").is_ok_and(|call| call.starts_with(&reading))
+        })
+    };
+    find()?;
+    command.signal(Signal::SIGSTOP);
+    wait_for("the command to stop", seconds(10), || {
+        let is_halted = |stat: &String| stat.contains(") T ") || stat.contains(") Z ");
+        of_threads("stat").iter().all(is_halted).then_some(())
+    });
+    let decoder = find();
+    if decoder.is_none() {
+        command.signal(Signal::SIGCONT);
+    }
+    decoder
 }
 
 /// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.

@@ -291,6 +291,7 @@ fn describe(member: &Member, error: &Error, label: Option<&str>, timeout: Durati
         Error::Truncated(_) => "closes the connection in the middle of its state".into(),
         Error::Tls => "speaks TLS (--cluster.tls-config), and cannot be queried".into(),
         Error::Malformed => "responds, but not with Alertmanager's gossip protocol".into(),
+        Error::Decoder(error) => format!("responds, but {error}"),
         Error::Closed => match label {
             None => {
                 "closes the connection without a response (with a --cluster.label, pass --label)"

@@ -1,7 +1,7 @@
 //! A read-only client of Alertmanager's gossip protocol, hashicorp/memberlist.
 //!
 //! Every Alertmanager responds to a push/pull request on its gossip port with its full state. Ours pushes no member,
-//! silence or notification, so it changes nothing there.
+//! silence or notification, so it changes nothing there. Only [`super::decoder`] parses the response.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -9,14 +9,21 @@
 
 mod state;
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{panic, thread};
 
 pub use state::{Alive, Entry, Kind, read_state};
 
+use super::decoder::{self, Format, Record};
 use crate::sys::timed_stream::TimedStream;
+
+/// A member's state: its entries as records, and then its member list.
+pub(crate) const STATE: Format<Alive> = Format {
+    name: "state",
+    decode: |input, visit| read_state(input, &mut |entry| visit(to_record(entry))),
+};
 
 /// memberlist rejects a label at once. A later close means that it has hit its own deadline of 10 s.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,6 +63,8 @@ pub(crate) enum Error {
     Truncated(io::Error),
     /// The response is not memberlist's.
     Malformed,
+    /// The process that decodes the response has failed.
+    Decoder(io::Error),
 }
 
 /// Requests the member list of one member.
@@ -107,21 +116,32 @@ fn fetch(
     timeout: Duration,
     visit: &mut dyn FnMut(Entry),
 ) -> Result<Alive, Error> {
-    let mut stream = BufReader::new(TimedStream::tcp(address, timeout).map_err(Error::Connect)?);
+    let mut stream = TimedStream::tcp(address, timeout).map_err(Error::Connect)?;
     let connected = Instant::now();
-    let sent = stream.get_mut().write_all(&state::request(label));
-    match sent.and_then(|()| stream.fill_buf()) {
+    let sent = stream.write_all(&state::request(label));
+    match sent.and_then(|()| stream.peek()) {
         Err(error) if error.kind() == ErrorKind::TimedOut => return Err(Error::Timeout(timeout)),
-        Err(_) | Ok([]) if connected.elapsed() > REJECTION_TIMEOUT => {
+        Err(_) | Ok(None) if connected.elapsed() > REJECTION_TIMEOUT => {
             return Err(Error::Timeout(connected.elapsed()));
         }
-        Err(_) | Ok([]) => return Err(Error::Closed),
-        Ok(_) => {}
+        Err(_) | Ok(None) => return Err(Error::Closed),
+        Ok(Some(_)) => {}
     }
-    read_state(stream, visit).map_err(|error| match error.kind() {
+    let alive = STATE.read(stream, &mut |record| visit(from_record(record)));
+    alive.map_err(|error| match error.kind() {
         ErrorKind::InvalidData => Error::Malformed,
+        decoder::FAILED => Error::Decoder(error),
         _ => Error::Truncated(error),
     })
+}
+
+fn to_record(Entry { kind, key, updated, expires }: Entry) -> Record {
+    [kind as u64, key, updated.cast_unsigned(), expires.cast_unsigned()]
+}
+
+fn from_record([kind, key, updated, expires]: Record) -> Entry {
+    let kind = if kind == Kind::Silence as u64 { Kind::Silence } else { Kind::Notification };
+    Entry { kind, key, updated: updated.cast_signed(), expires: expires.cast_signed() }
 }
 
 /// Returns how many bytes of its state a member sends within the timeout, without decoding them.
@@ -170,6 +190,14 @@ mod tests {
     fn respond(client: &mut TcpStream, bytes: &[u8]) {
         let _ = client.write_all(bytes);
         let _ = client.shutdown(std::net::Shutdown::Both);
+    }
+
+    #[test]
+    fn entry_survives_as_a_record() {
+        for kind in [Kind::Silence, Kind::Notification] {
+            let entry = Entry { kind, key: u64::MAX, updated: -1, expires: 2 };
+            assert_eq!(from_record(to_record(entry)), entry);
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod alertmanager_flags;
 mod attach;
 mod check;
 mod container;
+mod decode;
 mod device;
 mod doctor;
 mod exec;
@@ -30,6 +31,7 @@ mod wait;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
+use crate::alertmanager::decoder;
 use crate::cli::additions::{AddedCommand, InitOptions, ResolveOptions, UpOptions, WaitOptions};
 use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
@@ -110,13 +112,19 @@ pub fn run_line(
     pod: Option<&Pod>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    if let Some(command) = line.added_command() {
+    let added = line.added_command();
+    // The launcher reads only from its own Alertmanager, whose service may forbid the system calls of a sandbox.
+    if !matches!(added, Some(AddedCommand::Exec(_))) {
+        decoder::enable(remark);
+    }
+    if let Some(command) = added {
         return match command {
             AddedCommand::Exec(arguments) => exec::run(&arguments, environment, out),
             AddedCommand::Attach(arguments) => attach::attach(&arguments, environment, out),
             AddedCommand::Detach(arguments) => attach::detach(&arguments, out),
             AddedCommand::InitSite(arguments) => init_site::run(&arguments, out),
             AddedCommand::MaintainerScript(script) => package::run(&script, environment, out),
+            AddedCommand::DecodeInSandbox { format } => decode::run(&format, out),
             AddedCommand::InstallLauncher { directory } => exec::install_launcher(&directory, out),
         };
     }

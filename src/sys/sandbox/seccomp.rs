@@ -2,7 +2,7 @@
 //!
 //! This is a deny list. Which calls a process makes depends on the C library and the kernel, and an allow list that
 //! missed one would stop gossip, perhaps months later. A denied call fails with `ENOSYS`, for which C libraries have
-//! fallbacks. Calls newer than the list are denied too.
+//! fallbacks. Calls newer than the list are denied too. Only the decoder, which does nothing but compute, has an allow list.
 //!
 //! This file is compiled only for the architectures of [`ARCHITECTURE`]; others have no filter.
 
@@ -73,7 +73,17 @@ pub(super) fn restrict(is_isolated: bool) -> io::Result<bool> {
     if is_isolated {
         rules.extend(isolation_rules());
     }
-    let mut program = compile(&rules);
+    install(compile(&rules, None))
+}
+
+/// Like [`restrict`], but allows only [`COMPUTING`], reading standard input and writing standard output.
+pub(super) fn restrict_to_standard_streams() -> io::Result<bool> {
+    let streams = [(libc::SYS_read, 0), (libc::SYS_write, 1)];
+    let rules = streams.map(|(call, stream)| (call, vec![Condition::IsNot(argument(0), stream)]));
+    install(compile(&rules, Some(&[COMPUTING, &streams.map(|(call, _)| call)].concat())))
+}
+
+fn install(mut program: Vec<sock_filter>) -> io::Result<bool> {
     let length = program.len().try_into().map_err(io::Error::other)?;
     let filter = libc::sock_fprog { len: length, filter: program.as_mut_ptr() };
     let (mode, address) = (libc::SECCOMP_MODE_FILTER as libc::c_ulong, &raw const filter);
@@ -134,6 +144,26 @@ fn common_rules(own: u32) -> Vec<Rule> {
     }
     rules
 }
+
+/// What glibc, musl and std need to manage memory, to abort and to exit.
+const COMPUTING: &[c_long] = &[
+    libc::SYS_brk,
+    #[cfg(not(target_arch = "arm"))]
+    libc::SYS_mmap,
+    #[cfg(target_arch = "arm")]
+    libc::SYS_mmap2,
+    libc::SYS_mremap,
+    libc::SYS_mprotect,
+    libc::SYS_munmap,
+    libc::SYS_futex,
+    libc::SYS_rt_sigaction,
+    libc::SYS_rt_sigprocmask,
+    libc::SYS_rt_sigreturn,
+    libc::SYS_sigaltstack,
+    libc::SYS_restart_syscall,
+    libc::SYS_exit,
+    libc::SYS_exit_group,
+];
 
 const FCNTL: &[c_long] = &[
     libc::SYS_fcntl,
@@ -204,8 +234,8 @@ const ALWAYS: &[c_long] = &[
     libc::SYS_truncate,
 ];
 
-/// Returns the rules as a classic BPF program.
-fn compile(rules: &[Rule]) -> Vec<sock_filter> {
+/// Returns the rules as a classic BPF program. With `only`, it also denies the calls that are not among those.
+fn compile(rules: &[Rule], only: Option<&[c_long]>) -> Vec<sock_filter> {
     let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let load = |Word(offset)| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
     // `yes` and `no` are the numbers of instructions to skip.
@@ -235,6 +265,41 @@ fn compile(rules: &[Rule]) -> Vec<sock_filter> {
         program.push(jump(libc::BPF_JEQ, *call as u32, 0, block.len() as u8));
         program.extend(block);
     }
-    program.push(end(libc::SECCOMP_RET_ALLOW));
+    let allow = end(libc::SECCOMP_RET_ALLOW);
+    for call in only.unwrap_or_default() {
+        program.extend([jump(libc::BPF_JEQ, *call as u32, 0, 1), allow]);
+    }
+    program.push(if only.is_some() { deny } else { allow });
     program
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::io::{Read, Write};
+    use std::net::UdpSocket;
+
+    use super::*;
+
+    /// The filter applies to one thread, and must hold without Landlock.
+    #[test]
+    fn decoder_can_allocate_but_use_no_file_socket_or_other_descriptor() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let path = directory.path().join("file");
+        let file = File::create_new(&path).unwrap();
+        let attempt = || {
+            rustix::thread::set_no_new_privs(true).unwrap();
+            assert!(restrict_to_standard_streams().unwrap());
+            let results = [
+                File::open(&path).map(drop),
+                fs::remove_file(&path),
+                UdpSocket::bind("127.0.0.1:0").map(drop),
+                (&file).read(&mut [0]).map(drop),
+                (&file).write(&[0]).map(drop),
+            ];
+            (results.map(|result| result.err()?.raw_os_error()), vec![1_u8; 1 << 20])
+        };
+        let (errors, memory) = std::thread::scope(|scope| scope.spawn(attempt).join().unwrap());
+        assert_eq!((errors, memory.last()), ([Some(libc::ENOSYS); 5], Some(&1)));
+    }
 }

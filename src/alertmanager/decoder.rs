@@ -1,0 +1,227 @@
+//! Decodes what a gossip port or an API sends in a child process, which has no privilege and no key.
+//!
+//! A command may run as root, and hold the keys. So it only connects and sends its request. The socket becomes the standard
+//! input of `hushwire decode-in-sandbox`, a fresh execution of this binary, which can do nothing but read it and print:
+//!
+//! 1. [`READY`], once it is in its sandbox
+//! 2. any number of [`RECORD`], each followed by a [`Record`]
+//! 3. [`RESULT`], followed by JSON
+//!
+//! A compromised decoder can print anything, so its output is limited in time and size, and is believed no more than a peer.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
+)]
+
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
+use std::sync::{Once, OnceLock};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::sys::timed_stream::TimedStream;
+
+const READY: u8 = 0;
+const RECORD: u8 = 1;
+const RESULT: u8 = 2;
+
+/// A start takes milliseconds, and far longer on a busy machine. It does not count against the server's time.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Twice the size of the largest HTTP body.
+const MAX_RESULT_LEN: u64 = 32 << 20;
+const MAX_MESSAGE_LEN: u64 = 500;
+
+/// The kind of error if the decoder itself has failed, which says nothing about the server.
+pub(super) const FAILED: ErrorKind = ErrorKind::Unsupported;
+
+/// Set by [`enable`].
+static REPORT: OnceLock<fn(String)> = OnceLock::new();
+
+/// A part of a response that is passed on as it arrives, so that a response of any size fits in memory.
+pub(super) type Record = [u64; 4];
+pub(super) type Visit<'a> = &'a mut dyn FnMut(Record);
+
+/// A kind of response, and the function that decodes it.
+pub(crate) struct Format<T> {
+    /// The argument that selects it in the child.
+    pub(super) name: &'static str,
+    pub(super) decode: fn(&mut dyn BufRead, Visit<'_>) -> io::Result<T>,
+}
+
+/// An error of [`Format::decode`], on its way to the command.
+#[derive(Serialize, Deserialize)]
+struct Rejection {
+    is_malformed: bool,
+    message: String,
+}
+
+/// Makes this process decode in children from now on. `report` gets a message the first time that one fails.
+///
+/// Only the `hushwire` binary can do so. Another program that links this library has no such command, and decodes in place.
+pub(crate) fn enable(report: fn(String)) {
+    let _ = REPORT.set(report);
+}
+
+impl<T: Serialize + DeserializeOwned> Format<T> {
+    /// Decodes the response that arrives on a stream, and passes its records to `visit`.
+    ///
+    /// # Errors
+    /// `TimedOut` after the stream's deadline, `InvalidData` if the response is malformed, or [`FAILED`].
+    pub(super) fn read(&self, stream: TimedStream, visit: Visit<'_>) -> io::Result<T> {
+        let Some(report) = REPORT.get() else {
+            return (self.decode)(&mut BufReader::new(stream), visit);
+        };
+        let failed = |error: io::Error| {
+            static ONCE: Once = Once::new();
+            ONCE.call_once(|| {
+                report(format!("hushwire: cannot decode Alertmanager's responses: {error}"));
+            });
+            io::Error::new(FAILED, "the decoding process has failed")
+        };
+        let (_process, output) = start(self.name, stream).map_err(failed)?;
+        match receive(BufReader::new(output), visit) {
+            Ok(result) => result.map_err(io::Error::from),
+            Err(error) if error.kind() == ErrorKind::TimedOut => Err(error),
+            Err(_) => Err(failed(io::Error::other("the process has ended without a result"))),
+        }
+    }
+
+    /// Does the work of the child, if this is the format with that name. The caller has entered the sandbox.
+    pub(crate) fn serve(&self, name: &str, out: &mut dyn Write) -> Option<io::Result<()>> {
+        (name == self.name).then(|| self.send(&mut io::stdin().lock(), out))
+    }
+
+    fn send(&self, input: &mut dyn BufRead, out: &mut dyn Write) -> io::Result<()> {
+        let mut out = BufWriter::new(out);
+        out.write_all(&[READY])?;
+        out.flush()?;
+        let result = (self.decode)(input, &mut |record| {
+            // After an error, writing the result fails as well.
+            let _ = out.write_all(&[RECORD]);
+            let _ = out.write_all(record.map(u64::to_ne_bytes).as_flattened());
+        });
+        out.write_all(&[RESULT])?;
+        serde_json::to_writer(&mut out, &result.map_err(Rejection::from))?;
+        out.flush()
+    }
+}
+
+/// A decoding process. Dropping this kills it.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Starts a decoder for a stream. Returns its output after [`READY`], which has the time that the stream had left.
+fn start(format: &str, stream: TimedStream) -> io::Result<(Process, TimedStream)> {
+    let (socket, left) = stream.into_socket()?;
+    let (ours, theirs) = UnixStream::pair()?;
+    let process = Command::new("/proc/self/exe")
+        .arg0("hushwire")
+        .args(["decode-in-sandbox", format])
+        .env_clear()
+        .stdin(socket)
+        .stderr(OwnedFd::from(theirs.try_clone()?))
+        .stdout(OwnedFd::from(theirs))
+        .spawn()
+        .map(Process)?;
+    let mut output = TimedStream::new(ours.into(), START_TIMEOUT);
+    if output.peek()? != Some(READY) {
+        let mut message = String::new();
+        output.take(MAX_MESSAGE_LEN).read_to_string(&mut message)?;
+        let message = message.trim().trim_start_matches("hushwire: ");
+        return Err(io::Error::other(format!("the process has not started: {message}")));
+    }
+    output.read_exact(&mut [0])?;
+    output.set_timeout(left);
+    Ok((process, output))
+}
+
+/// Reads the records and the result of a decoder.
+fn receive<T: DeserializeOwned>(
+    mut output: impl Read,
+    visit: Visit<'_>,
+) -> io::Result<Result<T, Rejection>> {
+    let (mut tag, mut record) = ([0], [[0; 8]; 4]);
+    loop {
+        output.read_exact(&mut tag)?;
+        match tag {
+            [RECORD] => output.read_exact(record.as_flattened_mut())?,
+            [RESULT] => break,
+            _ => return Err(ErrorKind::InvalidData.into()),
+        }
+        visit(record.map(u64::from_ne_bytes));
+    }
+    let mut json = Vec::new();
+    output.take(MAX_RESULT_LEN).read_to_end(&mut json)?;
+    Ok(serde_json::from_slice(&json)?)
+}
+
+impl From<io::Error> for Rejection {
+    fn from(error: io::Error) -> Self {
+        Self { is_malformed: error.kind() == ErrorKind::InvalidData, message: error.to_string() }
+    }
+}
+
+impl From<Rejection> for io::Error {
+    fn from(Rejection { is_malformed, message }: Rejection) -> Self {
+        let kind = if is_malformed { ErrorKind::InvalidData } else { ErrorKind::Other };
+        // A terminal shows the message.
+        let printable = message.chars().filter(|c| !c.is_control());
+        Self::new(kind, printable.take(MAX_MESSAGE_LEN as usize).collect::<String>())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has a record for each digit, and rejects other bytes.
+    const DIGITS: Format<usize> = Format {
+        name: "digits",
+        decode: |input, visit| {
+            let bytes = input.fill_buf()?;
+            for byte in bytes {
+                let malformed = || io::Error::new(ErrorKind::InvalidData, "no\x1b digit");
+                let digit = char::from(*byte).to_digit(10).ok_or_else(malformed)?;
+                visit([digit.into(), 0, 1, u64::MAX]);
+            }
+            Ok(bytes.len())
+        },
+    };
+
+    fn output(mut input: &[u8]) -> Vec<u8> {
+        let mut output = Vec::new();
+        DIGITS.send(&mut input, &mut output).unwrap();
+        assert_eq!(output.remove(0), READY);
+        output
+    }
+
+    #[test]
+    fn records_and_the_result_or_error_reach_the_command() {
+        let mut records = Vec::new();
+        let result = receive(&output(b"47")[..], &mut |record| records.push(record));
+        assert_eq!(result.unwrap().ok(), Some(2));
+        assert_eq!(records, [[4, 0, 1, u64::MAX], [7, 0, 1, u64::MAX]]);
+        let rejection = receive::<usize>(&output(b"4x")[..], &mut |_| {}).unwrap().unwrap_err();
+        let error = io::Error::from(rejection);
+        assert_eq!((error.kind(), &*error.to_string()), (ErrorKind::InvalidData, "no digit"));
+    }
+
+    #[test]
+    fn truncated_or_endless_output_is_no_result() {
+        let output = output(b"47");
+        for length in 0..output.len() {
+            assert!(receive::<usize>(&output[..length], &mut |_| {}).is_err(), "{length} bytes");
+        }
+        assert!(receive::<usize>([RESULT].chain(io::repeat(b'x')), &mut |_| {}).is_err());
+    }
+}
