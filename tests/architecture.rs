@@ -53,6 +53,35 @@ fn breach_of_the_privilege_boundary_is_found() {
     }
 }
 
+/// The parent runs code of many modules, so none of those may reach the loader either.
+///
+/// The compiler hides the loader's private parts, but cannot keep a public function such as `config::load` from a module.
+#[test]
+fn only_the_worker_and_the_commands_can_load_a_key() {
+    for module in modules() {
+        assert_eq!(key_access(&module), [""; 0], "in {}", module.path);
+    }
+}
+
+#[test]
+fn access_to_the_key_loader_is_found() {
+    for (path, code) in [
+        ("config::parser", "fn f() { super::loader::load(p, e); }"),
+        ("config::parser", "use super::read_key;"),
+        ("config::parser", "use super::*;"),
+        ("config::parser", "use crate::tunnel::PrivateKey;"),
+        ("config", "pub use loader::load; impl Config { fn f() { load(p, e); } }"),
+        ("config", "pub(crate) use loader::load as key_paths;"),
+        ("config::loader", "impl Config { pub fn f() {} }"),
+        ("overlay", "use crate::config as c; fn f() { c::parse(t, p, e); }"),
+        ("overlay::x", "use super::*; fn f() { config::parse_with_standby_keys(t, p, e); }"),
+        ("process::parent::x", "use super::config::{load};"),
+        ("process::clock", "fn f() { super::worker::run(e); }"),
+    ] {
+        assert_ne!(key_access(&Module::parse(path.into(), code)), [""; 0], "{path}: {code}");
+    }
+}
+
 /// The map in lib.rs lists the top-level modules from the highest layer to the lowest.
 #[test]
 fn module_imports_only_those_below_it_in_the_map() {
@@ -77,20 +106,47 @@ fn module_imports_only_those_below_it_in_the_map() {
 /// The compiler checks each row of the table, but cannot tell that nothing ever reports one.
 #[test]
 fn every_cause_has_a_detector() {
-    let table = include_str!("../src/cause.rs");
-    let (_, rows) = table.split_once("\ncauses! {").unwrap();
-    let (rows, _) = rows.split_once("\n}\n").unwrap();
-    // The macro that defines `Trouble` names the causes of its variants without their path.
-    let troubles = include_str!("../src/tunnel/health.rs");
-    let rows = rows.split("\n    }");
-    let names: Vec<_> =
+    let (_, rows) = include_str!("../src/cause.rs").split_once("\ncauses! {").unwrap();
+    let rows = rows.split_once("\n}\n").unwrap().0.split("\n    }");
+    let causes: Vec<_> =
         rows.filter_map(|row| row.split_once(" = \"")?.0.split_whitespace().last()).collect();
-    assert!(names.len() > 30, "only {} rows found", names.len());
-    let modules = modules();
-    let others = || modules.iter().filter(|it| it.path != "cause");
-    for name in names.into_iter().filter(|name| !troubles.contains(&format!(" = {name}, "))) {
-        let path = format!("cause::Cause::{name}");
-        assert!(others().flat_map(|it| &it.uses).any(|it| is_within(it, &path)), "{path}");
+    assert!(causes.len() > 30, "only {} rows found", causes.len());
+    let modules: Vec<_> = modules().into_iter().filter(|it| it.path != "cause").collect();
+    let aliases: Vec<_> = modules.iter().flat_map(|module| aliases(&module.tokens)).collect();
+    let is_detected = |cause: &str| {
+        let others = aliases.iter().filter(|(of, _)| *of == cause).map(|(_, name)| tokenize(name));
+        let mut names = others.chain([tokenize(&format!("Cause::{cause}"))]);
+        names.any(|name| modules.iter().any(|module| produces(&module.tokens, &name)))
+    };
+    let undetected: Vec<_> = causes.into_iter().filter(|cause| !is_detected(cause)).collect();
+    assert_eq!(undetected, [""; 0], "no code reports these causes");
+}
+
+#[test]
+fn mention_of_a_cause_is_no_detector() {
+    let produces = |code| produces(&tokenize(code), &tokenize("Cause::A"));
+    for code in [
+        "Check::failed(Cause::A, context)",
+        "match port { Closed => (true, Some(Cause::A)), Open => Cause::B }",
+        "let cause = Cause::A;",
+    ] {
+        assert!(produces(code), "{code}");
+    }
+    for code in [
+        "Check::failed(Cause::AB, context)",
+        "if it.cause == Some(Cause::A) {}",
+        "if Cause::A != cause {}",
+        "match it { Cause::A | Cause::B => 1 }",
+        "match it { (Some(Cause::A), _) if is_up => 1 }",
+        "if let Cause::A = cause {}",
+        "matches!(cause, None | Some(Cause::A))",
+        "health.has(Cause::A)",
+        "for cause in [Cause::B, Cause::A] {}",
+        "[Cause::A, Cause::B].contains(&cause)",
+        "Cause::A.message(context)",
+        "use crate::cause::Cause::A;",
+    ] {
+        assert!(!produces(code), "{code}");
     }
 }
 
@@ -141,6 +197,109 @@ fn breaches(module: &Module) -> Vec<String> {
     // Signals have a `recv` too, without arguments.
     let receives = module.tokens.windows(3).filter(|it| it[0] == "recv" && it[2] != ")");
     paths.chain(words).chain(receives.map(|it| &it[0])).cloned().collect()
+}
+
+/// Returns the names by which a module could load a key although it must not.
+fn key_access(module: &Module) -> Vec<String> {
+    let is_among = |modules: &[&str]| modules.iter().any(|it| is_within(&module.path, it));
+    if module.path == "config::loader" {
+        // A method can be called without naming its module.
+        return module.tokens.iter().filter(|it| *it == "impl").cloned().collect();
+    } else if is_among(&["cli", "process::worker"]) {
+        return Vec::new();
+    }
+    let functions = include_str!("../src/config/loader.rs").lines();
+    let functions = functions.filter(|line| line.starts_with("pub"));
+    let functions = functions.filter_map(|line| line.split_once("fn ")?.1.split(['(', '<']).next());
+    let names: Vec<_> = functions.chain(["loader"]).collect();
+    if module.path == "config" {
+        // It may re-export them under their own names.
+        let statements = module.tokens.split(|token| token == ";").map(|it| it.join(" "));
+        let is_export = |statement: &str| {
+            let rest = statement.trim_start_matches("pub ").trim_start_matches("( crate ) ");
+            rest == "mod loader" || rest.starts_with("use loader ::") && !rest.contains(" as ")
+        };
+        let has_name = |statement: &str| statement.split(' ').any(|word| names.contains(&word));
+        return statements.filter(|it| has_name(it) && !is_export(it)).collect();
+    }
+    let mut forbidden: Vec<_> = names.iter().map(|name| format!("::config::{name}::")).collect();
+    forbidden.push("::config::*::".into());
+    if !is_among(&["process::bare"]) {
+        forbidden.extend(["::process::worker::", "::process::run_worker::"].map(String::from));
+    }
+    if !is_among(&["tunnel", "control::uapi", "process::bare"]) {
+        forbidden.extend(["::tunnel::PrivateKey::", "::tunnel::PresharedKey::"].map(String::from));
+    }
+    // A glob import can bring a module into scope, so paths also count as they are written.
+    let written = module.tokens.windows(3).filter(|it| it[1] == "::").map(<[_]>::concat);
+    let paths = module.uses.iter().cloned().chain(written);
+    paths.filter(|path| forbidden.iter().any(|it| format!("::{path}::").contains(it))).collect()
+}
+
+/// Returns causes with their other names: a variant of `Trouble`, or a constant with the label.
+fn aliases(tokens: &[String]) -> Vec<(&str, String)> {
+    let words: Vec<_> = tokens.iter().map(String::as_str).collect();
+    let aliases = words.split(|word| *word == ";").filter_map(|statement| match *statement {
+        [.., name, "(", _, ",", _, ")", "=", cause, ",", "Peer" | "Observer"]
+        | [.., name, "=", cause, ",", "Peer" | "Observer"] => {
+            Some((cause, format!("Trouble::{name}")))
+        }
+        [.., "const", name, ":", "&", "str", "=", "Cause", "::", cause, ".", "label", "(", ")"] => {
+            Some((cause, name.to_owned()))
+        }
+        _ => None,
+    });
+    aliases.collect()
+}
+
+/// Returns true if code uses a name as a value that it passes on. Importing, comparing, matching and wording do not count.
+fn produces(tokens: &[String], name: &[String]) -> bool {
+    let is_value = |start: usize| {
+        let (mut start, mut end) = (start, start + name.len());
+        loop {
+            let (before, after) = (&tokens[..start], &tokens[end..]);
+            let follows = |text| before.ends_with(&tokenize(text));
+            let precedes = |text| after.starts_with(&tokenize(text));
+            if ["==", "!=", "::", "const"].into_iter().any(follows)
+                || ["=", "!=", "|", "if"].into_iter().any(precedes)
+                || precedes(".") && !precedes(".into")
+            {
+                return false;
+            }
+            let Some((open, close)) = enclosing(tokens, start, end) else { return true };
+            let opens = |text| tokens[..=open].ends_with(&tokenize(text));
+            if ["matches!(", "has(", "contains(", "::{", "in ["].into_iter().any(opens) {
+                return false;
+            }
+            let is_call =
+                tokens[..open].last().is_some_and(|it| it.starts_with(char::is_alphabetic));
+            // An option, a tuple or an array is a pattern or a value as a whole.
+            (start, end) = match &*tokens[open] {
+                "(" if opens("Some(") => (open - 1, close + 1),
+                "(" | "[" if !is_call => (open, close + 1),
+                _ => return true,
+            };
+        }
+    };
+    let mut starts = (0..tokens.len()).filter(|start| tokens[*start] == name[0]);
+    starts.any(|start| tokens[start..].starts_with(name) && is_value(start))
+}
+
+/// Returns the positions of the innermost brackets around a range of tokens.
+fn enclosing(tokens: &[String], start: usize, end: usize) -> Option<(usize, usize)> {
+    let unmatched = |positions: Vec<usize>, wanted: &str, other: &str| {
+        let mut depth = 0;
+        positions.into_iter().find(|at| {
+            depth +=
+                i32::from(other.contains(&tokens[*at])) - i32::from(wanted.contains(&tokens[*at]));
+            depth < 0
+        })
+    };
+    unmatched((0..start).rev().collect(), "([{", ")]}").zip(unmatched(
+        (end..tokens.len()).collect(),
+        ")]}",
+        "([{",
+    ))
 }
 
 fn is_within(path: &str, module: &str) -> bool {
