@@ -23,7 +23,7 @@ main() {
   fi
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   ((EUID == 0)) || { echo 'only root can boot a system' >&2; exit 1; }
-  . scripts/common.sh
+  . scripts/lib/common.sh
   # shellcheck disable=SC2086
   programs $PROGRAMS
   mkdir -p "$WORK/machines" /run/netns

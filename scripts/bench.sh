@@ -23,7 +23,7 @@ main() {
     --help | -h) echo "$USAGE" && exit ;;
   esac
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
 
   programs "${PROGRAMS[@]}"
   local bench=(cargo bench --locked --quiet --manifest-path tests/bench/Cargo.toml --target-dir target/bench)
@@ -37,7 +37,7 @@ main() {
     crate gotatun-cli "$GOTATUN"
   fi
   [[ -x target/tools/wireguard-go/usr/bin/wireguard-go ]] ||
-    scripts/unpack-unstable.sh target/tools/wireguard-go wireguard-go
+    scripts/lib/unpack-unstable.sh target/tools/wireguard-go wireguard-go
   [[ -n ${HUSHWIRE-} ]] || scripts/image.sh >/dev/null
   "${bench[@]}" --bench tunnels --no-run
   in_namespaces "${bench[@]}" --offline --bench tunnels -- "$@"

@@ -26,7 +26,7 @@ main() {
   read_table
   choose "$@"
   ((EUID == 0)) || { echo 'only root can boot a system' >&2; exit 1; }
-  . scripts/common.sh
+  . scripts/lib/common.sh
   # shellcheck disable=SC2086
   programs $PROGRAMS
   tree=$(tests/boot/tree.sh "$release")

@@ -24,7 +24,7 @@ main() {
     shift
   done
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
   cargo_home=${CARGO_HOME:-$HOME/.cargo}
   triple=$ARCH-unknown-linux-musl
   directory=$(image_directory)

@@ -19,7 +19,7 @@ main() {
     *) echo "$USAGE" >&2 && exit 2 ;;
   esac
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
 
   if [[ -n $kubeconfig ]]; then
     programs jq:jq

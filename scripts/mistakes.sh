@@ -11,7 +11,7 @@ readonly PREVIOUS=1a3d5b5
 
 [[ -z ${PACKAGE-} ]] || PACKAGE=$(realpath --canonicalize-existing "$PACKAGE")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-. scripts/common.sh
+. scripts/lib/common.sh
 main=(python3 -B tests/mistakes/main.py "$@")
 [[ $# != 0 && ! " $* " =~ \ (--help|-h)\  ]] || exec "${main[@]}"
 

@@ -12,7 +12,7 @@ readonly PROGRAMS=(python3:python3 ip:iproute2 mount:mount unshare:util-linux ns
 
 # Installs the programs, and builds hushwire unless a binary is given.
 prepare() {
-  . scripts/common.sh
+  . scripts/lib/common.sh
   programs "${PROGRAMS[@]}"
   [[ -n ${HUSHWIRE-} ]] || cargo build --release --locked --quiet
 }

@@ -16,7 +16,7 @@ main() {
   [[ ${1-} != --rpm ]] || { kind=rpm && shift; }
   [[ $# -le 1 && ${1-} != -* ]] || { echo "$USAGE" >&2; exit 2; }
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
   version=${1:-$VERSION-1}
   scripts/image.sh >/dev/null
 

@@ -23,7 +23,7 @@ readonly DOCKER=application/vnd.docker HELM=application/vnd.cncf.helm
 main() {
   parse_arguments "$@"
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
   image=$registry/hushwire:$VERSION
   work=$(mktemp -d)
   trap 'rm -r "$work"' EXIT

@@ -24,7 +24,7 @@ main() {
     shift
   done
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
   programs podman:podman jq:jq
   crate cargo-deny "$DENY" --debug
   # shellcheck disable=SC2086

@@ -36,7 +36,7 @@ main() {
   mode=${1-}
   [[ $mode == [a-z]* || ($# -le 1 && $mode =~ ^(--quick|--all)?$) ]] || { echo "$USAGE" >&2; exit 2; }
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
   if [[ $mode == [a-z]* ]]; then
     one_suite "$@"
     return
@@ -186,7 +186,7 @@ install_programs() {
   local component
   # shellcheck disable=SC2086
   programs $PROGRAMS || return 1
-  [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || scripts/packages.sh tzdata || return 1
+  [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || scripts/lib/apt-install.sh tzdata || return 1
   # shellcheck disable=SC2086
   [[ $mode != --all ]] || { programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN" && tests/publish.sh --install; } || return 1
   for component in fmt clippy; do
@@ -203,7 +203,7 @@ format() {
 # --all-targets omits the suites with `test = false`, and overrides --test.
 lints() {
   shellcheck --external-sources {scripts,tests}/publish.sh || return 1
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,unpack-unstable}.sh \
+  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,lib/unpack-unstable}.sh \
     tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --quiet -- -D warnings && cargo clippy --locked --test '*' --quiet -- -D warnings
 }

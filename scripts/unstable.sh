@@ -7,12 +7,12 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
-. scripts/common.sh
+. scripts/lib/common.sh
 
 readonly TREE=$PWD/target/unstable
 packages=(prometheus-alertmanager)
 [[ ${1-} == --launcher ]] || packages+=(docker.io docker-cli containerd)
-scripts/unpack-unstable.sh "$TREE" "${packages[@]}"
+scripts/lib/unpack-unstable.sh "$TREE" "${packages[@]}"
 PATH=$TREE/usr/bin:$TREE/usr/sbin:$PATH
 prometheus-alertmanager --version | sed -n 1p
 

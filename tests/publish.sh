@@ -22,7 +22,7 @@ readonly STEPS=(
 
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
-  . scripts/common.sh
+  . scripts/lib/common.sh
   other=aarch64
   [[ $ARCH != aarch64 ]] || other=x86_64
   case "$# ${1-}" in

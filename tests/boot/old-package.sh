@@ -7,7 +7,7 @@ set -euo pipefail
 
 [[ $# == 1 && $1 != -* ]] || { echo 'usage: tests/boot/old-package.sh COMMIT' >&2; exit 2; }
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-. scripts/common.sh
+. scripts/lib/common.sh
 commit=$(git rev-parse --verify --quiet "$1^{commit}") || { echo "this clone has no commit $1" >&2; exit 1; }
 cache=$PWD/target/boot/$commit
 

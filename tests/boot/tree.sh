@@ -8,7 +8,7 @@ set -euo pipefail
 [[ $# -le 1 && ${1-} != -* ]] || { echo 'usage: tests/boot/tree.sh [RELEASE]' >&2; exit 2; }
 ((EUID == 0)) || { echo 'only root can unpack a system' >&2; exit 1; }
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-. scripts/common.sh
+. scripts/lib/common.sh
 # shellcheck source=/dev/null
 release=${1:-$(. /etc/os-release && echo "$VERSION_CODENAME")}
 cache=$PWD/target/boot/$release

@@ -101,7 +101,7 @@ fill_cache() {
   [[ -x $CACHE/conda/bin/kubelet ]] || micromamba create --quiet --yes --prefix "$CACHE/conda" --channel conda-forge \
     kubernetes-{server,node,client}=1.34 kubernetes-helm etcd coredns runc >&2
   # Debian 12's containerd is too old for this Kubernetes, and for pods with a user namespace.
-  "$ROOT/scripts/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus{,-alertmanager} busybox-static
+  "$ROOT/scripts/lib/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus{,-alertmanager} busybox-static
   ln -sf "$CACHE"/conda/bin/{kube*,etcd,helm,coredns} "$debian"/usr/bin/{containerd*,ctr} "$CACHE"/conda/*bin/runc "$CACHE/bin/"
 
   root=$CACHE/images/pause

@@ -2,7 +2,7 @@
 # Replaces a directory with the files of packages from Debian unstable, without their dependencies. Installs nothing.
 set -euo pipefail
 
-(($# >= 2)) || { echo 'usage: scripts/unpack-unstable.sh DIRECTORY PACKAGE...' >&2 && exit 2; }
+(($# >= 2)) || { echo 'usage: scripts/lib/unpack-unstable.sh DIRECTORY PACKAGE...' >&2 && exit 2; }
 tree=$(realpath --canonicalize-missing "$1")
 [[ ! -e $tree || -e $tree/sources ]] || { echo "$tree exists, and this script did not create it" >&2 && exit 1; }
 rm -rf "$tree"

@@ -40,7 +40,7 @@ programs() {
       return 1
     fi
     echo "installing from Debian: ${missing[*]}" >&2
-    scripts/packages.sh "${missing[@]}" || return 1
+    scripts/lib/apt-install.sh "${missing[@]}" || return 1
   fi
   if ! command -v cargo >/dev/null; then
     echo 'cargo is missing: install Rust, https://rustup.rs' >&2
@@ -70,7 +70,7 @@ conda_program() {
 # python_tools REQUIREMENT... installs programs from PyPI to target/tools/python.
 python_tools() {
   if [[ ! -x target/tools/python/bin/pip ]]; then
-    python3 -c 'import ensurepip' 2>/dev/null || scripts/packages.sh python3-venv || return 1
+    python3 -c 'import ensurepip' 2>/dev/null || scripts/lib/apt-install.sh python3-venv || return 1
     python3 -m venv target/tools/python || return 1
   fi
   target/tools/python/bin/pip install --quiet --disable-pip-version-check "$@"
