@@ -111,7 +111,7 @@ collect_pages() {
     done
   # config/ is not part of the installed paths, and the tests, the code and the licence are not installed there.
   sed -i -E 's#\]\(config/#](#g; s#\]\(\.\./\.\./README#](../README#g
-    s#\[([^]]*)\]\((\.\./\.\./)?((tests/|src/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g' "$1"/README.md "$1"/*/README.md
+    s#\[([^]]*)\]\((\.\./\.\./)?((tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g' "$1"/README.md "$1"/*/README.md
 }
 
 install_files() {

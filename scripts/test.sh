@@ -202,8 +202,8 @@ format() {
 
 # --all-targets omits the suites with `test = false`, and overrides --test.
 lints() {
-  shellcheck --external-sources {scripts,tests}/publish.sh || return 1
-  shellcheck --external-sources src/alertmanager/systemd/*.sh scripts/{boot,kubernetes,mistakes,notifications,test,lib/unpack-unstable}.sh \
+  shellcheck --external-sources src/alertmanager/systemd/*.sh {scripts,tests}/publish.sh \
+    scripts/{boot,kubernetes,mistakes,notifications,test,lib/unpack-unstable}.sh \
     tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --quiet -- -D warnings && cargo clippy --locked --test '*' --quiet -- -D warnings
 }

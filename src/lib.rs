@@ -4,7 +4,7 @@
 //!                      ┌────────── parent ──────────┐   keeps the overlay as declared;
 //!   hushwire.toml ────>│ interface, firewall        │   CAP_NET_ADMIN, no key, no packet
 //!                      └──────┬──────────────┬──────┘
-//!                        sockets, TUN     its [[peer]], "alive"
+//!                        sockets, TUN     its [[peer]], watchdog
 //!                      ┌──────▼──────────────┴──────┐
 //!   Alertmanager ─TUN─>│ packets  <──>  tunnel      │─UDP─> peers
 //!                      └────────── worker ──────────┘   keys and packets; no capability
