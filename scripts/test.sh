@@ -14,8 +14,13 @@ readonly USAGE='usage: scripts/test.sh [--quick | --all | SUITE [FILTER...]]
   SUITE    runs only this suite of tests/, or with "lib" the unit tests'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
-# Tests of tests/machines that need a second user id. The user namespace of an ordinary user has only one.
-readonly SECOND_USER=(start_by_hand_names_the_service_that_owns_its_directory)
+# Tests of tests/machines, and what they need that the user namespace of an ordinary user lacks.
+declare -rA ROOT_ONLY=(
+  [start_by_hand_names_the_service_that_owns_its_directory]='a second user id'
+  [gossip_passes_firewalld_with_the_zone_of_the_package]='a second user id, for D-Bus'
+  [gossip_passes_ufw_with_the_rules_of_the_readme]='the rules in /etc/ufw, which only root can read'
+  [full_resend_buffer_arrives_over_a_slow_connection]='a receive buffer beyond net.core.rmem_max'
+)
 # The small suites that open /dev/net/tun.
 readonly TUN_SUITES=(compromised_worker overlay promises sys)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
@@ -358,12 +363,12 @@ one_suite() {
 }
 
 machines() {
-  local skipped=(notified_once "${SLOW[@]}")
+  local name skipped=(notified_once "${SLOW[@]}")
   # Building boringtun-cli takes longer than its tests.
   [[ $mode == --all ]] || skipped+=(boringtun)
   if ((EUID != 0)); then
-    not_run 'a second user id' "${SECOND_USER[*]}"
-    skipped+=("${SECOND_USER[@]}")
+    for name in "${!ROOT_ONLY[@]}"; do not_run "${ROOT_ONLY[$name]}" "$name"; done
+    skipped+=("${!ROOT_ONLY[@]}")
   fi
   run_tests --test machines -- --test-threads=12 --show-output "${skipped[@]/#/--skip=}"
 }
