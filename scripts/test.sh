@@ -278,7 +278,7 @@ units_and_manual() {
   verify "$units"/*.{service,socket} || return 1
   # With this line, which only orders the shutdown, systemd does not rate ProtectSystem=, ProtectHome= and PrivateTmp=.
   grep -v ^DefaultDependencies= "$units/hushwire.service" >"$root/hushwire.service"
-  systemd-analyze security --offline=true --no-pager --threshold=20 "$root/hushwire.service" >"$root/score" ||
+  with_own_run systemd-analyze security --offline=true --no-pager --threshold=20 "$root/hushwire.service" >"$root/score" ||
     { cat "$root/score"; return 1; }
   tail -n 1 "$root/score" && echo
   # Check each drop-in by itself, because they are alternatives.
@@ -302,7 +302,7 @@ units_and_manual() {
 # Unknown keys are only warnings for systemd, so fail on any message about these units. Other units may have warnings.
 verify() {
   local said
-  if ! said=$(systemd-analyze verify --man=no "$@" 2>&1) || [[ $said == *"$(dirname "$1")"* ]]; then
+  if ! said=$(with_own_run systemd-analyze verify --man=no "$@" 2>&1) || [[ $said == *"$(dirname "$1")"* ]]; then
     echo "$said" >&2
     return 1
   fi
@@ -348,9 +348,13 @@ containers() {
     run_tests --test containers -- --test-threads=3 --show-output
 }
 
-# Tests create control sockets in /run, so they get an empty one.
 run_tests() {
-  in_namespaces sh -c 'mount -t tmpfs -o mode=755 tests /run && exec "$@"' - cargo test --locked --offline --quiet "$@"
+  with_own_run cargo test --locked --offline --quiet "$@"
+}
+
+# Runs a command in namespaces with an empty /run. Tests and systemd-analyze write there.
+with_own_run() {
+  in_namespaces sh -c 'mount -t tmpfs -o mode=755 tests /run && exec "$@"' - "$@"
 }
 
 # one_suite SUITE FILTER...
