@@ -14,8 +14,13 @@ readonly USAGE='usage: scripts/test.sh [--quick | --all | SUITE [FILTER...]]
   SUITE    runs only this suite of tests/, or with "lib" the unit tests'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
-# Tests of tests/machines that need a second user id. The user namespace of an ordinary user has only one.
-readonly SECOND_USER=(start_by_hand_names_the_service_that_owns_its_directory)
+# Tests of tests/machines, and what they need that the user namespace of an ordinary user lacks.
+declare -rA ROOT_ONLY=(
+  [start_by_hand_names_the_service_that_owns_its_directory]='a second user id'
+  [gossip_passes_firewalld_with_the_zone_of_the_package]='a second user id, for D-Bus'
+  [gossip_passes_ufw_with_the_rules_of_the_readme]='the rules in /etc/ufw, which only root can read'
+  [full_resend_buffer_arrives_over_a_slow_connection]='a receive buffer beyond net.core.rmem_max'
+)
 # The small suites that open /dev/net/tun.
 readonly TUN_SUITES=(compromised_worker overlay promises sys)
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
@@ -278,7 +283,7 @@ units_and_manual() {
   verify "$units"/*.{service,socket} || return 1
   # With this line, which only orders the shutdown, systemd does not rate ProtectSystem=, ProtectHome= and PrivateTmp=.
   grep -v ^DefaultDependencies= "$units/hushwire.service" >"$root/hushwire.service"
-  systemd-analyze security --offline=true --no-pager --threshold=20 "$root/hushwire.service" >"$root/score" ||
+  with_own_run systemd-analyze security --offline=true --no-pager --threshold=20 "$root/hushwire.service" >"$root/score" ||
     { cat "$root/score"; return 1; }
   tail -n 1 "$root/score" && echo
   # Check each drop-in by itself, because they are alternatives.
@@ -302,7 +307,7 @@ units_and_manual() {
 # Unknown keys are only warnings for systemd, so fail on any message about these units. Other units may have warnings.
 verify() {
   local said
-  if ! said=$(systemd-analyze verify --man=no "$@" 2>&1) || [[ $said == *"$(dirname "$1")"* ]]; then
+  if ! said=$(with_own_run systemd-analyze verify --man=no "$@" 2>&1) || [[ $said == *"$(dirname "$1")"* ]]; then
     echo "$said" >&2
     return 1
   fi
@@ -348,9 +353,13 @@ containers() {
     run_tests --test containers -- --test-threads=3 --show-output
 }
 
-# Tests create control sockets in /run, so they get an empty one.
 run_tests() {
-  in_namespaces sh -c 'mount -t tmpfs -o mode=755 tests /run && exec "$@"' - cargo test --locked --offline --quiet "$@"
+  with_own_run cargo test --locked --offline --quiet "$@"
+}
+
+# Runs a command in namespaces with an empty /run. Tests and systemd-analyze write there.
+with_own_run() {
+  in_namespaces sh -c 'mount -t tmpfs -o mode=755 tests /run && exec "$@"' - "$@"
 }
 
 # one_suite SUITE FILTER...
@@ -363,12 +372,12 @@ one_suite() {
 }
 
 machines() {
-  local skipped=(notified_once "${SLOW[@]}")
+  local name skipped=(notified_once "${SLOW[@]}")
   # Building boringtun-cli takes longer than its tests.
   [[ $mode == --all ]] || skipped+=(boringtun)
   if ((EUID != 0)); then
-    not_run 'a second user id' "${SECOND_USER[*]}"
-    skipped+=("${SECOND_USER[@]}")
+    for name in "${!ROOT_ONLY[@]}"; do not_run "${ROOT_ONLY[$name]}" "$name"; done
+    skipped+=("${!ROOT_ONLY[@]}")
   fi
   run_tests --test machines -- --test-threads=12 --show-output "${skipped[@]/#/--skip=}"
 }
