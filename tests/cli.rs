@@ -580,6 +580,10 @@ fn check_reports_files_that_the_service_cannot_read() {
     mode(0o644).unwrap();
     assert_code(&check(), 0);
 
+    // A real hushwire may serve hush0 here.
+    let file = std::fs::read_to_string(&config).unwrap();
+    std::fs::write(&config, file.replace("[interface]", "[interface]\nname = \"hwnobody\""))
+        .unwrap();
     let output = run("env", &[&path, program, "status", "--config", &config], b"");
     assert_code(&output, 1);
     let advice = "start it with `systemctl start hushwire`";

@@ -114,7 +114,7 @@ fn status() -> Status {
         time: 2.5,
         started: 2.0,
         interface: InterfaceStatus {
-            name: "hush0".into(),
+            name: "test0".into(),
             machine: None,
             public_key: PublicKey::from_bytes([1; KEY_LEN]).to_string(),
             address: vec!["10.99.0.1/32".parse().unwrap()],
@@ -142,7 +142,7 @@ fn outcome() -> ReloadOutcome {
 }
 
 fn fetch_status_in(directory: &Path) -> Result<Status, ClientError> {
-    client::call(directory, "hush0", "status", Duration::from_secs(2))
+    client::call(directory, "test0", "status", Duration::from_secs(2))
 }
 
 /// Reads a reply with its empty line.
@@ -164,7 +164,7 @@ fn ask(stream: &mut UnixStream, request: &str) -> String {
 #[test]
 fn socket_is_for_its_owner_and_leaves_no_file() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     assert_eq!(std::fs::metadata(&scratch.0).unwrap().mode() & 0o7777, 0o700);
     assert_eq!(std::fs::metadata(&server.path).unwrap().mode() & 0o7777, 0o600);
     let names = || std::fs::read_dir(&scratch.0).unwrap().count();
@@ -183,7 +183,7 @@ fn directory_with_write_access_for_others_is_refused() {
 }
 
 fn bind(scratch: &Scratch) -> Result<(SocketFile, UnixListener), BindError> {
-    listen(&socket_path(&scratch.0, "hush0"), 0o700)
+    listen(&socket_path(&scratch.0, "test0"), 0o700)
 }
 
 #[test]
@@ -191,9 +191,9 @@ fn stale_socket_is_replaced_and_one_in_use_is_not() {
     let scratch = Scratch::new();
     std::fs::create_dir(&scratch.0).unwrap();
     std::fs::set_permissions(&scratch.0, std::fs::Permissions::from_mode(0o700)).unwrap();
-    let path = socket_path(&scratch.0, "hush0");
+    let path = socket_path(&scratch.0, "test0");
     stop(UnixListener::bind(&path).unwrap());
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     let ours = std::fs::metadata(&path).unwrap().ino();
     let error = bind(&scratch).unwrap_err();
     assert_eq!(
@@ -224,7 +224,7 @@ fn one_of_two_processes_that_start_together_gets_the_socket() {
 fn file_of_another_type_is_not_changed() {
     let scratch = Scratch::new();
     std::fs::create_dir(&scratch.0).unwrap();
-    let path = socket_path(&scratch.0, "hush0");
+    let path = socket_path(&scratch.0, "test0");
     std::fs::write(&path, "precious").unwrap();
     let error = bind(&scratch).unwrap_err();
     assert!(matches!(error, BindError::NotASocket(_)), "{error}");
@@ -235,7 +235,7 @@ fn file_of_another_type_is_not_changed() {
 #[test]
 fn socket_of_another_process_is_not_removed() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     let path = server.path.clone();
     // Renamed, not removed: a file system may give the next socket the inode that was freed.
     std::fs::rename(&path, scratch.0.join("moved")).unwrap();
@@ -247,7 +247,7 @@ fn socket_of_another_process_is_not_removed() {
 #[test]
 fn requests_on_one_connection_are_answered_in_sequence() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     let mut stream = server.connect();
     let get = ask(&mut stream, "get=1\n\n");
     assert!(get.starts_with("private_key=abab"), "{get}");
@@ -266,7 +266,7 @@ fn requests_on_one_connection_are_answered_in_sequence() {
 #[test]
 fn request_without_its_end_is_not_applied() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     for cut in ["set=1\nfwmark=7\n", "set=1\nfwmark=7", "s"] {
         let mut stream = server.connect();
         stream.write_all(cut.as_bytes()).unwrap();
@@ -280,7 +280,7 @@ fn request_without_its_end_is_not_applied() {
 #[test]
 fn overlong_line_fails_only_its_own_request() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     for length in [8_191, 8_192, 8_193, 40_000] {
         let mut stream = server.connect();
         let request = format!("set=1\nfwmark={}\n\n", "0".repeat(length - "fwmark=".len()));
@@ -295,7 +295,7 @@ fn overlong_line_fails_only_its_own_request() {
 #[test]
 fn idle_clients_and_unfinished_requests_delay_no_other_client() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     let mut waiting: Vec<_> = (0..200).map(|_| server.connect()).collect();
     for stream in waiting.iter_mut().skip(150) {
         stream.write_all(b"set=1\nfwmark=1\n").unwrap();
@@ -308,7 +308,7 @@ fn idle_clients_and_unfinished_requests_delay_no_other_client() {
 #[test]
 fn client_65_replaces_the_oldest() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     let mut clients: Vec<_> = (0..64).map(|_| server.connect()).collect();
     // The reply to the last client shows that all are accepted.
     for client in [63, 0] {
@@ -332,7 +332,7 @@ fn set_and_get_of_130_560_allowed_ips_are_complete() {
         );
     }
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![large.clone()]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![large.clone()]));
     let mut request = format!("set=1\npublic_key={}\n", large.public_key.to_hex());
     request.extend(large.allowed_ips.iter().map(|prefix| format!("allowed_ip={prefix}\n")));
     let mut stream = server.connect();
@@ -358,7 +358,7 @@ fn set_and_get_of_130_560_allowed_ips_are_complete() {
 #[test]
 fn mutated_requests_always_get_a_reply() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![peer(1)]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![peer(1)]));
     let key = "01".repeat(32);
     let good = format!("set=1\nprivate_key={key}\npublic_key={key}\nallowed_ip=10.0.0.0/8\n\n");
     let seed = fastrand::u64(..);
@@ -382,9 +382,9 @@ fn mutated_requests_always_get_a_reply() {
 #[test]
 fn reply_to_reload_has_an_outcome_or_an_errno() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch.0, "hush0", snapshot(vec![]));
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
     let reloaded: ReloadOutcome =
-        client::call(&scratch.0, "hush0", "reload", Duration::from_secs(10)).unwrap();
+        client::call(&scratch.0, "test0", "reload", Duration::from_secs(10)).unwrap();
     assert_eq!(reloaded, outcome());
     let mut stream = server.connect();
     for bad in ["reload=2\n\n", "reload\n\n", "reload=1\nnonsense\n\n"] {
@@ -401,10 +401,10 @@ fn reply_to_reload_has_an_outcome_or_an_errno() {
 #[test]
 fn client_distinguishes_no_process_from_another_wireguard() {
     let scratch = Scratch::new();
-    let path = socket_path(&scratch.0, "hush0");
+    let path = socket_path(&scratch.0, "test0");
     let text = || fetch_status_in(&scratch.0).unwrap_err().to_string();
     let not_running = format!(
-        "no hushwire runs for interface hush0: no process listens on {}; start it with `hushwire \
+        "no hushwire runs for interface test0: no process listens on {}; start it with `hushwire \
          up`, or name another interface with --interface",
         path.display()
     );
@@ -450,7 +450,7 @@ fn socket_accepts_clients_from_its_first_moment() {
 fn second_reply_without_errno_is_an_error() {
     let scratch = Scratch::new();
     std::fs::create_dir(&scratch.0).unwrap();
-    let listener = UnixListener::bind(socket_path(&scratch.0, "hush0")).unwrap();
+    let listener = UnixListener::bind(socket_path(&scratch.0, "test0")).unwrap();
     let json = serde_json::to_string(&status()).unwrap();
     let replies = ["", "", "", "errno=0\n"].map(|end| format!("status={json}\n{end}\n"));
     let accepting = std::thread::spawn(move || {
