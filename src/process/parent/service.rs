@@ -7,7 +7,6 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::sys::inherit;
@@ -34,8 +33,8 @@ pub struct ServiceEnvironment {
 #[derive(Debug)]
 pub struct Service {
     notifier: Option<Notifier>,
-    /// The interval of watchdog pings, a quarter of the timeout, and the time of the last one.
-    watchdog: Option<(Duration, Instant)>,
+    /// The longest interval of watchdog pings: a quarter of the timeout.
+    watchdog: Option<Duration>,
     /// Descriptors that it has stored for this start.
     stored: Vec<(String, OwnedFd)>,
     phase: Phase,
@@ -71,7 +70,7 @@ impl Service {
         let watchdog = number(&environment.watchdog_usec).filter(|&usec| usec > 0 && is_watched);
         Self {
             notifier,
-            watchdog: watchdog.map(|usec| (Duration::from_micros(usec) / 4, Instant::now())),
+            watchdog: watchdog.map(|usec| Duration::from_micros(usec) / 4),
             stored,
             phase: Phase::Starting,
             status: String::new(),
@@ -159,15 +158,12 @@ impl Service {
 
     /// Returns how often the watchdog needs a ping, if there is one.
     pub(super) fn ping_interval(&self) -> Option<Duration> {
-        self.watchdog.map(|(interval, _)| interval)
+        self.watchdog
     }
 
-    /// Pings the watchdog if a ping is due. The worker's packet loop must be running.
+    /// Pings the watchdog, if there is one. The worker's packet loop must be running.
     pub fn alive(&mut self) {
-        if let Some((interval, last)) = &mut self.watchdog
-            && last.elapsed() >= *interval
-        {
-            *last = Instant::now();
+        if self.watchdog.is_some() {
             self.send("WATCHDOG=1");
         }
     }
