@@ -1,12 +1,12 @@
 //! Detects at once when another program changes a firewall table of hushwire, as `nft flush ruleset` does.
 
-use std::future::pending;
 use std::time::Duration;
 
 use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
+use super::CHECK_INTERVAL;
 use crate::overlay::ALL_TABLES;
 use crate::sys::netlink::TableMonitor;
 use crate::sys::readable;
@@ -31,7 +31,7 @@ impl Tables {
         Self { monitor, next: Instant::now() }
     }
 
-    /// Waits until a table of hushwire has changed. Cancel safe.
+    /// Waits until a table of hushwire has changed; without notifications, until the next poll. Cancel safe.
     pub(super) async fn change(&mut self) {
         while let Some(monitor) = &self.monitor {
             sleep_until(self.next).await;
@@ -49,6 +49,7 @@ impl Tables {
                 }
             }
         }
-        pending().await
+        sleep_until(self.next).await;
+        self.next = Instant::now() + CHECK_INTERVAL;
     }
 }
