@@ -261,8 +261,13 @@ impl Worker {
 
     /// Does the work for which there is no event. If the packet loop hangs, this waits, and the parent replaces the worker.
     async fn beat(&mut self) -> Result<(), Ended> {
-        self.poll_underlay().await?;
-        self.monitor.record_outages(&self.config, &self.state, &self.clock);
+        if self.monitor.has_trouble() {
+            // The packet loop may not have seen a short fault, and then does not announce its end.
+            self.poll().await?;
+        } else {
+            self.poll_underlay().await?;
+            self.monitor.record_outages(&self.config, &self.state, &self.clock);
+        }
         if self.heartbeat.is_some() {
             self.parent.notify(&FromWorker::Alive);
         }

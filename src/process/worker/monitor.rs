@@ -170,6 +170,11 @@ impl Monitor {
         self.health.iter().filter(|(_, health)| health.down_since.is_some()).map(|(key, _)| key)
     }
 
+    /// Returns true if a peer was down or had a symptom at the last poll.
+    pub(super) fn has_trouble(&self) -> bool {
+        self.health.values().any(|it| it.down_since.is_some() || it.symptom.is_some())
+    }
+
     pub(super) fn peers_up(&self) -> usize {
         self.health.len() - self.peers_down().count()
     }
