@@ -45,7 +45,7 @@ fn session_survives_a_move_of_the_default_route() {
     };
     let handshake = wait_for("a session", seconds(20), || is_heard_at("192.0.2.1"));
     for (_, network) in UPLINKS.iter().rev() {
-        // hushwire polls its routes twice a second.
+        // After a move, the kernel chooses the source address for a while.
         std::thread::sleep(seconds(2));
         one.ip(&format!("route replace default via {network}.254"));
         let address = format!("{network}.1");

@@ -43,8 +43,8 @@ impl Uplinks {
             }
             let Some(interface) = self.interface(to, from) else { continue };
             let before = self.seen.insert(peer, (to, from, interface));
-            let has_moved =
-                before.is_some_and(|it| (it.0, it.1) == (to, from) && it.2 != interface);
+            // Our address may differ too: the route can move again before a poll has seen the last new one.
+            let has_moved = before.is_some_and(|it| it.0 == to && it.2 != interface);
             if has_moved && interface != source.interface {
                 moved.push(peer);
             }
