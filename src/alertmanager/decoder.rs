@@ -21,9 +21,11 @@ use std::process::{Child, Command};
 use std::sync::{Once, OnceLock};
 use std::time::Duration;
 
+use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::sys::sandbox;
 use crate::sys::timed_stream::TimedStream;
 
 const READY: u8 = 0;
@@ -83,7 +85,14 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
             });
             io::Error::new(FAILED, "the decoding process has failed")
         };
-        let (_process, output) = start(self.name, stream).map_err(failed)?;
+        let (socket, left) = stream.into_socket()?;
+        let (_process, output) = match start(self.name, &socket, left) {
+            // A unit's filter may forbid the system calls of a sandbox, and a failed `ExecStartPost=` stops Alertmanager.
+            Err(_) if !geteuid().is_root() && sandbox::capabilities().is_empty() => {
+                return (self.decode)(&mut BufReader::new(TimedStream::new(socket, left)), visit);
+            }
+            started => started.map_err(failed)?,
+        };
         match receive(BufReader::new(output), visit) {
             Ok(result) => result.map_err(io::Error::from),
             Err(error) if error.kind() == ErrorKind::TimedOut => Err(error),
@@ -120,15 +129,14 @@ impl Drop for Process {
     }
 }
 
-/// Starts a decoder for a stream. Returns its output after [`READY`], which has the time that the stream had left.
-fn start(format: &str, stream: TimedStream) -> io::Result<(Process, TimedStream)> {
-    let (socket, left) = stream.into_socket()?;
+/// Starts a decoder for a socket. Returns its output after [`READY`], which has the time that is `left`.
+fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Process, TimedStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let process = Command::new("/proc/self/exe")
         .arg0("hushwire")
         .args(["decode-in-sandbox", format])
         .env_clear()
-        .stdin(socket)
+        .stdin(socket.try_clone()?)
         .stderr(OwnedFd::from(theirs.try_clone()?))
         .stdout(OwnedFd::from(theirs))
         .spawn()
@@ -137,7 +145,10 @@ fn start(format: &str, stream: TimedStream) -> io::Result<(Process, TimedStream)
     if output.peek()? != Some(READY) {
         let mut message = String::new();
         output.take(MAX_MESSAGE_LEN).read_to_string(&mut message)?;
-        let message = message.trim().trim_start_matches("hushwire: ");
+        let message = match message.trim().trim_start_matches("hushwire: ") {
+            "" => "it was killed, perhaps by a system call filter",
+            message => message,
+        };
         return Err(io::Error::other(format!("the process has not started: {message}")));
     }
     output.read_exact(&mut [0])?;

@@ -11,11 +11,12 @@ use nix::sys::signal::Signal;
 use crate::bare::Device;
 use crate::keys::places;
 use crate::names::{self, fake_program};
+use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::Process;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, seconds, wait_for};
+use crate::support::{Scratch, older, seconds, wait_for};
 
 // Capabilities of linux/capability.h.
 const NET_BIND_SERVICE: u64 = 1 << 10;
@@ -234,6 +235,30 @@ fn commands_decode_responses_in_a_child_without_privileges_or_keys() {
             command.is_empty().then_some(())
         });
     }
+}
+
+/// As `ExecStartPost=` in a hardened unit, where a failure would stop Alertmanager.
+#[test]
+fn only_an_unprivileged_command_decodes_by_itself_if_a_filter_forbids_the_sandbox() {
+    let lab = Lab::new(1);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let config = tunnels[0].config_path().display().to_string();
+    let filter = older::without(libc::SYS_capset, None, libc::EPERM);
+    let wait = |user: &str, timeout: &str| {
+        let mut words = vec!["--user", user];
+        words.extend(filter.iter().map(String::as_str));
+        words.extend([HUSHWIRE, "wait", "--cluster", "--timeout", timeout, "--config", &config]);
+        let output = lab.machine(1).attempt("unshare", &words);
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let (is_done, said) = wait("--map-user=1000", "120");
+    assert!(is_done, "{said}");
+    wait_for("the refusal for root", seconds(60), || {
+        let (is_done, said) = wait("--map-user=0", "2");
+        assert!(!is_done, "{said}");
+        said.contains("cannot decode").then_some(())
+    });
 }
 
 /// Accepts a waiting client, and sends it the first byte of a response.
