@@ -17,6 +17,7 @@ use super::systemd::{Service, systemctl};
 use super::{debian, membership};
 use crate::config::Config;
 use crate::health::status::MIGRATION_PAGE;
+use crate::overlay;
 use crate::sys::command::run;
 
 /// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
@@ -271,7 +272,10 @@ pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String>
         // In a quick start, the first attached member joins all that still listen on every address, as by default.
         let has_overlay_member =
             members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-        if has_overlay_member && old_peers.is_empty() && !is_migrating {
+        // They remember each other after that member has left. With `strict`, that is no cluster to preserve.
+        let is_blocked =
+            || overlay::installed_strict(&config.interface.name).is_ok_and(|it| it.is_some());
+        if old_peers.is_empty() && !is_migrating && (has_overlay_member || is_blocked()) {
             members.clear();
         }
         // Its own address is listed, perhaps also under a former name.
