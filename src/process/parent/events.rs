@@ -1,6 +1,6 @@
 //! The changes of the host that end the parent's rest: of routes, IPsec policies, files and the gossip port.
 //!
-//! Each leads to one check, which finds out what has changed. tables.rs has the firewall, whose repair cannot wait.
+//! An event only starts the next check. tables.rs watches the firewall, whose repair cannot wait for that.
 
 use std::future::pending;
 use std::path::Path;

@@ -145,7 +145,7 @@ fn common_rules(own: u32) -> Vec<Rule> {
     rules
 }
 
-/// What glibc, musl and std need to manage memory, to abort and to exit.
+/// The calls that glibc, musl and std need to manage memory, to abort and to exit.
 const COMPUTING: &[c_long] = &[
     libc::SYS_brk,
     #[cfg(not(target_arch = "arm"))]
