@@ -337,7 +337,7 @@ has_tun() {
   ((EUID == 0)) || [[ -r /dev/net/tun && -w /dev/net/tun ]]
 }
 
-# not_run NEED WHAT: says what this user cannot run. `omitted` repeats it at the end.
+# not_run NEED TESTS: names tests that this user cannot run. `omitted` repeats them at the end.
 not_run() {
   echo "NOT RUN, because it needs $1: $2" | tee --append "$results/not-run"
 }
