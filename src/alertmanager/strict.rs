@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::accounts;
-use super::discover;
-use super::sockets::{Socket, Sockets};
+use super::observe::discover;
+use super::observe::sockets::{Socket, Sockets};
 use crate::config::Config;
 use crate::config::strict::Strict;
 use crate::health::status::MIGRATION_PAGE;
 use crate::overlay::{self, Confined, Users};
+use crate::sys::accounts;
 
 /// Derives the firewall rules of one network namespace from its sockets.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use crate::alertmanager::listeners;
+use crate::alertmanager::observe::listeners;
 use crate::config::{Config, Netns};
 use crate::container::engine::{self, Absent};
 use crate::control::metrics;

@@ -8,7 +8,7 @@ use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::ping;
 use crate::alertmanager::flags::Flags;
-use crate::alertmanager::timers;
+use crate::alertmanager::launch::timers;
 use crate::cause::{Cause, Context};
 
 /// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.

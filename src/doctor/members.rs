@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::finding::{Check, THIS_MACHINE};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
-use crate::alertmanager::observed;
+use crate::alertmanager::observe::observed;
 use crate::cause::{Cause, Context};
 use crate::config::Config;
 

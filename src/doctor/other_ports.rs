@@ -9,8 +9,8 @@ use super::finding::{Check, Subject, THIS_MACHINE};
 use super::netns::OverlayNetns;
 use super::parallel;
 use super::peers::PeerResult;
-use crate::alertmanager::listeners;
 use crate::alertmanager::memberlist::{self, Error};
+use crate::alertmanager::observe::listeners;
 use crate::cause::{Cause, Context};
 
 const TIMEOUT: Duration = Duration::from_secs(1);

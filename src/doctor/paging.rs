@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::finding::Check;
-use crate::alertmanager::api::{Api, Labels, Metrics};
 use crate::alertmanager::flags::{START_DELAY, parse_duration};
-use crate::alertmanager::observed::Observed;
+use crate::alertmanager::observe::api::{Api, Labels, Metrics};
+use crate::alertmanager::observe::observed::Observed;
 use crate::cause::Cause;
 use crate::text::wrap::duration;
 

@@ -9,14 +9,15 @@ use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
 use crate::alertmanager::memberlist::{self, Alive, Member};
-use crate::alertmanager::sockets::Sockets;
-use crate::alertmanager::{accounts, discover, observed};
+use crate::alertmanager::observe::sockets::Sockets;
+use crate::alertmanager::observe::{discover, observed};
 use crate::cause::{Cause, Context};
 use crate::config::{Config, DEFAULT_GOSSIP_PORT};
 use crate::control::uapi::fetch_label;
 use crate::health::status::{PeerStatus, Status};
 use crate::overlay::{self, Users};
 use crate::process::{LastKnownGood, Removed};
+use crate::sys::accounts;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 //!
 //! `hushwire up` has two: the [`parent`] is privileged, and never reads untrusted input; the [`worker`] has no
 //! capabilities, and reads keys and packets. They communicate over a [`channel`]. A bare device (`hushwire wg0`,
-//! [`bare`]) has one process.
+//! [`bare`]) has one process. [`unit`](mod@unit) is the systemd service that runs them.
 
 mod bare;
 mod channel;
@@ -12,6 +12,7 @@ mod notifications;
 mod orphaned_netns;
 mod parent;
 pub mod resolver;
+pub(crate) mod unit;
 mod worker;
 
 use std::fmt::Display;

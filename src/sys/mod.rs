@@ -11,6 +11,7 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
+pub(crate) mod accounts;
 pub mod background;
 pub(crate) mod command;
 pub mod fd_passing;

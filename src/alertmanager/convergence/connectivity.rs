@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::alertmanager::memberlist::{Alive, Member};
-use crate::alertmanager::observed;
+use crate::alertmanager::observe::observed;
 use crate::health::cluster::Machine;
 
 /// Returns how the member lists differ.

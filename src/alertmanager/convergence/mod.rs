@@ -16,7 +16,7 @@ use warmup::{Api, Local, Timers, Warmup};
 
 use super::flags::{Flags, START_DELAY};
 use super::memberlist::{self, Alive, Error, Member};
-use super::observed::{self, Observed};
+use super::observe::observed::{self, Observed};
 use crate::cause::{Cause, Context};
 use crate::config::Config;
 use crate::control::uapi::{fetch_cluster, fetch_label};

@@ -1,14 +1,9 @@
 //! The systemd services that run an Alertmanager: their commands, files and processes.
 //!
 //! The operator's files are only read. A unit changes through its [`record`] alone.
-//!
-//! hushwire's own service is in [`unit`](mod@unit), [`unit_sandbox`] and [`service_hooks`].
 
 pub(crate) mod record;
-pub(crate) mod service_hooks;
 pub(crate) mod settings;
-pub(crate) mod unit;
-pub(crate) mod unit_sandbox;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -17,9 +12,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::command::binary_in_line;
-use super::discover::{self, Process};
 use super::flags::address_flag_in;
-use super::{rehearsal, words};
+use super::launch::rehearsal;
+use super::observe::discover::{self, Process};
+use super::words;
 use crate::sys::command::run;
 use crate::sys::file;
 use record::{LAUNCH, Mode};

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::{fs, io};
 
 use crate::alertmanager::flags::Migration;
-use crate::alertmanager::launcher::shell_line;
+use crate::alertmanager::launch::launcher::shell_line;
 use crate::sys::file;
 
 pub(crate) const DIRECTORY: &str = "/etc/systemd/hushwire";

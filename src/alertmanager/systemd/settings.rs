@@ -23,7 +23,7 @@ impl Settings {
     }
 
     /// Returns the values of a setting. An empty value resets the list.
-    pub(super) fn values(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
+    pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
         let assigned = self.0.iter().filter(|(other, _)| other == name);
         let values: Vec<_> = assigned.map(|(_, value)| value.as_str()).collect();
         let reset = values.iter().rposition(|value| value.is_empty()).map_or(0, |last| last + 1);
@@ -31,7 +31,7 @@ impl Settings {
     }
 
     /// Returns the value of a setting that is not a list.
-    pub(super) fn value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.values(name).last()
     }
 

@@ -7,8 +7,8 @@ use std::io::Write;
 use std::path::Path;
 
 use super::{Environment, Failure, read_or_last_known_good, remark};
+use crate::alertmanager::install::{debian, edit};
 use crate::alertmanager::membership::Membership;
-use crate::alertmanager::{debian, edit};
 use crate::cli::AlertmanagerFlags;
 use crate::config::{self, Config};
 

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use super::{Environment, Failure, remark, running_with};
 use crate::alertmanager::strict;
-use crate::alertmanager::systemd::{unit::Unit, unit_sandbox};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::strict::Strict;
 use crate::config::{
@@ -18,6 +17,7 @@ use crate::doctor::drift::Drift;
 use crate::doctor::{find_conflicts, missing_forwarding};
 use crate::health::status::Status;
 use crate::overlay;
+use crate::process::unit::{Unit, sandbox};
 use crate::process::{LastKnownGood, Removed, netns_capabilities};
 use crate::text::wrap;
 use crate::tunnel::PresharedKey;
@@ -46,7 +46,7 @@ pub(super) fn run(
     let ((config, (keys, _)), (for_all, additions)) = loaded?;
     config.warnings.iter().for_each(remark);
     let place = place_of(arguments.path(), &config);
-    let mut obstacles = unit_sandbox::obstacles(place, &additions.key_files);
+    let mut obstacles = sandbox::obstacles(place, &additions.key_files);
     let errors: Vec<_> = obstacles.extract_if(.., |it| it.is_certain).map(|it| it.text).collect();
     if !errors.is_empty() {
         return Err(Failure::Configuration(errors.join("\n")));

@@ -4,7 +4,8 @@
 use std::io::Write;
 
 use super::Failure;
-use crate::alertmanager::{api, memberlist};
+use crate::alertmanager::memberlist;
+use crate::alertmanager::observe::api;
 use crate::sys::sandbox;
 
 pub(super) fn run(format: &str, out: &mut dyn Write) -> Result<(), Failure> {

@@ -7,7 +7,6 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{Environment, Failure, check, history, interface_name, start_command};
-use crate::alertmanager::systemd::unit_sandbox;
 use crate::cli;
 use crate::config::{self, AllKeys};
 use crate::control::uapi::ClientError;
@@ -15,6 +14,7 @@ use crate::doctor::{
     Facts, Finding, Outcome, Pod, Running, drift, fetch_settled, find_conflicts, run_checks,
 };
 use crate::process::LastKnownGood;
+use crate::process::unit::sandbox;
 use crate::text::wrap;
 
 pub(super) fn run(
@@ -102,7 +102,7 @@ fn collect(
 fn unreadable_for_service(path: &Path) -> Vec<String> {
     let parsed = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
     let key_files = parsed.map(|(_, additions)| additions.key_files).unwrap_or_default();
-    unit_sandbox::obstacles(path, &key_files).into_iter().map(|it| it.text).collect()
+    sandbox::obstacles(path, &key_files).into_iter().map(|it| it.text).collect()
 }
 
 fn to_json(findings: &[Finding]) -> serde_json::Result<String> {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Environment, Failure, remark};
 use crate::alertmanager::command::Invocation;
-use crate::alertmanager::launcher::{Launcher, shell_line};
+use crate::alertmanager::launch::launcher::{Launcher, shell_line};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::additions::Exec;
 use crate::process::LastKnownGood;

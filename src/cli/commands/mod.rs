@@ -28,13 +28,13 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use crate::alertmanager::decoder;
-use crate::alertmanager::systemd::unit::Unit;
 use crate::cli::additions::{AddedCommand, InitOptions, ResolveOptions, UpOptions, WaitOptions};
 use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
 use crate::control::uapi::{self, ClientError, fetch_state};
 use crate::doctor::Pod;
 use crate::health::state::DaemonState;
+use crate::process::unit::Unit;
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::text::{shell, wrap};
 

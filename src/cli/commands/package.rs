@@ -6,17 +6,19 @@ use std::path::Path;
 use super::{
     Environment, Failure, alertmanager_flags, check, firewall, read_or_last_known_good, remark,
 };
+use crate::alertmanager::flags;
+use crate::alertmanager::install::debian;
+use crate::alertmanager::install::uninstall::{self, Plan};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::systemd::record::{self, Mode};
-use crate::alertmanager::systemd::{self, Service, service_hooks, systemctl};
-use crate::alertmanager::uninstall::{self, Plan};
-use crate::alertmanager::{debian, flags};
+use crate::alertmanager::systemd::{self, Service, systemctl};
 use crate::cli::additions::Script;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config;
 use crate::container::driver::client as docker;
 use crate::overlay;
 use crate::process::LastKnownGood;
+use crate::process::unit::hooks;
 use crate::sys::command;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
@@ -28,13 +30,13 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     match script {
         Script::PostInstall => {
-            service_hooks::leave_private_directories().unwrap_or_else(warn);
+            hooks::leave_private_directories().unwrap_or_else(warn);
             record::update_scripts()
         }
         Script::CheckRestart { unit } => return check_restart(unit, environment),
-        Script::PreStart { unit } => service_hooks::pre_start(unit, &environment.config),
-        Script::LinkSockets => service_hooks::link_sockets(),
-        Script::PostStop { unit } => service_hooks::post_stop(unit),
+        Script::PreStart { unit } => hooks::pre_start(unit, &environment.config),
+        Script::LinkSockets => hooks::link_sockets(),
+        Script::PostStop { unit } => hooks::post_stop(unit),
         Script::PreRemove => pre_remove(),
         Script::PreDowngrade => pre_downgrade(out),
         Script::StartContainers => start_containers(),

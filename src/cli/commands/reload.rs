@@ -9,13 +9,13 @@ use std::thread;
 use std::time::Duration;
 
 use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
-use crate::alertmanager::systemd::unit::Unit;
 use crate::cli::Running;
 use crate::config;
 use crate::control::uapi::{
     self, ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload,
 };
 use crate::health::status::Status;
+use crate::process::unit::Unit;
 use crate::text::shell;
 
 pub(super) fn run(

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use rustix::thread::CapabilitySet;
 
 use super::{Environment, Failure};
-use crate::alertmanager::systemd::unit::KEY_COPIES;
 use crate::cli::additions::ResolveOptions;
 use crate::process::resolver;
+use crate::process::unit::KEY_COPIES;
 use crate::sys::sandbox;
 
 /// Directories that hold keys, also those of other instances.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
-use crate::alertmanager::attach;
+use crate::alertmanager::install::attach;
 use crate::cli;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::control::uapi::{fetch_cluster_state, fetch_state};

@@ -20,7 +20,7 @@ use super::member::MemberWatch;
 use super::member_exit::ExitWatch;
 use super::service::Service;
 use super::sockets::Sockets;
-use crate::alertmanager::sockets;
+use crate::alertmanager::observe::sockets;
 use crate::config::Config;
 use crate::config::strict::Strict;
 use crate::health::status::{ConfigurationStatus, ParentStatus};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::alertmanager::sockets::{Socket, Sockets};
+use crate::alertmanager::observe::sockets::{Socket, Sockets};
 use crate::alertmanager::strict::{self, Confinement};
 use crate::config::Config;
 use crate::config::strict::Strict;

@@ -5,8 +5,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::alertmanager::leave;
-use crate::alertmanager::sockets::Sockets;
+use crate::alertmanager::launch::leave_opt_out;
+use crate::alertmanager::observe::sockets::Sockets;
 use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::channel::ToWorker;
 use crate::process::clock::monotonic;
@@ -54,7 +54,7 @@ impl ExitWatch {
             return is_wanted.then_some(ToWorker::GossipPortClosed(polled));
         }
         if listeners != self.listeners {
-            let check = move || leave::is_turned_off(address);
+            let check = move || leave_opt_out::is_turned_off(address);
             self.is_turned_off = match reconciler.place() {
                 NetnsTarget::Own => check(),
                 _ => reconciler.in_its_namespace(check)?,

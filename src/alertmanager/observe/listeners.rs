@@ -24,7 +24,7 @@ impl Listener {
 }
 
 /// Returns the address at which a process of the same namespace reaches a listener.
-pub(super) fn local(listener: SocketAddr) -> SocketAddr {
+pub(crate) fn local(listener: SocketAddr) -> SocketAddr {
     // A wildcard listener accepts IPv4 too, and Docker's containers often have no IPv6.
     let is_wildcard = listener.ip().is_unspecified();
     if is_wildcard { (Ipv4Addr::LOCALHOST, listener.port()).into() } else { listener }

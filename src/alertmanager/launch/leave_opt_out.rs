@@ -11,7 +11,7 @@ use std::os::unix::net::{self, UnixDatagram};
 use rustix::io::{FdFlags, fcntl_setfd};
 
 /// Returns the socket that turns the leave off for the member at an address. It stays open across an exec.
-pub(super) fn turn_off(member: SocketAddr) -> io::Result<UnixDatagram> {
+pub(crate) fn turn_off(member: SocketAddr) -> io::Result<UnixDatagram> {
     let socket = UnixDatagram::bind_addr(&name(member)?)?;
     // Nobody can queue data or descriptors in it.
     socket.shutdown(std::net::Shutdown::Read)?;

@@ -27,11 +27,11 @@ pub(crate) struct Socket {
     pub(crate) uid: u32,
     /// A number that no other socket gets until the next boot. `/proc/net` has none, and gives the inode.
     pub(crate) cookie: u64,
-    pub(super) inode: u32,
+    pub(crate) inode: u32,
 }
 
 /// Returns true if a socket that is bound to one address receives what is sent to another.
-pub(super) fn accepts(bound: SocketAddr, address: SocketAddr) -> bool {
+pub(crate) fn accepts(bound: SocketAddr, address: SocketAddr) -> bool {
     bound == address || bound.ip().is_unspecified() && bound.port() == address.port()
 }
 
@@ -53,7 +53,7 @@ impl Sockets {
     }
 
     /// Lists them with the UDP sockets of all ports, on any kernel. This may be too slow to poll.
-    pub(super) fn list_all() -> Self {
+    pub(crate) fn list_all() -> Self {
         let list = |protocol| {
             let dumped = Netlink::sockets().and_then(|kernel| dump(&kernel, protocol, 0));
             dumped.unwrap_or_else(|_| read_proc(protocol))

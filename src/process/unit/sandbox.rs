@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::unit::Unit;
-use crate::alertmanager::accounts;
+use super::Unit;
+use crate::sys::accounts;
 use crate::sys::impersonate::Ids;
 
 const HOME_DIRECTORIES: [&str; 3] = ["/home", "/root", "/run/user"];

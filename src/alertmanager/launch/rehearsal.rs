@@ -12,9 +12,9 @@ use std::process::{Child, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::api;
-use super::discover::Process;
-use super::flags::{Flags, LISTEN, WEB_LISTEN};
+use crate::alertmanager::flags::{Flags, LISTEN, WEB_LISTEN};
+use crate::alertmanager::observe::api;
+use crate::alertmanager::observe::discover::Process;
 use crate::sys::end_with_starter;
 
 /// How often to poll the copy. A copy that has not failed by then counts as able to start.

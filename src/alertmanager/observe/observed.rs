@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::api::{self, Api};
 use super::discover::Process;
-use super::flags::Flags;
 use super::listeners::{self, Listener};
-use super::memberlist::{self, Alive, Error};
+use crate::alertmanager::flags::Flags;
+use crate::alertmanager::memberlist::{self, Alive, Error};
 use crate::config::Config;
 
 /// The API port to try if the process is in another container.

@@ -9,13 +9,13 @@ use std::thread::sleep;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::discover::{self, Process};
-use super::flags::{LISTEN, web_address_in};
-use super::membership::Membership;
-use super::systemd::record::{self, Mode};
-use super::systemd::settings::Settings;
-use super::systemd::{Service, systemctl};
 use super::{debian, edit};
+use crate::alertmanager::flags::{LISTEN, web_address_in};
+use crate::alertmanager::membership::Membership;
+use crate::alertmanager::observe::discover::{self, Process};
+use crate::alertmanager::systemd::record::{self, Mode};
+use crate::alertmanager::systemd::settings::Settings;
+use crate::alertmanager::systemd::{Service, systemctl};
 use crate::config;
 
 pub(crate) const CONFIG_DIRECTORY: &str = "/etc/hushwire";

@@ -1,11 +1,16 @@
 //! The systemd unit that runs hushwire with a configuration file, as `systemctl cat` prints it.
+//!
+//! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read.
+
+pub(crate) mod hooks;
+pub(crate) mod sandbox;
 
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::settings::Settings;
+use crate::alertmanager::systemd::settings::Settings;
 use crate::config::ServiceUser;
 use crate::sys::file;
 
@@ -13,7 +18,7 @@ use crate::sys::file;
 pub(crate) const KEY_COPIES: &str = "/run/hushwire-keys";
 
 /// Returns the directory into which a unit copies its keys.
-pub(super) fn key_copies(unit: &str) -> PathBuf {
+fn key_copies(unit: &str) -> PathBuf {
     Path::new(KEY_COPIES).join(unit)
 }
 
@@ -21,7 +26,7 @@ pub(super) fn key_copies(unit: &str) -> PathBuf {
 pub(crate) struct Unit {
     /// Its name, without `.service`.
     pub(crate) name: String,
-    pub(super) settings: Settings,
+    settings: Settings,
 }
 
 impl Unit {
@@ -38,7 +43,7 @@ impl Unit {
     }
 
     /// Returns the unit with a name, which may end in `.service`.
-    pub(super) fn load(name: &str) -> Option<Self> {
+    fn load(name: &str) -> Option<Self> {
         let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
         let text = Command::new("systemctl").args(["cat", &name]).output().ok()?.stdout;
         let instance = name.split('@').next_back()?;
@@ -81,7 +86,7 @@ impl Unit {
     }
 
     /// Returns the names and the paths of the key files that systemd copies for the service.
-    pub(super) fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
+    fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
         let pair = |value: &str| {
             let (name, source) = value.split_once(':').unwrap_or((value, value));
             (name.into(), source.into())

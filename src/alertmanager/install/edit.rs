@@ -7,8 +7,8 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::flags::{address_flag, is_listen_flag, mentions_address_flag};
-use super::words::{self, Unclosed, Word};
+use crate::alertmanager::flags::{address_flag, is_listen_flag, mentions_address_flag};
+use crate::alertmanager::words::{self, Unclosed, Word};
 use crate::sys::file;
 
 /// A position in the text, and why it cannot be parsed there.
@@ -41,7 +41,7 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
 }
 
 /// Returns the path of the first backup of a file.
-pub(super) fn backup_path(path: &Path) -> PathBuf {
+pub(crate) fn backup_path(path: &Path) -> PathBuf {
     let mut backup = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     backup.as_mut_os_string().push(".hushwire-backup");
     backup

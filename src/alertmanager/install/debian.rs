@@ -6,9 +6,9 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::{fs, io};
 
-use super::flags::{Flags, LISTEN};
-use super::systemd::Service;
-use super::words;
+use crate::alertmanager::flags::{Flags, LISTEN};
+use crate::alertmanager::systemd::Service;
+use crate::alertmanager::words;
 use crate::sys::file;
 
 pub(crate) const UNIT: &str = "prometheus-alertmanager.service";

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use super::command;
-use super::flags::{Flags, is_listen_flag};
+use crate::alertmanager::command;
+use crate::alertmanager::flags::{Flags, is_listen_flag};
 use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
-pub(super) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
+pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
 /// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
-pub(super) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
+pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
 
 /// A running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

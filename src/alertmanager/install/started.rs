@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::discover::Process;
-use super::memberlist::{self, Alive, Error, Member};
-use super::observed::Observed;
+use crate::alertmanager::memberlist::{self, Alive, Error, Member};
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::observed::Observed;
 
 /// How often to look for peers that answer and have not joined. Without our timers, Alertmanager retries after 10 s.
 const JOIN_POLLS: usize = 24;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::flags::Flags;
+use crate::alertmanager::flags::Flags;
 
 /// A silent member is declared dead after five to seven intervals. From then on, the others no longer wait for it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
@@ -18,7 +18,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the timer flags that the given ones lack.
-pub(super) fn missing(given: &Flags) -> Vec<String> {
+pub(crate) fn missing(given: &Flags) -> Vec<String> {
     // A probe ends with its interval, and needs the second half for indirect probes and TCP.
     let interval = given.duration("--cluster.probe-interval");
     let timeout = given.duration("--cluster.probe-timeout");

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::command::{Invocation, Wrapper};
-use super::discover::{ADVICE_VARIABLE, MODE_VARIABLE, Process};
-use super::flags::{self, Migration};
-use super::membership::{Membership, Sources};
-use super::{leave, rehearsal, timers};
+use super::{leave_opt_out, rehearsal, timers};
+use crate::alertmanager::command::{Invocation, Wrapper};
+use crate::alertmanager::flags::{self, Migration};
+use crate::alertmanager::membership::{Membership, Sources};
+use crate::alertmanager::observe::discover::{ADVICE_VARIABLE, MODE_VARIABLE, Process};
 use crate::overlay::{self, JoinSignal};
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
@@ -126,7 +126,7 @@ impl Launcher {
 
     /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager inherits it.
     fn turn_leave_off(&self, membership: &Membership) -> Option<UnixDatagram> {
-        let socket = (!self.adds_timers).then(|| leave::turn_off(membership.own))?;
+        let socket = (!self.adds_timers).then(|| leave_opt_out::turn_off(membership.own))?;
         socket.inspect_err(|error| log(&format!("cannot turn the leave message off: {error}"))).ok()
     }
 

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown};
 use std::path::Path;
 
-use super::unit::{Unit, key_copies};
+use super::{Unit, key_copies};
 use crate::config::Environment;
 use crate::control::uapi::{self, SERVICE_DIRECTORY};
 use crate::sys::file;

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use crate::sys::command::run;
 
 /// The uids that systemd lends to a service with `DynamicUser=`. The next start may get another one.
-pub(super) const DYNAMIC: RangeInclusive<u32> = 61_184..=65_519;
+pub(crate) const DYNAMIC: RangeInclusive<u32> = 61_184..=65_519;
 
 /// The seconds to wait for a directory service. The parent looks up users, and must not stall.
 const USER_TIMEOUT: &str = "0.5";
@@ -26,19 +26,19 @@ pub(crate) fn name(uid: u32) -> String {
 }
 
 /// Returns the gid for a name or a number, if there is such a group.
-pub(super) fn gid(group: &str) -> Option<u32> {
+pub(crate) fn gid(group: &str) -> Option<u32> {
     let by_name = || getent("group", group, GROUP_TIMEOUT)?.split(':').nth(2)?.parse().ok();
     group.parse().ok().or_else(by_name)
 }
 
 /// Returns the gids of a user, the primary one first.
-pub(super) fn gids_of(user: &str) -> Option<Vec<u32>> {
+pub(crate) fn gids_of(user: &str) -> Option<Vec<u32>> {
     let output = run("timeout", &[GROUP_TIMEOUT, "id", "-G", user]).ok()?;
     output.split_whitespace().map(|gid| gid.parse().ok()).collect()
 }
 
 /// Returns the uids in `/etc/passwd`.
-pub(super) fn local_uids() -> BTreeSet<u32> {
+pub(crate) fn local_uids() -> BTreeSet<u32> {
     entries(&passwd()).map(|(_, uid)| uid).collect()
 }
 

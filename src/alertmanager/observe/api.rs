@@ -1,6 +1,6 @@
 //! Reads Alertmanager's status, metrics and alerts from its HTTP API.
 //!
-//! Any program can listen on that port, and anybody can post alerts. So [`super::decoder`] parses the responses.
+//! Any program can listen on that port, and anybody can post alerts. So [`crate::alertmanager::decoder`] parses the responses.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, ErrorKind};
@@ -10,9 +10,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::decoder::Format;
 use super::listeners;
-use super::memberlist::Alive;
+use crate::alertmanager::decoder::Format;
+use crate::alertmanager::memberlist::Alive;
 use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
@@ -185,7 +185,7 @@ impl<T> Reply<T> {
 ///
 /// # Errors
 /// `PermissionDenied` if the API requires a password or TLS, and `NotFound` if none responds.
-pub(super) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Api> {
+pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Api> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "does not answer");
     for listener in listeners {
         match ask(listener) {
@@ -198,7 +198,7 @@ pub(super) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
 }
 
 /// Returns true if an Alertmanager's API answers on this address, if only to ask for TLS or a password.
-pub(super) fn answers(listener: SocketAddr) -> bool {
+pub(crate) fn answers(listener: SocketAddr) -> bool {
     ask(listener).map_or_else(|error| error.kind() == ErrorKind::PermissionDenied, |_| true)
 }
 

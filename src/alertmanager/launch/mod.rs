@@ -1,0 +1,11 @@
+//! Starts an Alertmanager with the overlay's flags. It runs with Alertmanager's user, and without a key.
+//!
+//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
+//! - [`timers`]: the default flags that it adds
+//! - [`leave_opt_out`]: how it turns the leave message off
+//! - [`rehearsal`]: whether a restart would succeed
+
+pub(crate) mod launcher;
+pub(crate) mod leave_opt_out;
+pub(crate) mod rehearsal;
+pub(crate) mod timers;

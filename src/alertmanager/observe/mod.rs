@@ -1,0 +1,12 @@
+//! Observes the Alertmanagers of this machine, and changes nothing.
+//!
+//! - [`observed`]: the combined view, from the modules below
+//! - [`discover`]: the running processes
+//! - [`sockets`]: the listening sockets; [`listeners`]: which process has which
+//! - [`api`]: a client of the HTTP API
+
+pub(crate) mod api;
+pub(crate) mod discover;
+pub(crate) mod listeners;
+pub(crate) mod observed;
+pub(crate) mod sockets;
