@@ -10,7 +10,7 @@
 //! - `blocks` reads the `[[peer]]` blocks and compares them
 //! - `endpoint` parses the underlay addresses of a machine
 //! - `netns` parses the network namespace of the interface
-//! - `network` suggests the overlay's subnet, `members` finds the addresses of the Alertmanagers
+//! - `network` suggests the overlay's subnet, `gossip_addresses` finds the addresses of the Alertmanagers
 //! - `values` parses single values
 //! - `strict` parses whose gossip is confined to the tunnel
 //! - `revoked` finds keys that an invalid file no longer has
@@ -21,9 +21,9 @@
 mod blocks;
 mod endpoint;
 mod error;
+mod gossip_addresses;
 mod keyfile;
 mod loader;
-mod members;
 pub mod netns;
 pub mod network;
 mod parser;

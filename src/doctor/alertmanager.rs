@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
-use super::members::LocalMember;
+use super::missing_members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::{latency, paging, parallel, stray, timers};

@@ -14,7 +14,7 @@ mod host;
 mod host_firewall;
 pub(crate) mod kernel;
 mod latency;
-mod members;
+mod missing_members;
 mod netns;
 mod other_ports;
 mod paging;

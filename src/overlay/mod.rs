@@ -27,7 +27,7 @@ use ipnet::IpNet;
 
 pub use device::{InterfaceState, interface_state, make_bare, name_conflict};
 pub use error::Error;
-pub(crate) use firewall::join::JoinSignal;
+pub(crate) use firewall::fast_start::JoinSignal;
 pub(crate) use firewall::probe::protects;
 pub(crate) use firewall::strict::{Confined, Users};
 pub use firewall::tables::{

@@ -19,7 +19,7 @@ use super::drops::{DropReason, Drops};
 use super::handshake_limiter::{HandshakeLimiter, Verdict};
 use super::health::{Condition, Health, Trouble};
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
-use super::leave::{LocalMember, Observed};
+use super::leave::{LocalMember, SegmentVerdict};
 use super::message::{self, COOKIE_REPLY_LEN, Message, PADDING};
 use super::outbox::{Envelope, Outbox};
 use super::path::{Candidate, Failing, Origin};
@@ -159,9 +159,9 @@ impl Device {
             && headers.protocol == ip::TCP
         {
             match self.member.segment_sent(now, port, offload, headers, packet) {
-                Observed::Pass => {}
-                Observed::Held => return,
-                Observed::Replaced => return self.send_leaves(now),
+                SegmentVerdict::Pass => {}
+                SegmentVerdict::Held => return,
+                SegmentVerdict::Replaced => return self.send_leaves(now),
             }
         }
         let Ok(mut segments) = Segments::new(offload, headers, packet) else {

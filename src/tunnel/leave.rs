@@ -38,7 +38,7 @@ type Packet = (VnetHeader, Headers, Vec<u8>);
 
 /// What to do with a TCP segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Observed {
+pub(super) enum SegmentVerdict {
     Pass,
     /// [`LocalMember::release`] will return it.
     Held,
@@ -111,10 +111,10 @@ impl LocalMember {
         offload: &VnetHeader,
         headers: &Headers,
         packet: &[u8],
-    ) -> Observed {
+    ) -> SegmentVerdict {
         let is_gossip = headers.ports.is_some_and(|(from, to)| from == port || to == port);
         if !is_gossip || self.own != Some(headers.source) {
-            return Observed::Pass;
+            return SegmentVerdict::Pass;
         }
         let was_holding = self.hold.is_some();
         if let Some(data) = self.first_data(now, headers, packet) {
@@ -124,9 +124,9 @@ impl LocalMember {
         match &mut self.hold {
             Some(hold) if hold.packets.len() < MAX_HELD => {
                 hold.packets.push((*offload, *headers, packet.to_vec()));
-                if was_holding { Observed::Held } else { Observed::Replaced }
+                if was_holding { SegmentVerdict::Held } else { SegmentVerdict::Replaced }
             }
-            _ => Observed::Pass,
+            _ => SegmentVerdict::Pass,
         }
     }
 
@@ -259,7 +259,7 @@ mod tests {
             Self(member, Instant::now())
         }
 
-        fn segment(&mut self, port: u16, flags: u8, data: &[u8]) -> Observed {
+        fn segment(&mut self, port: u16, flags: u8, data: &[u8]) -> SegmentVerdict {
             let (from, to) = (([10, 99, 0, 1], port).into(), ([10, 99, 0, 2], PORT).into());
             let segment = Segment { from, to, sequence: 0, acknowledged: 0, flags };
             let packet = [&segment.to_packet().unwrap(), data].concat();
@@ -268,7 +268,7 @@ mod tests {
         }
 
         /// Opens a connection from a port, and sends data on it.
-        fn send(&mut self, port: u16, data: &[u8]) -> Observed {
+        fn send(&mut self, port: u16, data: &[u8]) -> SegmentVerdict {
             self.segment(port, SYN, b"");
             self.segment(port, ACK, data)
         }
@@ -317,9 +317,9 @@ mod tests {
     #[test]
     fn successor_with_another_name_waits_for_the_leave() {
         let mut local = Local::new();
-        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), Observed::Pass);
-        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), Observed::Replaced);
-        assert_eq!(local.segment(2, ACK, b"rest"), Observed::Held);
+        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), SegmentVerdict::Pass);
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::Replaced);
+        assert_eq!(local.segment(2, ACK, b"rest"), SegmentVerdict::Held);
         assert_eq!(local.leaves(), [memberlist::leave(b"", b"a", 1)]);
         assert_eq!((local.0.deadline(), local.0.release().len()), (Some(local.1 + HOLD_TIME), 2));
         assert_eq!(local.close(SECOND), [memberlist::leave(b"", b"c", 1)]);
@@ -331,15 +331,15 @@ mod tests {
         local.send(1, &state(&[(b'a', 1, 1)]));
         let observed = local.1 + SECOND;
         local.1 += 2 * SECOND;
-        assert_eq!(local.send(2, &state(&[(b'a', 1, 1)])), Observed::Pass, "a fixed name");
+        assert_eq!(local.send(2, &state(&[(b'a', 1, 1)])), SegmentVerdict::Pass, "a fixed name");
         assert!(!local.0.port_closed(observed), "the observation is outdated");
 
         local.send(3, &state(&[(b'c', 1, 1)]));
         local.0.release();
         let retransmitted = local.segment(2, ACK, &state(&[(b'a', 1, 1)]));
-        assert_eq!(retransmitted, Observed::Pass);
+        assert_eq!(retransmitted, SegmentVerdict::Pass);
         let truncated = state(&[(b'a', 1, 1), (b'c', 1, 1)]);
-        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), Observed::Pass);
+        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), SegmentVerdict::Pass);
     }
 
     #[test]
@@ -347,7 +347,7 @@ mod tests {
         let mut local = Local::new();
         local.0.set_enabled(false);
         local.send(1, &state(&[(b'a', 1, 1)]));
-        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), Observed::Pass);
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::Pass);
         assert!(local.close(SECOND).is_empty());
     }
 

@@ -14,7 +14,7 @@
 //!
 //! - `path`: failover between endpoints, and the TCP fallback
 //! - `resend`: gossip that a peer has missed; `sealed_box` encrypts it for the next worker
-//! - `join`: keeps an unreachable peer from delaying the start of Alertmanager
+//! - `join_deadline`: keeps an unreachable peer from delaying the start of Alertmanager
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
 //! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
@@ -31,7 +31,7 @@ mod device;
 mod drops;
 mod handshake_limiter;
 mod health;
-mod join;
+mod join_deadline;
 mod keyring;
 mod keys;
 mod leave;

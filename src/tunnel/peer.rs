@@ -12,7 +12,7 @@ use tracing::debug;
 use super::allowed_ips::AllowedIps;
 use super::drops::{DropReason, Drops};
 use super::health::{Condition, Evidence, Health, Trouble};
-use super::join::Join;
+use super::join_deadline::Join;
 use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};

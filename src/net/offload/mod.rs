@@ -9,10 +9,10 @@
 )]
 
 mod checksum;
-mod join;
+mod coalesce;
 mod segment;
 
-pub use join::{Joined, Joiner, MAX_PACKETS};
+pub use coalesce::{Joined, Joiner, MAX_PACKETS};
 pub use segment::{Segments, Unusable};
 
 pub use super::vnet::{

@@ -23,7 +23,7 @@
 //!   chain home    { fib saddr . oif type local accept }
 //!   chain gossip  { see `allowed.rs` }
 //!   chain send    { see `egress.rs` }
-//!   chain dial    { see `join.rs` }
+//!   chain dial    { see `fast_start.rs` }
 //!   chain receive { see `strict.rs` }
 //!   chain probe   { see `probe.rs` }
 //!   chain arrive  { hook prerouting;   iifgroup != 9094 iif != "lo" jump enter }
@@ -43,7 +43,7 @@
 
 mod allowed;
 mod egress;
-pub(super) mod join;
+pub(super) mod fast_start;
 pub(super) mod nftables;
 pub(super) mod probe;
 mod stale;
@@ -313,7 +313,7 @@ fn table(
         let (group, ours, closed) = (&group, &ours, &closed);
         let egress = Egress { port, group, ours, closed, confined, can_reject };
         egress.add_chains(&mut table);
-        join::add_chains(&mut table, &egress, udp_replies == UdpReplies::Set);
+        fast_start::add_chains(&mut table, &egress, udp_replies == UdpReplies::Set);
     }
     probe::add_chain(&mut table, closed.iter().filter(|it| is_single(it)).map(IpNet::addr));
     table.chain("beside", None);

@@ -9,15 +9,15 @@ use ipnet::IpNet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::alertmanager_exit::ExitWatch;
+use super::alertmanager_watch::MemberWatch;
 use super::child::Child;
 use super::config_source::ConfigSource;
 use super::conflicts::{Conflicts, describe_misrouted};
 use super::declared::{foreign_addresses, usable_routes};
-use super::exposure::{Exposure, Observed};
+use super::exposure::{Exposure, NamespaceSockets};
 use super::loaded_config::LoadedConfig;
 use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
-use super::member::MemberWatch;
-use super::member_exit::ExitWatch;
 use super::service::Service;
 use super::sockets::Sockets;
 use crate::alertmanager::observe::sockets;
@@ -271,7 +271,7 @@ impl Active {
             self.send(&news);
         }
         let there = there.map(Option::unwrap_or_default);
-        let observed = Observed { here: here.unwrap_or_default(), there };
+        let observed = NamespaceSockets { here: here.unwrap_or_default(), there };
 
         let before = self.exposure.warning(false);
         let rules = self.exposure.update(loaded.strict(), config, self.is_sidecar, &observed);

@@ -11,12 +11,12 @@ use crate::overlay::Confined;
 
 /// The sockets of hushwire's own network namespace, and of the interface's if that is another one.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Observed {
+pub(super) struct NamespaceSockets {
     pub(super) here: Sockets,
     pub(super) there: Option<Sockets>,
 }
 
-impl Observed {
+impl NamespaceSockets {
     /// Returns the sockets in the namespace of the interface.
     pub(super) fn of_member(&self) -> &Sockets {
         self.there.as_ref().unwrap_or(&self.here)
@@ -26,7 +26,7 @@ impl Observed {
 #[derive(Default)]
 pub(super) struct Exposure {
     /// The sockets for which the rules were last derived.
-    observed: Option<Observed>,
+    observed: Option<NamespaceSockets>,
     here: Confinement,
     there: Confinement,
     /// True if a member is expected, and nothing listens on its overlay address alone.
@@ -42,7 +42,7 @@ impl Exposure {
         strict: &Strict,
         config: &Config,
         is_sidecar: bool,
-        observed: &Observed,
+        observed: &NamespaceSockets,
     ) -> Option<[Option<Confined>; 2]> {
         if self.observed.as_ref() == Some(observed) {
             return None;

@@ -14,6 +14,8 @@
 //! Otherwise the parent rests, and checks only after one of its [`Events`] or a status request, and every 5 s.
 
 mod active;
+mod alertmanager_exit;
+mod alertmanager_watch;
 mod blocked_prefixes;
 mod child;
 mod config_source;
@@ -26,8 +28,6 @@ mod events;
 mod exposure;
 mod loaded_config;
 mod managed_overlay;
-mod member;
-mod member_exit;
 mod overlay_status;
 mod service;
 mod sockets;
