@@ -260,15 +260,24 @@ chart_renders_and_names_the_image() {
   equal "$(grep --count --fixed-strings "$REGISTRY/hushwire:$VERSION" rendered.yaml)" 2
 }
 
-# verify DIRECTORY runs the README's command.
+# page PROGRAM prints the line of the operations page that installs a release with this program.
+page() {
+  sed -n "/^## Install a published release/,/^## /{s#registry.example.org/monitoring#$REGISTRY#; /^$1 /p}" \
+    "$work/tree/config/operations/README.md" | grep . || fail "the operations page has no command with $1"
+}
+
+# verify DIRECTORY
 verify() {
-  (cd "$1" && gpgv --keyring ../hushwire.gpg SHA256SUMS.asc SHA256SUMS && sha256sum --check --ignore-missing SHA256SUMS) 2>&1
+  local command
+  command=$(page gpgv)
+  (cd "$1" && bash -c "$command") 2>&1
 }
 
 packages_are_signed() {
   local files=("hushwire_$VERSION"-1_{amd64,arm64}.deb "hushwire-$VERSION.tgz"
     "hushwire-$VERSION"{-1.{x86_64,aarch64}.rpm,.{x86_64,aarch64}.tar.gz,-image.{x86_64,aarch64}.tar})
-  oras pull --output download "$REGISTRY/hushwire-packages:$VERSION" >/dev/null
+  page oras | bash >/dev/null
+  mv "hushwire-$VERSION" download
   verify download >verified || fail "$(<verified)"
   equal "$(sed -n 's/: OK$//p' verified | sort)" "$(printf '%s\n' "${files[@]}" | sort)"
 }
