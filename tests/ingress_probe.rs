@@ -81,6 +81,29 @@ fn answered_probe_is_reset_before_alertmanager_has_a_connection() {
 }
 
 #[test]
+fn refusal_does_not_outlast_a_join() {
+    let mut wire = probing();
+    let syn = probes(&mut wire, SECOND / 2, true)[0];
+    respond(&mut wire, &syn, RST | ACK);
+    let of_peer = Segment { sequence: syn.sequence.wrapping_add(9), ..syn };
+    respond(&mut wire, &of_peer, RST | ACK);
+    assert_eq!(result(&wire), (GossipPort::Closed, None));
+
+    // Any program can connect to a peer, so a new probe decides.
+    let [from, to] = ["10.99.0.1:40000", "10.99.0.2:9094"].map(|text| text.parse().unwrap());
+    let join = Segment { from, to, sequence: 1, acknowledged: 0, flags: SYN };
+    wire.a.send(wire.now, &join.to_packet().unwrap());
+    assert_eq!(result(&wire), (GossipPort::Unknown, None));
+    let syn = probes(&mut wire, SECOND, true)[0];
+    respond(&mut wire, &syn, RST | ACK);
+    assert_eq!(result(&wire), (GossipPort::Closed, None));
+    assert_eq!(probes(&mut wire, 6 * SECOND, true), []);
+
+    respond(&mut wire, &of_peer, SYN | ACK);
+    assert_eq!(result(&wire), (GossipPort::Open, None), "a peer has joined");
+}
+
+#[test]
 fn three_lost_probes_indicate_a_firewall_until_one_gets_a_response() {
     let mut wire = probing();
     assert_eq!(probes(&mut wire, 3 * SECOND, true).len(), 3);

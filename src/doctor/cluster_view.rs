@@ -60,6 +60,12 @@ impl ClusterView {
             .retain(|it| it.kind.rank() > Rank::Symptom || !it.is_between(self.own, index));
     }
 
+    /// Removes the report that no Alertmanager listens at a peer, because one has started since.
+    pub(super) fn drop_refusal(&mut self, peer: &PeerStatus) {
+        let Some(index) = self.index(peer) else { return };
+        self.diagnoses.retain(|found| found.kind != Cause::NoAlertmanager || found.at != [index]);
+    }
+
     /// Adds a cause that a check has found at a peer, unless the reports already have one that explains as much.
     pub(super) fn add(&mut self, peer: &PeerStatus, cause: Cause) {
         let Some(index) = self.index(peer) else { return };

@@ -39,12 +39,21 @@ pub(super) struct PeerResult<'a> {
     overrides_symptoms: bool,
     /// A cause at the peer that the reports may already have, or explain.
     suspected: Option<Cause>,
+    /// True if its gossip port has just accepted a connection.
+    is_listening: bool,
 }
 
 impl<'a> PeerResult<'a> {
     fn new(peer: &'a PeerStatus, checks: Vec<Check>) -> Self {
-        let (tcp_fallback, round_trip) = (Vec::new(), None);
-        Self { peer, checks, tcp_fallback, round_trip, overrides_symptoms: false, suspected: None }
+        Self {
+            peer,
+            checks,
+            tcp_fallback: Vec::new(),
+            round_trip: None,
+            overrides_symptoms: false,
+            suspected: None,
+            is_listening: false,
+        }
     }
 
     /// Returns the result for a silent peer, with a failure for each path whose silence is explained.
@@ -59,6 +68,9 @@ impl<'a> PeerResult<'a> {
     pub(super) fn report_to(&self, view: &mut ClusterView) {
         if self.overrides_symptoms {
             view.drop_symptoms(self.peer);
+        }
+        if self.is_listening {
+            view.drop_refusal(self.peer);
         }
         if let Some(cause) = self.suspected {
             view.add(self.peer, cause);
@@ -185,6 +197,7 @@ impl Prober<'_> {
         let has_interface = self.view.direct_report(peer).is_none_or(|it| it.attached);
         let Some(address) = address.filter(|_| has_interface) else { return result };
         let port = self.connect(peer, address);
+        result.is_listening = port == GossipPort::Open;
         let replies = self.pings.wait().as_ref().ok().and_then(|all| all.get(&address));
         let answers_pings = replies.is_some_and(|it| it.count() > 0);
         let is_unanswered = match port {

@@ -87,6 +87,32 @@ fn machine_that_has_just_started_is_not_blamed() {
     });
 }
 
+/// Plain listeners stand for members that have joined by TCP, and have sent no datagram yet.
+#[test]
+fn refusal_from_before_a_join_is_not_reported() {
+    const REFUSAL: &str = "no Alertmanager listens on the gossip port of machine2";
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let _first = lab.machine(1).listen("10.99.0.1:9094").expect("cannot listen");
+    let join = |from: usize, to: &str| {
+        lab.machine(from).connect(to.parse().expect("an address"), seconds(20)).expect("it listens")
+    };
+    let cases: [(&dyn Fn(), _); 3] = [
+        (&|| drop(join(2, "10.99.0.1:9094")), "status"),
+        (&|| drop(join(1, "10.99.0.2:9094")), "status"),
+        (&|| (), "doctor"),
+    ];
+    for (join, command) in cases {
+        wait_for("the refusal", seconds(30), || {
+            tunnels[0].said("status").contains(REFUSAL).then_some(())
+        });
+        let _second = lab.machine(2).listen("10.99.0.2:9094").expect("cannot listen");
+        join();
+        let said = tunnels[0].said(command);
+        assert!(!said.contains(REFUSAL), "{said}");
+    }
+}
+
 #[test]
 fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
     let machine = Machine::new("machine");

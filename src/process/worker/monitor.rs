@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use tokio::sync::Mutex;
 use tracing::{info, warn};
@@ -14,7 +14,7 @@ use super::query::{Query, QueryRunner, RELAY_PAUSE};
 use super::report;
 use crate::cause::{Cause, Side};
 use crate::config::Config;
-use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
+use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};
 use crate::health::state::{ClusterState, Symptoms};
@@ -216,10 +216,11 @@ impl Monitor {
             },
         };
         let (queries, cache) = (self.queries.clone(), self.cluster.clone());
+        let asked = Clock::now();
         Ok(async move {
             // Holding the lock makes concurrent clients share one query.
             let mut cache = cache.lock().await;
-            if let Some((_, cluster)) = cache.as_ref().filter(|(until, _)| Clock::now() < *until) {
+            if let Some((_, cluster)) = cache.as_ref().filter(|(until, _)| asked < *until) {
                 return Ok(cluster.clone());
             }
             let mut responses = queries.run(query).await?;
@@ -233,7 +234,7 @@ impl Monitor {
                 }
             }
             let cluster = ClusterState { cluster: Cluster { machines }, symptoms };
-            *cache = Some((Clock::now() + RELAY_PAUSE, cluster.clone()));
+            *cache = Some((Clock::now() + cache_time(&cluster), cluster.clone()));
             Ok(cluster)
         })
     }
@@ -355,4 +356,12 @@ impl Monitor {
         };
         Ok((view, report::symptoms(&health)))
     }
+}
+
+/// Returns how long later clients get this view. A closed gossip port may open at any moment, but relays limit the rate.
+fn cache_time(cluster: &Cluster) -> Duration {
+    let mut reports = cluster.machines.iter().flat_map(|machine| &machine.report);
+    let is_direct = |machine: &Machine| machine.report.is_some() && machine.through.is_none();
+    let has_refusal = reports.any(|report| report.gossip_port == GossipPort::Closed);
+    if has_refusal && cluster.machines.iter().all(is_direct) { Duration::ZERO } else { RELAY_PAUSE }
 }

@@ -89,6 +89,8 @@ pub(super) struct IngressProbe {
     /// Consecutive probes without a response.
     lost: u32,
     result: GossipPort,
+    /// True if the port was closed, and an Alertmanager may have started since.
+    is_outdated: bool,
 }
 
 impl IngressProbe {
@@ -109,6 +111,7 @@ impl IngressProbe {
         }
         if self.lost >= LOSS_THRESHOLD {
             self.result = GossipPort::Dropped;
+            self.is_outdated = false;
         }
         let syn = Segment {
             from: SocketAddr::new(peer, round.port),
@@ -123,14 +126,20 @@ impl IngressProbe {
     }
 
     pub(super) fn responded(&mut self, result: GossipPort) {
-        (self.is_pending, self.lost, self.result) = (false, 0, result);
+        *self = Self { members: self.members, result, ..Self::default() };
     }
 
     /// Records that a process has the gossip port, without waiting for the next probe.
     pub(super) fn port_in_use(&mut self) {
         if self.result == GossipPort::Closed {
             self.result = GossipPort::Open;
+            self.is_outdated = false;
         }
+    }
+
+    /// Withdraws a refusal until the next response, which is then due within a second.
+    pub(super) fn doubt_refusal(&mut self) {
+        self.is_outdated = self.result == GossipPort::Closed;
     }
 
     /// Forgets all results.
@@ -143,11 +152,11 @@ impl IngressProbe {
     }
 
     pub(super) fn result(&self) -> GossipPort {
-        self.result
+        if self.is_outdated { GossipPort::Unknown } else { self.result }
     }
 
-    /// Returns true if the pending probe helps to decide whether there is a firewall.
+    /// Returns true if the next probe helps to decide whether there is a firewall, or a listener.
     pub(super) fn is_undecided(&self) -> bool {
-        self.is_pending && self.result != GossipPort::Dropped
+        self.is_outdated || self.is_pending && self.result != GossipPort::Dropped
     }
 }

@@ -71,6 +71,19 @@ impl Probes {
         packet: &[u8],
     ) {
         self.peer(id).syns.sent(now, heard, step, packet);
+        let flags = || Some(Segment::of(&Headers::of(packet)?, packet)?.flags);
+        match step {
+            // An Alertmanager joins before it sends its first datagram. But other programs connect too.
+            Step::Syn(_) => {
+                for peer in self.peers.values_mut() {
+                    peer.ingress.doubt_refusal();
+                }
+            }
+            Step::Response if flags().is_some_and(|flags| flags & SYN != 0) => {
+                self.peer(id).ingress.port_in_use();
+            }
+            Step::Response | Step::Rejection => {}
+        }
     }
 
     /// Handles a step of a TCP handshake that comes from a peer.
@@ -137,7 +150,7 @@ impl Probes {
         self.round.is_over(now, self.is_undecided())
     }
 
-    /// Returns true if a pending ingress probe helps to decide whether there is a firewall.
+    /// Returns true if the next ingress probe helps to decide whether there is a firewall, or a listener.
     pub(super) fn is_undecided(&self) -> bool {
         self.peers.values().any(|peer| peer.ingress.is_undecided())
     }
