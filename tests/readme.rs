@@ -13,14 +13,13 @@ use hushwire::config::parse_for_all;
 use tempfile::TempDir;
 
 const README: &str = include_str!("../README.md");
-const DOCKER: &str = include_str!("../config/docker/README.md");
 const SECURITY: &str = include_str!("../config/security/README.md");
 
 /// All README files with their folders.
 const PAGES: &[(&str, &str)] = &[
     ("", README),
     ("config/ansible", include_str!("../config/ansible/README.md")),
-    ("config/docker", DOCKER),
+    ("config/docker", include_str!("../config/docker/README.md")),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
     ("config/kubernetes/chart", include_str!("../config/kubernetes/chart/README.md")),
     ("config/migration", include_str!("../config/migration/README.md")),
@@ -106,22 +105,17 @@ fn quick_start_works_and_prints_the_shown_text() {
 }
 
 #[test]
-fn docker_page_makes_a_file_for_the_user_of_the_image() {
-    let directory = TempDir::new().unwrap();
-    let config = directory.path().join("hushwire.toml");
-    let hushwire = |arguments: &[String]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hushwire"));
-        run(command
-            .args(arguments)
-            .arg("--config")
-            .arg(&config)
-            .env_remove("CREDENTIALS_DIRECTORY"))
-    };
-    let init = joined(&blocks(DOCKER, "sh")[0]).concat();
-    fs::write(&config, hushwire(&invocations(&init)[0][1..])).unwrap();
-    assert!(hushwire(&["check".to_owned()]).contains("for user 65534"));
-    // Steps 2 and 4 are those of the quick start.
-    assert_eq!(blocks(DOCKER, "sh")[1..3], blocks(section(README, "Quick start"), "sh")[..2]);
+fn quick_start_for_a_new_cluster_has_at_most_12_commands() {
+    let quick_start = section(README, "Quick start");
+    let is_for_all = |command: &String| !command.contains("# live");
+    let prompted = blocks(quick_start, "console").into_iter().flat_map(|block| transcript(&block));
+    let mut count = prompted.map(|(_, command, _)| command).filter(is_for_all).count();
+    // The first block without a prompt is for the workstation, the others for each of the two machines.
+    for (index, block) in blocks(quick_start, "sh").iter().enumerate() {
+        let machines = if index == 0 { 1 } else { 2 };
+        count += machines * joined(block).into_iter().filter(is_for_all).count();
+    }
+    assert!((8..=12).contains(&count), "{count} commands");
 }
 
 #[test]
@@ -203,7 +197,9 @@ fn transcript(block: &str) -> Vec<(String, String, String)> {
     let mut steps: Vec<(String, String, String)> = Vec::new();
     for line in joined(block) {
         match line.split_once("# ") {
-            Some((machine, command)) if machine.starts_with("machine") => {
+            Some((machine, command))
+                if machine.starts_with("machine") || machine == "prometheus" =>
+            {
                 steps.push((machine.to_owned(), command.to_owned(), String::new()));
             }
             _ => {

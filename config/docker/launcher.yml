@@ -6,6 +6,8 @@ services:
   alertmanager:
     image: prom/alertmanager
     restart: unless-stopped
+    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
+    stop_grace_period: 30s
     network_mode: host
     entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]
     # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.

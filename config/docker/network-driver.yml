@@ -10,6 +10,8 @@ services:
   alertmanager:
     image: prom/alertmanager
     restart: unless-stopped
+    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
+    stop_grace_period: 30s
     networks: [default, gossip]
     ports: ["9093:9093"]
     entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]

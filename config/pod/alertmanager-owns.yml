@@ -15,6 +15,8 @@ services:
   alertmanager:
     image: prom/alertmanager
     restart: unless-stopped
+    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
+    stop_grace_period: 30s
     depends_on:
       launcher:
         condition: service_completed_successfully

@@ -1,5 +1,6 @@
 # Alertmanager and hushwire on the host network, see README.md. They share only hushwire's state directory, so they can
-# start, restart and be upgraded in any order.
+# start, restart and be upgraded in any order. Other containers cannot reach Alertmanager by name here: to keep that, take
+# alertmanager-owns.yml.
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:
@@ -12,6 +13,8 @@ services:
   alertmanager:
     image: prom/alertmanager
     restart: unless-stopped
+    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
+    stop_grace_period: 30s
     network_mode: host
     depends_on:
       launcher:

@@ -12,10 +12,10 @@ const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
 const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
 
 /// The texts before the page's commands that start or upgrade the containers.
-const UP: &str = "5. Start both containers";
+const UP: &str = "To start or upgrade";
 const RECREATE: &str = "for each upgrade or change, and at boot";
 
-/// machine1 after the page's steps 1 to 4, with a Compose file.
+/// machine1 with a key and a configuration, with a Compose file.
 struct Host<'lab> {
     docker: Docker<'lab>,
     operator: Operator<'lab>,
@@ -31,7 +31,7 @@ impl<'lab> Host<'lab> {
         let context = concat!(env!("CARGO_MANIFEST_DIR"), "/target/image");
         docker.cli(&["build", "--tag", "hushwire", context]);
 
-        let printed = operator.type_in(block_after(PAGE, "2. Create the key"));
+        let printed = operator.type_in(block_after(PAGE, "create the key"));
         let other = [Identity::new(2, Family::V4, &[Family::V4])];
         let file = shared_file(&printed, &other);
         operator.write("/etc/hushwire/hushwire.toml", &file);
@@ -84,7 +84,7 @@ fn host_network_survives_any_order_of_starts() {
     let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
     member.sees_joining("docker compose up", || host.follow(UP));
     assert_has_timers(host.pid("alertmanager"));
-    host.operator.retry(block_after(PAGE, "To check the tunnels"));
+    host.operator.retry(block_after(PAGE, "Run `doctor`"));
 
     member.sees_staying(&lab, "a restart of hushwire", || host.run("restart", "hushwire"));
     member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
@@ -175,6 +175,25 @@ fn page_upgrades_and_repairs_the_sidecar() {
     drop(member);
     host.operator.type_in("docker compose down");
     host.follow(UP);
+    assert_has_silence(lab.machine(1));
+}
+
+/// The file of 0.4 has its storage in the image's anonymous volume.
+#[test]
+fn silences_survive_the_replacement_of_a_file_without_a_data_volume() {
+    let lab = Lab::new(2);
+    let file = ISOLATED.replace(r#", "data:/alertmanager""#, "");
+    let old_file = file.replace("stop_grace_period: 30s", "");
+    assert!(file != ISOLATED && old_file != file);
+    let (mut host, member) = Host::prepare(&lab, &old_file);
+    // Without a peer, the silence can come only from the volume.
+    drop(member);
+    host.follow(RECREATE);
+    add_silence(lab.machine(1));
+    let before = host.container("alertmanager");
+    host.operator.write("compose.yml", &file);
+    host.follow(RECREATE);
+    assert_ne!(host.container("alertmanager"), before);
     assert_has_silence(lab.machine(1));
 }
 

@@ -60,7 +60,7 @@ impl<'lab> Operator<'lab> {
     #[track_caller]
     pub(crate) fn type_in(&mut self, block: &str) -> String {
         let mut output = String::new();
-        for command in block.replace("\\\n", " ").lines() {
+        for command in block.replace("\\\n", " ").replace("&&\n", "&& ").lines() {
             match command {
                 "systemctl daemon-reload" => {}
                 "systemctl restart hushwire" => self.restart_service(),
@@ -116,6 +116,6 @@ fn script(command: &str) -> String {
     let command = command.replace("docker compose exec", "docker compose exec -T");
     let command = command.replace("docker compose", "docker-compose");
     format!(
-        "cd {HOME}; unset STATE_DIRECTORY; export DOCKER_HOST=unix:///run/docker.sock; {command}"
+        "cd {HOME}; HOME={HOME}; unset STATE_DIRECTORY; export DOCKER_HOST=unix:///run/docker.sock; {command}"
     )
 }

@@ -9,9 +9,28 @@ use crate::support::tunnel::{Identity, shared_file};
 use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
 const PAGE: &str = include_str!("../../config/docker/README.md");
+const IMAGE: &str = "prom/alertmanager";
+const PUBLISHED: &str = "--publish 9093:9093 --restart always";
 
 fn block(after: &str) -> &'static str {
     block_after(PAGE, after)
+}
+
+/// Returns the page's commands that create the successor of the container `alertmanager`, with these options of the reader.
+fn create(options: &str, image: &str) -> String {
+    let flags = "--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager";
+    let commands = block("## An existing container").replace("OPTIONS", options);
+    commands.replace("IMAGE", image).replace("FLAGS", flags)
+}
+
+/// Returns the page's commands for a first container.
+fn first_container(options: &str, image: &str) -> String {
+    let (_, start) = block("swap them").split_once("docker rm alertmanager\n").expect("it removes");
+    create(options, image).replace("--volumes-from alertmanager ", "") + start
+}
+
+fn without_gossip_network(commands: &str) -> String {
+    commands.replace("docker network connect gossip alertmanager-new\n", "")
 }
 
 /// Returns the commands in the header of a Compose file.
@@ -22,7 +41,7 @@ fn commands_in(file: &str) -> String {
 fn docker(machine: &Machine) -> Docker<'_> {
     let docker = Docker::start(machine, &[]);
     docker.alertmanager_image();
-    docker.cli(&["tag", ALERTMANAGER, "prom/alertmanager"]);
+    docker.cli(&["tag", ALERTMANAGER, IMAGE]);
     docker
 }
 
@@ -33,7 +52,9 @@ fn page_and_compose_file_lead_to_a_member_on_the_host_network() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    member.sees_joining("docker run", || operator.type_in(block("## The host network")));
+    operator.type_in("hushwire install-launcher /opt/hushwire");
+    let commands = without_gossip_network(&first_container("--network host", IMAGE));
+    member.sees_joining("docker start", || operator.type_in(&commands));
     assert_has_timers(docker.pid("alertmanager"));
     operator.type_in("docker stop alertmanager");
 
@@ -51,7 +72,8 @@ fn drop_in_makes_hushwire_the_driver_with_the_file_of_all_machines() {
     let mut operator = Operator::with_service(&machine, &identities);
     let has_driver = || machine.attempt("test", &["-S", "/run/docker/plugins/hushwire.sock"]);
     assert!(!has_driver().status.success());
-    operator.type_in(block("Enable the driver first."));
+    let _docker = docker(&machine);
+    operator.type_in(block("## The network driver"));
     assert!(has_driver().status.success());
 }
 
@@ -62,8 +84,8 @@ fn page_leads_to_a_member_on_the_driver() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("Enable the driver first."));
-    member.sees_joining("docker run", || operator.type_in(block("Then create the network once")));
+    operator.type_in(block("## The network driver"));
+    member.sees_joining("docker start", || operator.type_in(&first_container(PUBLISHED, IMAGE)));
     assert_has_timers(docker.pid("alertmanager"));
     operator.retry("hushwire doctor");
 }
@@ -75,7 +97,8 @@ fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("Enable the driver first."));
+    let (driver, _) = block("## The network driver").split_once("docker network").expect("it has");
+    operator.type_in(driver);
     let file = include_str!("../../config/docker/network-driver.yml");
     operator.write("network-driver.yml", file);
     member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
@@ -94,22 +117,23 @@ fn running_container_is_replaced_or_connected() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("Enable the driver first."));
-    operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
+    operator.type_in(block("## The network driver"));
 
     operator
         .type_in("docker run --detach --name alertmanager --publish 9093:9093 prom/alertmanager");
     add_silence(lab.machine(1));
-    member.sees_joining("a replacement", || operator.type_in(block("## An existing container")));
+    operator.type_in(&create(PUBLISHED, IMAGE));
+    member.sees_joining("a replacement", || operator.type_in(block("swap them")));
     assert_has_timers(docker.pid("alertmanager"));
     assert_has_silence(lab.machine(1));
     operator.type_in("docker stop alertmanager; docker rm alertmanager");
 
-    // These commands use the launcher on Docker's default network.
-    operator.type_in(block("Then start the container"));
+    operator.type_in(&without_gossip_network(&first_container(PUBLISHED, IMAGE)));
     wait_until_alone(lab.machine(1));
     let pid = docker.pid("alertmanager");
-    member.sees_joining("docker network connect", || operator.type_in(block("connect it instead")));
+    member.sees_joining("docker network connect", || {
+        operator.type_in("docker network connect gossip alertmanager")
+    });
     assert_eq!(docker.pid("alertmanager"), pid);
     assert_has_timers(pid);
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
@@ -126,7 +150,8 @@ fn page_leads_to_a_member_in_a_named_container_of_docker() {
     let head = Vec::from_iter(head).join("\n");
     operator.write("/etc/hushwire/hushwire.toml", &shared_file(&head, &identities));
     operator.type_in(block("needs more capabilities"));
-    member.sees_joining("docker run", || operator.type_in(block("Then start the container")));
+    let commands = without_gossip_network(&first_container(PUBLISHED, IMAGE));
+    member.sees_joining("docker start", || operator.type_in(&commands));
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
     assert_has_timers(docker.pid("alertmanager"));
 }
@@ -144,10 +169,10 @@ fn page_leads_to_a_member_in_a_named_container_of_podman() {
     let file = shared_file(block("## A container by name"), &identities);
     operator.write("/etc/hushwire/hushwire.toml", &file);
     operator.type_in(block("needs more capabilities"));
-    let run = format!("{} run", podman.path("podman"));
-    member.sees_joining("podman run", || {
-        operator.type_in(&block("Then start the container").replace("docker run", &run))
-    });
+    let commands =
+        without_gossip_network(&first_container(PUBLISHED, "docker.io/prom/alertmanager"));
+    let commands = commands.replace("docker ", &format!("{} ", podman.path("podman")));
+    member.sees_joining("podman start", || operator.type_in(&commands));
     member.sees_joining("podman restart", || podman.run(&["restart", "alertmanager"]));
     assert_has_timers(podman.pid("alertmanager"));
 }

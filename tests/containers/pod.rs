@@ -11,7 +11,7 @@ use crate::support::machine::Machine;
 use crate::support::process::{Process, need};
 use crate::support::tunnel::{Identity, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
-use crate::{Member, assert_has_timers, wait_until_alone};
+use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
 const PAGE: &str = include_str!("../../config/pod/README.md");
 
@@ -103,7 +103,7 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     let podman = Podman::with_images(machine, &[ALERTMANAGER, "localhost/hushwire"]);
     podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
 
-    let init = block_after(PAGE, "2. Create the key").replace("docker", &podman.path("podman"));
+    let init = block_after(PAGE, "create the key").replace("docker", &podman.path("podman"));
     let other = [Identity::new(2, Family::V4, &[Family::V4])];
     let file = shared_file(&operator.type_in(&init), &other);
     operator.write("/etc/hushwire/hushwire.toml", &file);
@@ -130,4 +130,32 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     member.sees_joining("a boot", || {
         podman.run(&["start", "--all", "--filter", "restart-policy=always"])
     });
+}
+
+#[test]
+fn silences_survive_the_replacement_of_a_pod_with_an_anonymous_volume() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let mut operator = Operator::new(machine);
+    let podman = Podman::with_images(machine, &[ALERTMANAGER, "localhost/hushwire"]);
+    podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
+    let mut type_in = |commands: &str| {
+        let path = podman.scratch.path().display();
+        operator.write("commands.sh", commands);
+        operator.type_in(&format!("PATH={path}:$PATH sh -e commands.sh"));
+    };
+    let script = include_str!("../../config/pod/podman/pod.sh");
+    let old_script = script.replace("--volume alertmanager:/alertmanager", "");
+    assert_ne!(old_script, script);
+    type_in("mkdir /etc/hushwire");
+    type_in(&old_script);
+    add_silence(machine);
+
+    type_in(block_after(PAGE, "copy it:"));
+    // The second replacement needs no copy.
+    for _ in 0..2 {
+        podman.run(&["pod", "rm", "--force", "alertmanager"]);
+        type_in(script);
+        assert_has_silence(machine);
+    }
 }

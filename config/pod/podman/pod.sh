@@ -7,6 +7,7 @@ mkdir -p /var/lib/hushwire
 podman run --rm --network none --volume hushwire-launcher:/opt/hushwire localhost/hushwire install-launcher /opt/hushwire
 podman pod create --name alertmanager --publish 51820:51820/udp --publish 51820:51820/tcp --publish 9093:9093
 podman run --detach --pod alertmanager --name alertmanager-app --restart always \
+  --stop-timeout 30 --volume alertmanager:/alertmanager \
   --volume hushwire-launcher:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro,z \
   --entrypoint /opt/hushwire/hushwire docker.io/prom/alertmanager exec --wait=5 -- /bin/alertmanager \
   --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager

@@ -203,7 +203,7 @@ mod tests {
             assert!(step.contains(subject) && in_readme[index].contains(subject), "{subject}");
             printed = earlier;
         }
-        assert!(in_readme[3].contains("\nsystemctl enable --now hushwire\n"));
+        assert!(in_readme[2].contains("systemctl enable --now hushwire"));
     }
 
     #[test]
