@@ -357,6 +357,46 @@ fn peer_that_uses_two_of_its_endpoints_is_no_copy() {
     }
 }
 
+/// Two pods dial each other's Service, and arrive with their own addresses, so each has two paths to the other.
+///
+/// After crossed handshakes, they can disagree on which session is newer. Crossed gossip keeps swapping their paths.
+#[test]
+fn peer_that_alternates_between_two_paths_is_no_copy() {
+    const OVERLAY: [&str; 2] = ["10.99.0.1", "10.99.0.2"];
+    for seed in 0..200 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (latency, head_start) = (rng.usize(1..30), rng.usize(0..40));
+        let Wire { mut now, mut a, mut b, .. } = Wire::with(Some(gossip()));
+        let services = [a.address, b.address];
+        let pods = ["10.244.0.1:51820", "10.244.0.2:51820"].map(|text| text.parse().unwrap());
+        let mut in_flight = Vec::<(usize, usize, _, Vec<u8>)>::new();
+        a.add_peer(now, &b, true);
+        for tick in 0..400 {
+            now += millis(10);
+            if tick == head_start {
+                b.add_peer(now, &a, true);
+            }
+            for (own, station) in [&mut a, &mut b].into_iter().enumerate() {
+                let arrived = in_flight.extract_if(.., |(due, to, ..)| (*due, *to) == (tick, own));
+                for (.., from, datagram) in arrived {
+                    station.receive(now, from, &datagram);
+                }
+                station.timeout(now);
+                if tick % 20 == 19 {
+                    station.send(now, &udp(OVERLAY[own], OVERLAY[1 - own], b"gossip"));
+                }
+                for (to, datagram) in station.sent.drain(..) {
+                    let from = if to == services[1 - own] { pods[own] } else { services[own] };
+                    let jitter = if tick < 150 { rng.usize(0..30) } else { 0 };
+                    in_flight.push((tick + latency + jitter, 1 - own, from, datagram));
+                }
+            }
+        }
+        let troubles = [a.peer(now, &b), b.peer(now, &a)].map(|peer| peer.health.trouble);
+        assert_eq!(troubles, [None; 2], "seed {seed}");
+    }
+}
+
 /// The sessions in the memory of a snapshot have used up their counters.
 #[test]
 fn clock_set_ahead_ends_the_sessions_and_loses_no_gossip() {

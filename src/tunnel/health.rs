@@ -188,6 +188,8 @@ pub(super) struct Evidence {
     cause: Option<Streak<Symptom>>,
     /// Initiations of the peer that we responded to, without it using the session.
     unconfirmed: Option<Streak<()>>,
+    /// True if the peer has used the newest session since the last sign of a copied key.
+    has_used_newest: bool,
 }
 
 impl Evidence {
@@ -196,6 +198,20 @@ impl Evidence {
         let symptom = symptom.into();
         self.cause.take_if(|streak| streak.of.label() != symptom.label());
         note(&mut self.cause, now, symptom);
+    }
+
+    /// Records a datagram in the newest session.
+    pub(super) fn newest_session_used(&mut self) {
+        self.has_used_newest = true;
+    }
+
+    /// Records a datagram in an older session, from another address than the last one.
+    ///
+    /// Only two machines keep two sessions in use. After crossed handshakes, a single one may stay with the older session.
+    pub(super) fn older_session_used(&mut self, now: Instant, suspect: SocketAddr) {
+        if std::mem::take(&mut self.has_used_newest) {
+            self.note(now, Trouble::KeyInUseAt(suspect));
+        }
     }
 
     /// Records a handshake response that we have sent.

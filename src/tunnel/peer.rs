@@ -266,7 +266,9 @@ impl Peer {
             let is_missing = self.missing.unsigned_abs() > self.counters.rx_lost;
             self.timers.missing_changed(cx.now, is_missing);
         }
-        if is_older && from.stream.is_none() {
+        if !is_older {
+            self.evidence.newest_session_used();
+        } else if from.stream.is_none() {
             self.detect_duplicate_key(cx.now, from);
         }
         let pause = self.timers.heard(cx.now, opened == Opened::Keepalive);
@@ -319,7 +321,7 @@ impl Peer {
             [_, true] => from,
             [_, false] => current,
         };
-        self.evidence.note(now, Trouble::KeyInUseAt(suspect.address));
+        self.evidence.older_session_used(now, suspect.address);
     }
 
     /// Counts a delivered packet, and a congestion mark that it could not carry.
