@@ -15,7 +15,6 @@ use super::{latency, paging, parallel, stray, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
-use crate::alertmanager::observe::api::Api;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::observe::listeners::{self, Listener};
 use crate::alertmanager::observe::observed::Observed;
@@ -155,8 +154,7 @@ impl<'a> LocalAlertmanager<'a> {
         is_pod: bool,
     ) -> Vec<Check> {
         let Observed { api, flags, process, .. } = &self.observed;
-        let vulnerable = api.iter().find(|api| is_vulnerable(api)).map(|api| api.version.as_str());
-        let port = self.check_port(vulnerable);
+        let port = self.check_port();
         if !self.is_listening() {
             // The other checks would fail for the same reason.
             return vec![self.launch.clone().unwrap_or(port)];
@@ -165,7 +163,6 @@ impl<'a> LocalAlertmanager<'a> {
         if matches!(self.listed, Err(Error::Timeout(_))) && !self.observed.is_protected() {
             return vec![Check::failed_here(Cause::Hung, "")];
         }
-        let is_exposed = port.cause == Some(Cause::OpenPort);
         let mut checks = vec![port];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
         let flags = flags.iter().filter(|_| process.is_some_and(|it| it.is_alertmanager()));
@@ -193,18 +190,12 @@ impl<'a> LocalAlertmanager<'a> {
         checks.extend(
             netns.inside(|| paging::check(&self.observed, api, self.size())).unwrap_or_default(),
         );
-        // The failure for an open port already names the vulnerability.
-        if !is_exposed {
-            let note =
-                vulnerable.map(|_| ": only peers can exploit CVE-2026-14362, which 0.34 fixes");
-            let version = &api.version;
-            checks.push(Check::passed(format!("version {version}{}", note.unwrap_or_default())));
-        }
+        checks.push(Check::passed(format!("version {}", api.version)));
         checks
     }
 
-    /// Checks where the gossip port is open. `vulnerable` is the version of Alertmanager, if it has a known vulnerability.
-    fn check_port(&self, vulnerable: Option<&str>) -> Check {
+    /// Checks where the gossip port is open.
+    fn check_port(&self) -> Check {
         let own = self.own;
         let Some(other) = self.gossip.iter().find(|it| !self.is_in_overlay(it)) else {
             if self.is_listening() {
@@ -235,13 +226,10 @@ impl<'a> LocalAlertmanager<'a> {
         let port = other.address.port();
         let is_forwarder = port == own.port() && self.is_listening();
         let consequence = if is_forwarder { ": if it forwards to Alertmanager," } else { ", so" };
-        let mut detail = format!(
+        let detail = format!(
             "{program} listens on {}{consequence} hosts other than peers can join the cluster",
             other.address
         );
-        if let Some(version) = vulnerable.filter(|_| port == own.port()) {
-            detail += &format!(" and crash version {version} of Alertmanager (CVE-2026-14362)");
-        }
         let failure = Check::failed_here(Cause::OpenPort, &detail);
         match self.is_listening() {
             // A process on another port belongs to another cluster.
@@ -383,11 +371,4 @@ fn attach_fix() -> String {
     let general =
         "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
     attach::explain().unwrap_or_else(|| general.to_owned())
-}
-
-/// Returns true for releases in which anybody who reaches the gossip port can exhaust the memory (CVE-2026-14362).
-///
-/// Release 0.34 has the fixed gossip library, and 0.35 reverted to the vulnerable one.
-fn is_vulnerable(api: &Api) -> bool {
-    api.release().is_some_and(|it| it < (0, 34) || it == (0, 35))
 }

@@ -29,6 +29,7 @@ const FAST_RECONNECT: [&str; 2] =
 #[track_caller]
 pub(crate) fn failures(output: &Output) -> Vec<String> {
     let text = String::from_utf8_lossy(&output.stdout);
+    assert!(!text.contains("CVE-"), "a binary cannot know which releases are vulnerable: {text}");
     let (mut failures, mut subject, mut is_failure) = (Vec::new(), "", false);
     for line in text.lines() {
         assert!(line.chars().count() <= 80 || line.contains("/hushwire.toml"), "{text}");
@@ -198,7 +199,7 @@ fn cause_in_alertmanager_is_named() {
     lab.machine(1).sysctl("net/ipv4/ip_nonlocal_bind", "1");
     let first = start(&["--cluster.listen-address=10.99.0.2:9094"]);
     let text = diagnosed(&tunnels[0], "the address of a peer", &["Alertmanager: Gossip port"]);
-    assert!(text.contains("the address of machine2") && !text.contains("CVE"), "{text}");
+    assert!(text.contains("the address of machine2"), "{text}");
     drop(first);
 }
 
