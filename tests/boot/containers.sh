@@ -28,6 +28,7 @@ removal_during_join() {
   local container
   with_compose_member
   succeeds dpkg --remove hushwire
+  said "restarted the container $(on docker ps --format '{{.Names}}'). Its Alertmanager now runs alone"
   listens ''
   container=$(on docker ps --quiet)
   succeeds docker kill --signal STOP "$container"

@@ -98,8 +98,20 @@ fn pre_remove() -> io::Result<()> {
     uninstall::unpublish()?;
     // Without the firewall, they would send gossip for their former peers to the default route.
     for (engine, container) in plan.containers() {
-        command::run(engine, &["restart", &container]).map(drop).unwrap_or_else(warn);
+        restart_alone(engine, &container).unwrap_or_else(warn);
     }
+    Ok(())
+}
+
+/// Restarts a container whose launcher has no overlay address any more, and says so.
+fn restart_alone(engine: &str, id: &str) -> io::Result<()> {
+    let name = command::run(engine, &["inspect", "--format", "{{.Name}}", id]);
+    let name = name.as_deref().map_or(id, |name| name.trim().trim_start_matches('/'));
+    command::run(engine, &["restart", id])?;
+    remark(format_args!(
+        "hushwire: restarted the container {name}.\nIts Alertmanager now runs alone, with its gossip port closed.\n\
+         For its former cluster, recreate it without the launcher."
+    ));
     Ok(())
 }
 
