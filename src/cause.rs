@@ -501,6 +501,10 @@ causes! {
         message: "it counts {detail} as failed, although no member is missing there",
         fix: "this ends by itself after --cluster.reconnect-timeout: 5 minutes with the launcher's timers, else 6 hours",
     }
+    NoSocketList = "no_socket_list", Identified, "No inet_diag", Same {
+        message: "the kernel does not list sockets (inet_diag), so no leave message is sent when Alertmanager dies",
+        fix: "run `modprobe -a tcp_diag udp_diag` (for a container, on its host), or pages can be late after a crash",
+    }
     ShortGroupInterval = "short_group_interval", Identified, "Group interval", Same {
         message: "a route has a group_interval of {detail}",
         fix: "make group_interval longer than that wait, or a resolved alert can be notified as firing again",

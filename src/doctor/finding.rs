@@ -48,7 +48,7 @@ impl Check {
         Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
     }
 
-    /// Returns advice about Alertmanager's own configuration, which does not change the exit code.
+    /// Returns advice about what can delay or repeat pages, which does not change the exit code.
     pub(super) fn warning(cause: Cause, detail: &str) -> Self {
         Self { outcome: Outcome::Good, ..Self::failed_here(cause, detail) }
     }

@@ -74,9 +74,14 @@ pub(super) fn check_running(
         let file = check_file(facts, status, running);
         checks.extend((!has_new_key || file.cause != Some(Cause::NotReloaded)).then_some(file));
         // The checks of Alertmanager say more about a member outside the overlay.
-        let warnings = status.warnings.iter().filter(|it| !matches!(it.kind, Kind::Outside(_)));
+        let warnings = status.warnings.iter();
+        let warnings = warnings
+            .filter(|warning| !matches!(warning.kind, Kind::Outside(_) | Kind::NoSocketList));
         let conflicts = facts.conflicts.iter().chain(warnings.map(|it| &it.text));
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
+        if status.warnings.iter().any(|warning| warning.kind == Kind::NoSocketList) {
+            checks.push(Check::warning(Cause::NoSocketList, ""));
+        }
         checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));
         checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));
     }

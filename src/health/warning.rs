@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::status::MIGRATION_PAGE;
+use crate::cause::{Cause, Context};
 use crate::config::Config;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,8 @@ pub(crate) enum Kind {
     /// This port of the metrics or of the TCP fallback cannot be bound.
     TcpPort(u16),
     Outside(Outside),
+    /// The kernel does not list sockets, so the parent cannot follow Alertmanager.
+    NoSocketList,
     /// No reader needs to tell this one from others.
     Other,
 }
@@ -57,6 +60,12 @@ impl Warning {
     /// Returns a warning if an address of another interface belongs to the overlay.
     pub(crate) fn overlap(config: &Config, address: IpAddr, interface: &str) -> Option<Self> {
         Some(Self::new(Kind::Overlap(address), config.overlap(address, interface)?))
+    }
+
+    /// Returns the warning that the kernel does not list sockets.
+    pub(crate) fn no_socket_list() -> Self {
+        let (cause, context) = (Cause::NoSocketList, Context::default());
+        Self::new(Kind::NoSocketList, format!("{}; {}", cause.message(context), cause.fix(context)))
     }
 
     /// Returns true if both warnings are known to be about the same problem.

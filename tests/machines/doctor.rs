@@ -108,6 +108,25 @@ fn reason_why_hushwire_does_not_start_is_named() {
     check(&[], "No TUN device");
 }
 
+#[test]
+fn kernel_without_inet_diag_gets_a_warning() {
+    const NETLINK_SOCK_DIAG: i32 = 4;
+    const WARNING: &str = "(inet_diag), so no leave message is sent when Alertmanager dies";
+    let lab = Lab::new(1);
+    let (mut tunnels, _alertmanagers) = healthy(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    let tunnel = &mut tunnels[0];
+    assert!(!tunnel.said("status").contains("inet_diag"));
+    let older = without(libc::SYS_socket, Some(NETLINK_SOCK_DIAG), libc::EPROTONOSUPPORT);
+    tunnel.restart_through(&older.iter().map(String::as_str).collect::<Vec<_>>());
+    tunnel.wait_until_attached();
+    wait_for("the warning", seconds(30), || {
+        tunnel.said("status").contains("inet_diag").then_some(())
+    });
+    assert_says(&tunnel.said("status"), WARNING);
+    assert_says(&tunnel.process().log(), WARNING);
+    assert_says(&diagnosed(tunnel, "no inet_diag", &[]), WARNING);
+}
+
 /// Adds a rule to the host firewall of a machine, in the table `inet host`.
 pub(crate) fn filter(machine: &Machine, hook: &str, rule: &str) {
     let chain = format!("chain {hook} {{ type filter hook {hook} priority filter; {rule}; }}");

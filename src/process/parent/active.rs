@@ -69,6 +69,8 @@ pub(super) struct Active {
     member: MemberWatch,
     exit: ExitWatch,
     exposure: Exposure,
+    /// True if the kernel has listed no sockets at the last poll.
+    lacks_socket_list: bool,
 }
 
 impl Active {
@@ -87,6 +89,7 @@ impl Active {
             member: MemberWatch::default(),
             exit: ExitWatch::default(),
             exposure: Exposure::default(),
+            lacks_socket_list: false,
         };
         // An Alertmanager that listens before the interface exists has no join to wait for.
         active.poll_alertmanager();
@@ -264,6 +267,7 @@ impl Active {
         let is_elsewhere = *reconciler.place() != NetnsTarget::Own;
         let there = is_elsewhere.then(|| reconciler.in_its_namespace(list).flatten());
         let here = list();
+        self.lacks_socket_list = here.is_none();
         let of_member = there.as_ref().unwrap_or(&here).as_ref();
         if let Some(own) = config.own_address()
             && let Some(news) = self.exit.update(reconciler, (own, port).into(), of_member, polled)
@@ -310,6 +314,9 @@ impl Active {
             if self.overlay.status().is_up { reconciler.misrouted() } else { Vec::new() };
         found.extend(describe_misrouted(&misrouted, name));
         found.extend(sockets.problems());
+        if self.lacks_socket_list && config.interface.has_alertmanager {
+            found.push(Warning::no_socket_list());
+        }
         let has_strays = self.member.has_strays(reconciler.strays());
         let has_refused = has_strays && *self.current.loaded.strict() != Strict::Off;
         let outside =
