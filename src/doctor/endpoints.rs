@@ -155,7 +155,7 @@ fn unresolved(peer: &PeerStatus, endpoint: &str, error: &io::Error) -> Check {
 }
 
 /// Returns the addresses of an endpoint, at least one. It uses the resolver of the running hushwire, which waits far longer.
-fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
+pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = endpoint.parse() {
         return Ok(vec![address]);
     }

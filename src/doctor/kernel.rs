@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,9 +20,10 @@ use crate::tunnel::{DropReason, Trouble};
 const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
 
+const REVERSE_PATH_DROPS: &str = "TcpExtIPReversePathFilter";
 /// The counters as nstat(8) names them, and whether they count only inbound packets.
 const NAMED: &[(&str, Cause, bool)] = &[
-    ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, true),
+    (REVERSE_PATH_DROPS, Cause::ReversePathFilter, true),
     ("UdpInCsumErrors", Cause::BadChecksums, true),
     ("Udp6InCsumErrors", Cause::BadChecksums, true),
     ("UdpSndbufErrors", Cause::SendRefused, false),
@@ -125,6 +127,22 @@ pub(crate) fn socket_drops_note(status: &Status) -> Option<String> {
             "the kernel of this machine has dropped {count} datagrams at UDP port {port} so far"
         )
     })
+}
+
+/// Returns the packets that the reverse path filter has dropped, if there are any, and it is strict on an interface.
+pub(super) fn strict_reverse_path_drops() -> Option<u64> {
+    let settings = Path::new("/proc/sys/net/ipv4/conf");
+    let mode = |directory: &Path| {
+        fs::read_to_string(directory.join("rp_filter")).ok()?.trim().parse::<u8>().ok()
+    };
+    // The higher of two values applies: 1 is strict, and 2 is loose.
+    let common = mode(&settings.join("all"));
+    let is_strict = |interface: &fs::DirEntry| {
+        !matches!(interface.file_name().to_str(), Some("all" | "default" | "lo"))
+            && mode(&interface.path()).max(common) == Some(1)
+    };
+    fs::read_dir(settings).ok()?.flatten().find(is_strict)?;
+    parse_named(&read_net("netstat")).remove(REVERSE_PATH_DROPS).filter(|drops| *drops > 0)
 }
 
 fn udp_port(status: &Status) -> u16 {

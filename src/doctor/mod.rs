@@ -14,6 +14,7 @@ mod host;
 mod host_firewall;
 pub(crate) mod kernel;
 mod latency;
+mod likely;
 mod missing_members;
 mod netns;
 mod other_ports;
@@ -114,6 +115,7 @@ pub(crate) fn run_checks(
         }
         // The rest is between other machines.
         checks.append(&mut diagnoses);
+        likely::add_causes(facts, &mut checks);
 
         // Only a peer without a failure can be expected in the cluster.
         results.retain(|it| it.is_healthy() && !view.has_diagnosis(it.peer));

@@ -195,6 +195,70 @@ fn drops_of_the_local_kernel_are_not_blamed_on_the_peer() {
     expect("IPReversePathFilter");
 }
 
+/// machine1 routes the address of machine2, which has no endpoint, through another uplink.
+#[test]
+fn strict_reverse_path_filter_is_the_likely_cause_for_a_peer_behind_nat() {
+    const LIKELY: &str = "the likely cause is the strict reverse path filter of this machine";
+    let lab = Lab::new(2);
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    identities[0].extra = "alertmanager = false".to_owned();
+    identities[1].endpoint = None;
+    let file = shared_file(GOSSIP_ONLY, &identities);
+    let machine = lab.machine(1);
+    machine.ip("link add other up type veth peer name its_end");
+    machine.ip("link set its_end up");
+    machine.ip("route add default dev other");
+    machine.sysctl("net/ipv4/conf/all/rp_filter", "0");
+    machine.sysctl("net/ipv4/conf/eth0/rp_filter", "1");
+    let mut server = Tunnel::start(machine, &identities[0], &file);
+    server.wait_until_attached();
+    let text = diagnosed(&server, "a peer that does not run", &["machine2: Behind NAT"]);
+    assert!(!text.contains("rp_filter"), "{text}");
+
+    filter(lab.machine(2), "output", "udp dport 51820 ip saddr set 203.0.113.1");
+    let _peer = Tunnel::start(lab.machine(2), &identities[1], &file);
+    let (text, _) = wait_for("the likely cause", seconds(60), || {
+        Some(server.said("doctor")).filter(|text| text.contains("rp_filter"))
+    });
+    assert_says(&text, LIKELY);
+
+    machine.sysctl("net/ipv4/conf/all/rp_filter", "2");
+    wait_for("a datagram to pass", seconds(60), || server.peer("machine2").endpoint);
+    assert!(!server.said("doctor").contains("rp_filter"));
+}
+
+/// machine3 stands for the Internet: it alone reaches the forwarded ports of the router.
+#[test]
+fn shared_router_is_the_likely_cause_between_two_machines_behind_it() {
+    let lab = Lab::new(3);
+    let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let forwarded = |number: usize| format!("192.0.2.254:5182{number}");
+    for (number, identity) in (1..).zip(&mut identities) {
+        identity.extra = "alertmanager = false".to_owned();
+        identity.endpoint =
+            Some(forwarded(number)).filter(|_| number < 3).or(identity.endpoint.take());
+    }
+    let forwards = "table ip router { chain output { type nat hook output priority -100; \
+                    udp dport 51821 dnat to 192.0.2.1; udp dport 51822 dnat to 192.0.2.2; }; }";
+    lab.machine(3).run("nft", &[forwards]);
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    for (tunnel, subject) in tunnels.iter().zip(["machine2", "machine1", "machine1 and machine2"]) {
+        let text = diagnosed(tunnel, "one router", &[&format!("{subject}: No answer")]);
+        assert_says(&text, "likely behind the same router, 192.0.2.254,");
+    }
+
+    let mut file = shared_file(GOSSIP_ONLY, &identities);
+    for number in [1, 2] {
+        let public = format!("{:?}", forwarded(number));
+        file = file.replace(&public, &format!("[{public}, \"192.0.2.{number}:5182{number}\"]"));
+    }
+    for tunnel in &tunnels {
+        tunnel.write_config(&file);
+        tunnel.hushwire("reload", &[]);
+    }
+    wait_for("the local path", seconds(60), || tunnels[0].peer("machine2").up.then_some(()));
+}
+
 #[test]
 fn full_receive_buffer_is_shown_on_its_machine() {
     let lab = Lab::new(2);
