@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,10 +19,9 @@ use crate::tunnel::{DropReason, Trouble};
 const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
 
-const REVERSE_PATH_DROPS: &str = "TcpExtIPReversePathFilter";
 /// The counters as nstat(8) names them, and whether they count only inbound packets.
 const NAMED: &[(&str, Cause, bool)] = &[
-    (REVERSE_PATH_DROPS, Cause::ReversePathFilter, true),
+    ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, true),
     ("UdpInCsumErrors", Cause::BadChecksums, true),
     ("Udp6InCsumErrors", Cause::BadChecksums, true),
     ("UdpSndbufErrors", Cause::SendRefused, false),
@@ -129,22 +127,6 @@ pub(crate) fn socket_drops_note(status: &Status) -> Option<String> {
     })
 }
 
-/// Returns the packets that the reverse path filter has dropped, if there are any, and it is strict on an interface.
-pub(super) fn strict_reverse_path_drops() -> Option<u64> {
-    let settings = Path::new("/proc/sys/net/ipv4/conf");
-    let mode = |directory: &Path| {
-        fs::read_to_string(directory.join("rp_filter")).ok()?.trim().parse::<u8>().ok()
-    };
-    // The higher of two values applies: 1 is strict, and 2 is loose.
-    let common = mode(&settings.join("all"));
-    let is_strict = |interface: &fs::DirEntry| {
-        !matches!(interface.file_name().to_str(), Some("all" | "default" | "lo"))
-            && mode(&interface.path()).max(common) == Some(1)
-    };
-    fs::read_dir(settings).ok()?.flatten().find(is_strict)?;
-    parse_named(&read_net("netstat")).remove(REVERSE_PATH_DROPS).filter(|drops| *drops > 0)
-}
-
 fn udp_port(status: &Status) -> u16 {
     status.interface.other_port.unwrap_or(status.interface.listen_port)
 }
@@ -160,7 +142,7 @@ fn socket_drops(status: &Status) -> u64 {
     ["udp", "udp6"].map(read_net).concat().lines().filter_map(drops).sum()
 }
 
-fn read_net(file: &str) -> String {
+pub(super) fn read_net(file: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default()
 }
 

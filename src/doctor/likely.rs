@@ -3,6 +3,7 @@
 //! It sends no probe and proves nothing, so it changes neither a message nor the exit status.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::net::IpAddr;
 
 use super::facts::Facts;
@@ -10,6 +11,7 @@ use super::finding::{Check, Subject};
 use super::{endpoints, kernel, parallel};
 use crate::cause::{Cause, Rank};
 use crate::config::{self, Peer};
+use crate::overlay;
 
 /// Extends the fix of each failure that is nothing but missing datagrams.
 pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
@@ -21,7 +23,8 @@ pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
     let key = config.interface.public_key;
     let own = machines.iter().find(|machine| key.is_some_and(|key| machine.has_key(&key)));
     let named = |name: &str| machines.iter().find(|machine| machine.label() == name);
-    let with_peer = |peer: &Peer| reverse_path_filter(peer).or_else(|| shared_router(own?, peer));
+    let with_peer =
+        |peer: &Peer| reverse_path_filter(own?, peer).or_else(|| shared_router(own?, peer));
     for check in checks {
         let Some(cause) = check.cause.filter(|cause| is_unexplained(*cause)) else { continue };
         let likely = match &check.subject {
@@ -46,15 +49,44 @@ fn is_unexplained(cause: Cause) -> bool {
         || cause.is_silence() && cause != Cause::TcpSilent
 }
 
-/// Blames a strict reverse path filter that has dropped packets, if the peer is behind NAT.
+/// Blames a strict reverse path filter on a second uplink, if the peer is behind NAT.
 ///
-/// Such a peer retries too rarely for [`kernel::DropCounters`], and its address is unknown, so no route can be checked.
-fn reverse_path_filter(peer: &Peer) -> Option<String> {
-    let drops = peer.udp_endpoints().next().is_none().then(kernel::strict_reverse_path_drops)??;
+/// The peer's address is unknown, so the default route applies. No counter shows it if the filter drops ARP requests.
+fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
+    if peer.udp_endpoints().next().is_some() {
+        return None;
+    }
+    let defaults = default_interfaces(&kernel::read_net("route"));
+    let endpoints: BTreeSet<_> = addresses(own).into_iter().flatten().collect();
+    let mut local = overlay::addresses_of_others(overlay::is_hushwires);
+    local.retain(|(address, _)| address.is_ipv4() && endpoints.contains(address));
+    // Behind a router, no interface has the address of an endpoint.
+    let uplinks = match local.is_empty() {
+        true => defaults.clone(),
+        false => local.into_iter().map(|(_, interface)| interface).collect(),
+    };
+    let default = defaults.first()?;
+    let uplink = uplinks.iter().find(|uplink| *uplink != default && is_strict(uplink))?;
     Some(format!(
-        "the likely cause is the strict reverse path filter of this machine, which has dropped {drops} packets so far: \
-         run `sysctl net.ipv4.conf.all.rp_filter=2`"
+        "the likely cause is the strict reverse path filter of this machine, which drops what arrives on {uplink}, since \
+         the default route uses {default}: run `sysctl net.ipv4.conf.all.rp_filter=2`"
     ))
+}
+
+/// Returns the interfaces of the default routes in `/proc/net/route`, which lists the preferred one first.
+fn default_interfaces(routes: &str) -> Vec<String> {
+    let interface = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [interface, _, _, _, _, _, _, "00000000", ..] => Some(interface.to_owned()),
+        _ => None,
+    };
+    routes.lines().filter_map(interface).collect()
+}
+
+/// Returns true if the reverse path filter of an interface is strict.
+fn is_strict(interface: &str) -> bool {
+    let mode = |name| fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter")).ok();
+    // The higher of the two values applies: 1 is strict, and 2 is loose.
+    mode(interface).max(mode("all")).is_some_and(|mode| mode.trim() == "1")
 }
 
 /// Blames the router, if each UDP endpoint of two machines has an address that both share.

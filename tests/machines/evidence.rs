@@ -198,7 +198,7 @@ fn drops_of_the_local_kernel_are_not_blamed_on_the_peer() {
 /// machine1 routes the address of machine2, which has no endpoint, through another uplink.
 #[test]
 fn strict_reverse_path_filter_is_the_likely_cause_for_a_peer_behind_nat() {
-    const LIKELY: &str = "the likely cause is the strict reverse path filter of this machine";
+    const LIKELY: &str = "reverse path filter of this machine, which drops what arrives on eth0,";
     let lab = Lab::new(2);
     let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
     identities[0].extra = "alertmanager = false".to_owned();
@@ -209,18 +209,16 @@ fn strict_reverse_path_filter_is_the_likely_cause_for_a_peer_behind_nat() {
     machine.ip("link set its_end up");
     machine.ip("route add default dev other");
     machine.sysctl("net/ipv4/conf/all/rp_filter", "0");
-    machine.sysctl("net/ipv4/conf/eth0/rp_filter", "1");
+    machine.sysctl("net/ipv4/conf/eth0/rp_filter", "0");
     let mut server = Tunnel::start(machine, &identities[0], &file);
     server.wait_until_attached();
     let text = diagnosed(&server, "a peer that does not run", &["machine2: Behind NAT"]);
     assert!(!text.contains("rp_filter"), "{text}");
 
+    machine.sysctl("net/ipv4/conf/eth0/rp_filter", "1");
     filter(lab.machine(2), "output", "udp dport 51820 ip saddr set 203.0.113.1");
     let _peer = Tunnel::start(lab.machine(2), &identities[1], &file);
-    let (text, _) = wait_for("the likely cause", seconds(60), || {
-        Some(server.said("doctor")).filter(|text| text.contains("rp_filter"))
-    });
-    assert_says(&text, LIKELY);
+    assert_says(&diagnosed(&server, "a strict filter", &["machine2: Behind NAT"]), LIKELY);
 
     machine.sysctl("net/ipv4/conf/all/rp_filter", "2");
     wait_for("a datagram to pass", seconds(60), || server.peer("machine2").endpoint);
