@@ -1,4 +1,4 @@
-//! Users of versions 0.1 to 0.4 wrote configuration, commands, names of files, chart values and Rust, and those versions
+//! Users of versions 0.1 to 0.5 wrote configuration, commands, names of files, chart values and Rust, and those versions
 //! left files behind. All of it goes on working.
 //!
 //! `promises/` has them, each with the version that allowed it. `config_files/` has whole files, and
@@ -10,6 +10,8 @@
 mod api_of_0_3;
 #[path = "promises/api_of_0_4.rs"]
 mod api_of_0_4;
+#[path = "promises/api_of_0_5.rs"]
+mod api_of_0_5;
 #[path = "promises/chart.rs"]
 mod chart;
 #[path = "promises/records.rs"]
@@ -22,12 +24,13 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use hushwire::config::{Environment, load};
+use hushwire::config::{Environment, load, parse_for_all};
 use hushwire::tunnel::PrivateKey;
 use support::lab::{Family, Lab};
 use support::machine::Machine;
 use support::process::need;
 use support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
+use support::{seconds, wait_for};
 
 const LINES: &str = include_str!("promises/lines.txt");
 const NAMES: &str = include_str!("promises/names.txt");
@@ -55,6 +58,20 @@ fn lines_of_earlier_configurations_are_accepted() {
     }
     assert!(broken.is_empty(), "files of users would be refused:\n{broken}");
     assert!(lines.len() > 30, "only {} lines found", lines.len());
+}
+
+/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`.
+#[test]
+fn files_of_version_0_5_are_accepted_without_a_warning() {
+    for (name, text) in [
+        ("example.toml", include_str!("promises/files_of_0_5/example.toml")),
+        ("init.toml", include_str!("promises/files_of_0_5/init.toml")),
+        ("init_site.toml", include_str!("promises/files_of_0_5/init_site.toml")),
+    ] {
+        let config = parse_for_all(text, Path::new(name)).unwrap_or_else(|all| panic!("{all}"));
+        assert_eq!(config.peers.len(), text.lines().filter(|line| *line == "[[peer]]").count());
+        assert_eq!(config.warnings, [""; 0], "{name}");
+    }
 }
 
 /// Returns each line with the heading above it, and the version.
@@ -175,15 +192,28 @@ fn state_of_version_0_3_is_read() {
     }
 }
 
-/// Version 0.4 wrote these files for /run/hushwire.toml, with `strict` for root. machine3 was removed, then the link
-/// went down twice, and hushwire was stopped.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_4_is_read() {
+    let outages = ["10:42:35", "10:42:54", "10:43:12"];
+    assert_state_is_read("state_of_0_4", "2026-12-26T10:43:00Z", &outages);
+}
+
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn state_of_version_0_5_is_read() {
+    let outages = ["05:37:24", "05:37:36", "05:37:55"];
+    assert_state_is_read("state_of_0_5", "2026-12-27T05:37:45Z", &outages);
+}
+
+/// Starts with the files that an earlier version wrote for /run/hushwire.toml, with `strict` for root.
+///
+/// machine3 was removed, then the link went down, and hushwire was stopped. The `outages` began around the time `at`.
+fn assert_state_is_read(folder: &str, at: &str, outages: &[&str]) {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
     machine.ip("route replace default via 192.0.2.2");
-    let state = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/state_of_0_4");
+    let state = &format!("{}/tests/promises/{folder}", env!("CARGO_MANIFEST_DIR"));
     let script = "cd /run; cp -r \"$0\" state; (cat state/*.toml; echo broken) >hushwire.toml
         umask 077; echo \"$1\" >private.key";
     machine.run("sh", &["-ec", script, state, &PrivateKey::from_random([1; 32]).to_base64()]);
@@ -203,12 +233,44 @@ fn state_of_version_0_4_is_read() {
     machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
     assert_eq!(send(stray), Err(ErrorKind::PermissionDenied), "strict is off");
     assert!(send(removed).is_err(), "packets to the removed machine leave unencrypted");
-    let history =
-        ["TZ=UTC", HUSHWIRE, "doctor", "--interface", "hush0", "--at", "2026-12-26T10:43:00Z"];
+    let history = ["TZ=UTC", HUSHWIRE, "doctor", "--interface", "hush0", "--at", at];
     let history = String::from_utf8(machine.attempt("env", &history).stdout).expect("text");
-    for part in ["machine3", "10:42:35", "10:42:54", "no route", "10:43:12", "stopped"] {
+    for part in ["machine3", "no route", "stopped"].iter().chain(outages) {
         assert!(history.contains(part), "no {part} in:\n{history}");
     }
+}
+
+/// Version 0.5 was stopped during an outage, and left this memory file with systemd. Its monotonic clock was set ahead
+/// by 30 years, so the gossip never expires.
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {
+    let lab = Lab::new(2);
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    for (byte, identity) in (1..).zip(&mut identities) {
+        identity.private_key = PrivateKey::from_random([byte; 32]);
+    }
+    // Neither file has an endpoint of the other machine, so only the stored one connects them.
+    let file = |own: usize| {
+        let mut identities = identities.clone();
+        identities[1 - own].endpoint = None;
+        shared_file(GOSSIP_ONLY, &identities)
+    };
+    let mut peer = Tunnel::start(lab.machine(2), &identities[1], &file(1));
+    peer.wait_until_attached();
+    let member = lab.machine(2).udp("10.99.0.2:9094").expect("a free port");
+    member.set_nonblocking(true).expect("a socket");
+
+    let parts = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/handover_of_0_5");
+    let script = "cat \"$0/endpoints\" >/run/stored; truncate --size 512K /run/stored
+        cat \"$0/gossip\" >>/run/stored
+        LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=endpoints exec \"$@\" 3<>/run/stored";
+    let manager = ["sh", "-ec", script, parts];
+    let _successor = Tunnel::start_through(lab.machine(1), &identities[0], &file(0), &manager);
+    let mut buffer = [0; 100];
+    wait_for("the gossip", seconds(30), || {
+        member.recv(&mut buffer).ok().filter(|length| buffer[..*length] == *b"gossip of an outage")
+    });
 }
 
 /// `init-site` of version 0.4 wrote these keys and blocks, at the start of a key rotation.

@@ -1,7 +1,6 @@
-//! The records that version 0.4 left in `/etc/systemd/hushwire` start each unit as before.
+//! The records in `/etc/systemd/hushwire` start each unit as before. Versions 0.4 and 0.5 wrote the same ones.
 //!
-//! An upgrade replaces the generator and the launch script, and keeps the records. No systemd runs here: the test runs
-//! the generator, then the commands of its drop-in.
+//! No systemd runs here: the test runs the generator, then the commands of its drop-in.
 
 use crate::install;
 use crate::support::lab::Family;
@@ -30,9 +29,22 @@ const UNITS: [(&str, &str, &str, &str); 9] = [
     ("unchanged.service", "unchanged.service", OWN, OWN),
 ];
 
+/// An upgrade of the package replaces the generator and the launch script, and keeps the records.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
-fn records_of_version_0_4_start_their_units() {
+fn records_of_versions_0_4_and_0_5_start_their_units() {
+    assert_units_start("src/alertmanager/systemd");
+}
+
+/// If only the binary is replaced, the scripts that `attach` has installed stay until its next run.
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn scripts_of_version_0_5_start_their_units_with_this_binary() {
+    assert_units_start("tests/promises/scripts_of_0_5");
+}
+
+/// Starts a unit for each record, with the generator and the launch script in a folder of the repository.
+fn assert_units_start(scripts: &str) {
     let machine = Machine::new("machine1");
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let files = Tunnel::write_files(&identities[0], &shared_file(GOSSIP_ONLY, &identities));
@@ -42,10 +54,10 @@ fn records_of_version_0_4_start_their_units() {
     install(&machine, files.path());
     let script = "cd /run/etc; rm -rf systemd; mkdir -p systemd/system
         cp -r \"$0/tests/promises/records_of_0_4\" systemd/hushwire
-        install \"$0/src/alertmanager/systemd/launch.sh\" systemd/hushwire/launch
-        install \"$0/src/alertmanager/systemd/generator.sh\" /run/generator
+        install \"$0/$1/launch.sh\" systemd/hushwire/launch
+        install \"$0/$1/generator.sh\" /run/generator
         install /bin/echo /run/bin/alertmanager";
-    machine.run("sh", &["-ec", script, env!("CARGO_MANIFEST_DIR")]);
+    machine.run("sh", &["-ec", script, env!("CARGO_MANIFEST_DIR"), scripts]);
     let _hushwire = machine.start(HUSHWIRE, &["up"]);
     machine.run(HUSHWIRE, &["wait", "--timeout", "60"]);
 
