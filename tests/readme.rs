@@ -18,6 +18,7 @@ const SECURITY: &str = include_str!("../config/security/README.md");
 /// All README files with their folders.
 const PAGES: &[(&str, &str)] = &[
     ("", README),
+    ("config", include_str!("../config/README.md")),
     ("config/ansible", include_str!("../config/ansible/README.md")),
     ("config/docker", include_str!("../config/docker/README.md")),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
