@@ -22,8 +22,9 @@ const PARENT_MAY_USE: &str = "
 const PARENT_MUST_NOT_NAME: &str =
     "Read accept incoming peek read_exact read_to_end recv_from recvmsg";
 
+/// This checks names, not behaviour: it would pass if the parent read a key file with `std::fs::read`.
 #[test]
-fn parent_reads_no_key_and_no_outside_input() {
+fn parent_names_only_allowed_items_and_no_receiving_call() {
     let modules = modules();
     let parent: Vec<_> =
         modules.iter().filter(|it| is_within(&it.path, "process::parent")).collect();
@@ -100,6 +101,28 @@ fn module_imports_only_those_below_it_in_the_map() {
         for used in &module.uses {
             assert!(layer(used) >= layer(&module.path), "{} uses {used}", module.path);
         }
+    }
+}
+
+#[test]
+fn map_names_existing_files_and_every_folder_of_src() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let lib = fs::read_to_string(source.join("lib.rs")).unwrap();
+    let lines = lib.lines().filter(|line| line.starts_with("//!") && !line.contains("```"));
+    let quoted = lines.flat_map(|line| line.split('`').skip(1).step_by(2));
+    let paths: Vec<_> = quoted.filter(|word| word.contains('/') || word.ends_with(".rs")).collect();
+    assert!(paths.len() > 100, "only {} paths found", paths.len());
+    for path in &paths {
+        assert!(source.join(path.replace("NAME", "status")).exists(), "{path} does not exist");
+    }
+    // A folder without a `mod.rs` holds parts of the file with its name.
+    for module in modules() {
+        let folder = module.path.replace("::", "/") + "/";
+        let is_named = paths.iter().any(|path| path.starts_with(&folder));
+        assert!(
+            is_named || !source.join(&folder).join("mod.rs").exists(),
+            "the map lacks {folder}"
+        );
     }
 }
 
