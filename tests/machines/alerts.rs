@@ -25,12 +25,24 @@ pub(crate) struct Alerts {
     notified: Mutex<Vec<u32>>,
     firing: AtomicBool,
     ended: AtomicBool,
+    /// The seconds after which all alerts are sent again.
+    resend_interval: usize,
 }
 
 impl Alerts {
     /// Runs a test on machines 1 to `count`, with a receiver of notifications.
     pub(crate) fn watch(lab: &Lab, count: usize, test: impl FnOnce(&Self)) {
-        let alerts = Self::default();
+        Self::watch_with(lab, count, 10, test);
+    }
+
+    /// Does the same with another interval of resends, in seconds.
+    pub(crate) fn watch_with(
+        lab: &Lab,
+        count: usize,
+        resend_interval: usize,
+        test: impl FnOnce(&Self),
+    ) {
+        let alerts = Self { resend_interval, ..Self::default() };
         let receiver = lab.switch.listen("192.0.2.254:80").expect("cannot listen");
         receiver.set_nonblocking(true).expect("an option of sockets");
         std::thread::scope(|scope| {
@@ -48,8 +60,8 @@ impl Alerts {
         self.wait_for_notifications();
     }
 
-    /// Plays Prometheus: sends a new alert to all Alertmanagers each second, and all alerts again each 10 s. An
-    /// Alertmanager that is away gets nothing.
+    /// Plays Prometheus: sends a new alert to all Alertmanagers each second, and all alerts again at each resend.
+    /// An Alertmanager that is away gets nothing.
     fn send(&self, lab: &Lab, count: usize) {
         while !self.ended.load(Ordering::Relaxed) {
             sleep(seconds(1));
@@ -58,7 +70,7 @@ impl Alerts {
             }
             let new = self.notified().len();
             self.notified().push(0);
-            let first = if new.is_multiple_of(10) { 0 } else { new };
+            let first = if new.is_multiple_of(self.resend_interval) { 0 } else { new };
             let alert = |name: usize| {
                 let labels = json!({"alertname": name.to_string()});
                 json!({"labels": labels, "endsAt": "2100-01-01T00:00:00Z"})
@@ -99,7 +111,8 @@ impl Alerts {
     #[track_caller]
     pub(crate) fn wait_for_notifications(&self) {
         let next = self.notified().len();
-        wait_for("the notifications of all alerts", seconds(60), || {
+        let limit = seconds(40 + 2 * self.resend_interval as u64);
+        wait_for("the notifications of all alerts", limit, || {
             let notified = self.notified();
             notified.get(..=next)?.iter().all(|&count| count > 0).then_some(())
         });

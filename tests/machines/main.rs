@@ -26,6 +26,7 @@
 //! - [`keys`]: keys in memory, in outputs, and their rotation
 //! - [`names`]: host names as endpoints; [`endpoints`]: several of one machine
 //! - [`migration`]: an existing cluster moves to hushwire, while [`alerts`] fire; [`rolling`]: its Alertmanagers restart
+//! - [`switch`]: it moves with one restart for each member, and back
 //! - [`doctor`]: each cause that `hushwire doctor` can name
 //! - [`agreement`]: status, doctor and history name the same cause; [`evidence`]: no false verdicts
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot
@@ -104,6 +105,7 @@ mod strict;
 #[expect(dead_code, reason = "other suites and the bench use the rest")]
 #[path = "../support/mod.rs"]
 mod support;
+mod switch;
 mod tcp;
 mod traffic;
 mod unlisted;

@@ -1,5 +1,5 @@
-//! An existing cluster moves to hushwire as `config/migration/README.md` says. Alerts fire all the time, and each is
-//! notified once.
+//! An existing cluster moves to hushwire in the three steps of `config/migration/README.md`. Alerts fire all the time,
+//! and each is notified once.
 //!
 //! ```text
 //!   machine1                                                          machine2
@@ -50,13 +50,24 @@ listen from-peer-udp
 const STEPS: [&[&str]; 3] = [&["--migrate", "listen"], &["--migrate", "advertise"], &[]];
 
 /// Returns the flags of both members of a plaintext cluster. `kind` is `listen` or `advertise`.
-fn plaintext(kind: &str) -> [Vec<String>; 2] {
+pub(crate) fn plaintext(kind: &str) -> [Vec<String>; 2] {
     [(1, 2), (2, 1)].map(|(own, peer)| {
         vec![
             format!("--cluster.{kind}-address=192.0.2.{own}:9094"),
             format!("--cluster.peer=192.0.2.{peer}:9094"),
         ]
     })
+}
+
+/// Returns the flags of both members of a cluster whose gossip passes [`forwarders`].
+pub(crate) fn behind_forwarders() -> [Vec<String>; 2] {
+    let flags = [
+        "listen-address=127.0.0.1:9094",
+        "advertise-address=127.0.0.1:8084",
+        "peer=127.0.0.1:8084",
+    ];
+    let flags = flags.map(|flag| format!("--cluster.{flag}"));
+    [flags.to_vec(), flags.to_vec()]
 }
 
 #[test]
@@ -81,13 +92,7 @@ fn each_alert_is_notified_once_in_a_move_from_a_cluster_with_tls() {
 fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
     let lab = Lab::new(2);
     let forwarders = [(1, 2), (2, 1)].map(|(own, peer)| forwarders(lab.machine(own), peer));
-    let flags = [
-        "listen-address=127.0.0.1:9094",
-        "advertise-address=127.0.0.1:8084",
-        "peer=127.0.0.1:8084",
-    ];
-    let flags = flags.map(|flag| format!("--cluster.{flag}"));
-    move_cluster(&lab, &[flags.to_vec(), flags.to_vec()], &STEPS, forwarders);
+    move_cluster(&lab, &behind_forwarders(), &STEPS, forwarders);
 }
 
 /// Members redial the old addresses of the others for hours, and send their whole state to whoever accepts.
@@ -113,23 +118,28 @@ fn gossip_is_encrypted_from_the_step_that_the_page_names() {
 
 /// Creates a certificate for the gossip of two machines, and returns the flag that uses it.
 pub(crate) fn tls_flag(scratch: &Scratch) -> String {
+    tls_flag_for(scratch, "IP:192.0.2.1,IP:192.0.2.2,IP:10.99.0.1,IP:10.99.0.2")
+}
+
+/// Does the same with these subject alternative names.
+pub(crate) fn tls_flag_for(scratch: &Scratch, names: &str) -> String {
     let script = "
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout key -out cert \
-            -addext subjectAltName=IP:192.0.2.1,IP:192.0.2.2,IP:10.99.0.1,IP:10.99.0.2
+            -addext subjectAltName=$0
         files=\"cert_file: $PWD/cert, key_file: $PWD/key\"
         echo \"{tls_server_config: {$files}, tls_client_config: {$files, ca_file: $PWD/cert}}\" >tls.yml";
     need("openssl");
-    succeed(Command::new("sh").args(["-ec", script]).current_dir(scratch.path()));
+    succeed(Command::new("sh").args(["-ec", script, names]).current_dir(scratch.path()));
     format!("--cluster.tls-config={}/tls.yml", scratch.path().display())
 }
 
 /// Starts HAProxy and socat on a machine, which is connected to machine `peer`.
-fn forwarders(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
+pub(crate) fn forwarders(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
     let scratch = Scratch::new("haproxy");
     let file = scratch.path().join("haproxy.cfg");
     let text = HAPROXY.replace("PEER", &format!("192.0.2.{peer}"));
     std::fs::write(&file, text).expect("cannot write a file");
-    let from_peer = ["UNIX-LISTEN:/run/from-peer.sock,fork", "UDP4:127.0.0.1:9094"];
+    let from_peer = ["UNIX-LISTEN:/run/from-peer.sock,fork,unlink-early", "UDP4:127.0.0.1:9094"];
     let to_peer = ["UDP4-RECVFROM:8084,bind=127.0.0.1,fork", "UNIX-CONNECT:/run/to-peer.sock"];
     let haproxy = ["-db", "-f", &file.display().to_string()];
     let processes = [
@@ -178,7 +188,7 @@ fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], forwarders
     });
 }
 
-fn wait_until_ready(alertmanagers: &[Alertmanager<'_>; 2]) {
+pub(crate) fn wait_until_ready(alertmanagers: &[Alertmanager<'_>; 2]) {
     for alertmanager in alertmanagers {
         wait_for("a cluster of two", seconds(60), || {
             let (status, members) = alertmanager.cluster();

@@ -72,7 +72,9 @@ impl<'lab> Alertmanager<'lab> {
     /// Does the same through another command.
     #[track_caller]
     pub(crate) fn restart_through(&mut self, before: &[String], flags: &[String]) {
-        self.process.terminate(seconds(20));
+        if self.process.ended().is_none() {
+            self.process.terminate(seconds(20));
+        }
         self.process = launch(self.machine, before, &self.scratch, flags);
         self.wait_until_it_answers();
     }
