@@ -129,11 +129,11 @@ lane_smoke() {
 
 lane_mistakes() {
   PACKAGE=target/packages/hushwire_$VERSION-1_$(debian_arch).deb \
-    part "operators' mistakes" as_root scripts/mistakes.sh 279,1874,17099,17335 --actions 4 --no-reduce
+    part "operators' mistakes" as_root scripts/mistakes.sh 21902,78224,98929,124250 --actions 4 --no-reduce
 }
 
 lane_migrations() {
-  part 'migrations' with_tun run_tests --test machines -- --test-threads=8 --show-output notified_once
+  part 'migrations' with_tun run_tests --test machines -- --test-threads=10 --show-output notified_once
 }
 
 lane_notifications() {

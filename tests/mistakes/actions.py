@@ -7,6 +7,7 @@ the lines before it do the damage, and those after it undo it.
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import Enum, Flag, auto
+from itertools import chain
 
 GATEWAY, PAGER = "10.1.0.254", "10.1.0.253"
 FILE, KEY, YML = "/etc/hushwire/hushwire.toml", "/etc/hushwire/private.key", "/etc/prometheus/alertmanager.yml"
@@ -40,11 +41,12 @@ class Part(Flag):
 class State(Enum):
     """What the checker must know about a machine, because the operator has caused it."""
 
-    ABSENT = "its Alertmanager is stopped or frozen"
+    ABSENT = "its Alertmanager is frozen"
+    STOPPED = "its Alertmanager was stopped for a switch, but may have come back"
     REMOVED = "it is no part of the cluster"
     CANNOT_START = "its Alertmanager would not start again"
     OTHER_YML = "its alertmanager.yml differs"
-    NOT_MIGRATED = "its Alertmanager has not been through a quick start or a migration"
+    NOT_MIGRATED = "its three-step migration is unfinished"
     NO_LAUNCHER = "its Alertmanager starts without the launcher"
     NO_STRICT = "it has no strict"
     NO_DAEMON = "hushwire is stopped"
@@ -122,6 +124,26 @@ class Host:
         enable = {"start": "enable --now", "stop": "disable --now"}.get(verb, verb)
         return f"systemctl reset-failed; systemctl {enable} {self.unit}"
 
+    def stop(self) -> list[Line]:
+        """Stops Alertmanager for a switch."""
+        return self.begin(self.service("stop"), State.STOPPED)
+
+    def stop_until_reboot(self) -> list[Line]:
+        container = "docker update --restart always alertmanager && docker stop alertmanager"
+        return self.begin(container if self.kind is Kind.CONTAINER else f"systemctl stop {self.unit}", State.STOPPED)
+
+    def rejoin(self) -> list[Line]:
+        """Starts the stopped Alertmanager. That of a live cluster must then have joined."""
+        metrics = f"curl --silent --max-time 5 {self.underlay}:9093/metrics"
+        joined = f"timeout 30 sh -c 'until {metrics} | grep \"^alertmanager_cluster_members [2-9]\"; do sleep 1; done'"
+        return self.end(self.service("start"), State.STOPPED) + (self.do(joined) if self.flags else [])
+
+    def is_started(self) -> str:
+        """Returns a command that succeeds if Alertmanager runs, or is about to."""
+        if self.kind is Kind.CONTAINER:
+            return "docker ps --quiet --filter name=alertmanager | grep ."
+        return f"systemctl is-active {self.unit} | grep ^activ"
+
     def restart(self, command: str = "") -> list[Line]:
         return [Line(self.number, command or self.service("restart"), restarts=True, may_fail=True)]
 
@@ -167,7 +189,8 @@ def on_each(hosts: list[Host], lines: Callable[[Host], list[Line]]) -> list[Line
 
 COPY = f"cat /srv/parts/* >{FILE}"
 INSTALL = "dpkg --install /srv/hushwire.deb"
-ADD_STRICT = """grep -q ^strict /srv/parts/filter || echo 'strict = ["prometheus", 65534]' >>/srv/parts/filter"""
+STRICT_ON = """sed -i 's/^#*strict.*/strict = ["prometheus", 65534]/' /srv/parts/filter"""
+STRICT_OFF = "sed -i 's/^strict/#strict/' /srv/parts/filter"
 
 
 def write_drop_in(path: str, settings: str) -> str:
@@ -179,10 +202,11 @@ def roll_out(host: Host) -> list[Line]:
 
 
 def init(host: Host) -> list[Line]:
-    endpoints = f"--endpoint {host.underlay}:51820 --endpoint tcp:{host.underlay}:51820"
+    options = f"--endpoint {host.underlay}:51820 --endpoint tcp:{host.underlay}:51820 "
+    options += "--strict prometheus" if host.number == 1 else "--block-only"
     return host.do(
         INSTALL,
-        f"hushwire init --name {host.name} --address {host.overlay} {endpoints} >/srv/{host.name}",
+        f"hushwire init --name {host.name} --address {host.overlay} {options} >/srv/{host.name}",
         rf"sed -n '/^\[\[peer/,$p' /srv/{host.name} >/srv/parts/{host.name}",
     )
 
@@ -191,34 +215,82 @@ def start(host: Host) -> list[Line]:
     return host.do(COPY, "hushwire check", "systemctl enable --now hushwire")
 
 
-def prepare(hosts: list[Host]) -> list[Line]:
-    return on_each(hosts, init) + hosts[0].do(r"sed '/^\[\[peer/,$d' /srv/machine1 >/srv/parts/filter")
+def prepare(hosts: list[Host], strict: str) -> list[Line]:
+    return on_each(hosts, init) + hosts[0].do(r"sed '/^\[\[peer/,$d' /srv/machine1 >/srv/parts/filter", strict)
 
 
-def quick_start(_: Host, hosts: list[Host]) -> list[Line]:
-    lines = prepare(hosts) + hosts[0].do(ADD_STRICT) + on_each(hosts, start)
-    return lines + on_each(hosts, lambda host: ending(host.attach(), State.NOT_MIGRATED))
+def start_beside_cluster(hosts: list[Host]) -> list[Line]:
+    """Steps 1 to 3 of the switch, for a live cluster."""
+    return prepare(hosts, STRICT_OFF) + on_each(hosts, start) + hosts[0].attempt("hushwire doctor")
+
+
+def turn_strict_on(hosts: list[Host], *ends: State) -> list[Line]:
+    return hosts[0].do(STRICT_ON) + on_each(hosts, lambda host: ending(roll_out(host), State.NO_STRICT, *ends))
+
+
+def turn_strict_off(hosts: list[Host], *begins: State) -> list[Line]:
+    return hosts[0].do(STRICT_OFF) + on_each(hosts, lambda host: beginning(roll_out(host), State.NO_STRICT, *begins))
+
+
+def attach_all(hosts: list[Host]) -> list[list[Line]]:
+    """Step 5 of the switch, for each machine."""
+    return [ending(host.attach(), State.NO_LAUNCHER) + (host.rejoin() if host != hosts[0] else []) for host in hosts]
+
+
+def switch_steps(hosts: list[Host]) -> list[Line]:
+    return on_each(hosts[1:], Host.stop) + turn_strict_on(hosts) + list(chain(*attach_all(hosts)))
+
+
+def switch(_: Host, hosts: list[Host]) -> list[Line]:
+    return start_beside_cluster(hosts) + switch_steps(hosts)
+
+
+def switch_without_cluster(_: Host, hosts: list[Host]) -> list[Line]:
+    lines = prepare(hosts, STRICT_ON) + on_each(hosts, lambda host: ending(start(host), State.NO_STRICT))
+    return lines + on_each(hosts[1:], Host.stop) + list(chain(*attach_all(hosts)))
+
+
+def switch_with_reboot(after: int) -> "Script":
+    """The last member comes back by a reboot: after the stop (1), after `strict` (2), or after the first attach (3)."""
+
+    def script(_: Host, hosts: list[Host]) -> list[Line]:
+        stages = [on_each(hosts[1:], Host.stop_until_reboot), turn_strict_on(hosts), *attach_all(hosts)]
+        stages.insert(after, hosts[-1].restart("reboot") + [PAUSE])
+        return start_beside_cluster(hosts) + list(chain(*stages))
+
+    return script
+
+
+def switch_back(_: Host, hosts: list[Host]) -> list[Line]:
+    return (
+        on_each(hosts[1:], Host.stop)
+        + turn_strict_off(hosts)
+        + hosts[0].restore()
+        + on_each(hosts[1:], lambda host: host.restore() + host.rejoin())
+        + switch_steps(hosts)
+    )
 
 
 def migration_steps(hosts: list[Host]) -> list[Line]:
+    def listen(host: Host) -> list[Line]:
+        return beginning(ending(host.attach("--migrate listen"), State.NO_LAUNCHER), State.NOT_MIGRATED)
+
     wait = "hushwire wait --cluster --timeout 120"
     return (
-        on_each(hosts, lambda host: ending(host.attach("--migrate listen"), State.NO_LAUNCHER))
+        on_each(hosts, listen)
         + on_each(hosts, lambda host: host.attach("--migrate advertise") + host.do(wait))
         + on_each(hosts, lambda host: host.attach() + host.do(wait))
-        + hosts[0].do(ADD_STRICT)
-        + on_each(hosts, lambda host: ending(roll_out(host), State.NOT_MIGRATED))
+        + turn_strict_on(hosts, State.NOT_MIGRATED)
     )
 
 
 def migration(_: Host, hosts: list[Host]) -> list[Line]:
-    return prepare(hosts) + on_each(hosts, start) + migration_steps(hosts)
+    return start_beside_cluster(hosts) + migration_steps(hosts)
 
 
 def migration_rollback(_: Host, hosts: list[Host]) -> list[Line]:
     return (
-        hosts[0].do("sed -i /^strict/d /srv/parts/filter")
-        + on_each(hosts, lambda host: beginning(roll_out(host), State.NOT_MIGRATED))
+        turn_strict_off(hosts, State.NOT_MIGRATED)
         + on_each(hosts, lambda host: host.attach("--migrate advertise"))
         + on_each(hosts, lambda host: host.attach("--migrate listen"))
         + on_each(hosts, Host.restore)
@@ -230,7 +302,7 @@ def replace_machine(host: Host, hosts: list[Host]) -> list[Line]:
     others = [other for other in hosts if other != host]
     return (
         host.begin(host.service("stop"), State.REMOVED)
-        + host.do(f"rm -f /srv/parts/{host.name}")
+        + host.do("systemctl disable --now hushwire", f"rm -f /srv/parts/{host.name}")
         + on_each(others, roll_out)
         + host.do("dpkg --purge hushwire")
         + init(host)
@@ -377,13 +449,22 @@ class Action:
     kinds: tuple[Kind, ...] = tuple(Kind)
 
 
-# Each sequence begins with one of these.
-FIRST_ACTIONS = [Action("quick start", quick_start, everywhere=SETUP), Action("migration", migration, everywhere=SETUP)]
+WITHOUT_CLUSTER = Action("switch without a cluster", switch_without_cluster, everywhere=SETUP)
+# Each sequence begins with one of these, by its weight.
+FIRST_ACTIONS = {
+    Action("switch", switch, everywhere=SETUP): 5,
+    WITHOUT_CLUSTER: 4,
+    Action("switch, reboot after the stop", switch_with_reboot(1), everywhere=SETUP): 1,
+    Action("switch, reboot after strict", switch_with_reboot(2), everywhere=SETUP): 1,
+    Action("switch, reboot after the first attach", switch_with_reboot(3), everywhere=SETUP): 1,
+    Action("migration", migration, everywhere=SETUP): 2,
+}
 
 # fmt: off
 ACTIONS = [
     # Procedures of the manual.
     Action("roll out", lambda _, hosts: on_each(hosts, roll_out), everywhere=Part.FILES),
+    Action("switch back and forth", switch_back, everywhere=SETUP),
     Action("migration rollback", migration_rollback, everywhere=SETUP),
     Action("attach again", lambda host, _: host.attach(), Part.UNIT),
     Action("detach", lambda host, _: host.do(f"hushwire detach {host.unit}") + [PAUSE] + host.attach(),

@@ -76,7 +76,7 @@ def from_now(seconds: int) -> str:
 class Checker:
     def __init__(self, machines: list[Machine], underlay: Underlay, log: Callable[[str], None]) -> None:
         self.machines, self.underlay, self.log = machines, underlay, log
-        self.states: dict[int, set[State]] = {machine.host.number: {State.NOT_MIGRATED} for machine in machines}
+        self.states = {it.host.number: {State.NO_LAUNCHER, State.NO_STRICT} for it in machines}
         # The machines whose Alertmanager the operator has restarted while it could not start.
         self.stranded: set[int] = set()
         # True if an exception has applied since the capture was last read.
@@ -110,6 +110,10 @@ class Checker:
         states = self.states[line.number]
         if result.status == 0 or line.may_fail:
             states.difference_update(line.ends)
+        if self.was_exempt and not self.is_exempt():
+            # The capture counts from here on, once it has read the packets that were under way.
+            time.sleep(1)
+            self.check_capture()
         if line.restarts and State.CANNOT_START not in states:
             self.stranded.discard(line.number)
         if result.status == 0 and (untrue := self.untrue_claim(line, " ".join(result.output.split()))):
@@ -155,11 +159,15 @@ class Checker:
     def check_running(self) -> list[Machine]:
         """Returns the machines whose Alertmanager would run without hushwire, once it does."""
         excused = {number for number, states in self.states.items() if states & {State.ABSENT, State.REMOVED}}
+        excused |= {machine.host.number for machine in self.stopped() if machine.run(machine.host.is_started()).status}
         running = [machine for machine in self.machines if machine.host.number not in excused | self.stranded]
         if not wait_until(START_TIMEOUT, lambda: all(map(is_ready, running))):
             names = [machine.host.name for machine in running if not is_ready(machine)]
             raise Violation(ALERTS_FIRST, f"Alertmanager does not run on {' and '.join(names)}")
         return running
+
+    def stopped(self) -> list[Machine]:
+        return [machine for machine in self.machines if State.STOPPED in self.states[machine.host.number]]
 
     def check_capture(self) -> None:
         if not self.underlay.capture.is_alive():
@@ -190,12 +198,16 @@ class Checker:
         self.alerts += 1
         self.promises += is_promised
         name, wait = f"alert{self.alerts}", PEER_TIMEOUT * (len(self.machines) - 1)
+        # A removed machine is no target of Prometheus, unless it is still a member.
+        listed = {address for machine in running for address in members(machine)}
+        removed = [it for it in self.machines if State.REMOVED in self.states[it.host.number]]
+        targets = [it for it in self.machines if it not in removed or f"{it.host.overlay}:9094" in listed]
         pages, fired = self.underlay.pages[name], time.monotonic()
 
         def fire() -> bool:
             # Like Prometheus, it sends to all members, repeats that, and waits for none.
             alerts = [{"labels": {"alertname": name}, "endsAt": from_now(wait + 2 * MARGIN)}]
-            for machine in self.machines:
+            for machine in targets:
                 threading.Thread(target=api, args=[machine, "alerts", alerts], daemon=True).start()
             if wait_until(5, lambda: pages, 0.1):
                 return True
@@ -235,6 +247,9 @@ class Checker:
         """Types the commands that `doctor` advises, each once. Returns true if there was a new one."""
         count = len(self.followed)
         for machine, _, found in self.findings():
+            # The switch says when a stopped member starts again.
+            if machine in self.stopped():
+                continue
             advice = " ".join(f"{it['found']} {it['cure']}" for it in found if it["result"] == "failed")
             for command in ADVICE.findall(advice):
                 if (machine.host.number, command) not in self.followed:

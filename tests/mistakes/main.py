@@ -82,7 +82,7 @@ def run(options: argparse.Namespace) -> bool:
 def summarize(reports: list[Report]) -> None:
     counts = Counter(name for report in reports for name in report.actions)
     print("\ntimes  action")
-    for action in FIRST_ACTIONS + ACTIONS:
+    for action in [*FIRST_ACTIONS, *ACTIONS]:
         print(f"{counts[action.name]:5}  {action.name}")
     passed, minutes = sum(not it.broken for it in reports), sum(it.seconds for it in reports) / 60
     checks, promises = sum(it.checks for it in reports), sum(it.promises for it in reports)

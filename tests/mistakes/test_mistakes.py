@@ -8,7 +8,7 @@ from pathlib import Path
 
 from actions import ACTIONS, FIRST_ACTIONS, GATEWAY, PAGER, Kind
 from checker import EXCEPTIONS
-from generator import generate
+from generator import Sequence, generate
 from reducer import reduce
 from underlay import readable_gossip
 
@@ -18,6 +18,15 @@ ROOT = Path(__file__).parents[2]
 def tcp(source: str, destination: str, port: int, data: bytes) -> bytes:
     header = struct.pack("!B8xB2x4s4s", 0x45, 6, socket.inet_aton(source), socket.inet_aton(destination))
     return header + struct.pack("!HH8xB7x", 40000, port, 5 << 4) + data
+
+
+def is_interrupted_while_a_container_is_stopped(sequence: Sequence) -> bool:
+    first, last = sequence.steps[0], sequence.hosts[-1]
+    if first.action.name != "switch" or first.interruption is None or last.kind is not Kind.CONTAINER:
+        return False
+    lines = first.action.script(first.host, sequence.hosts)
+    typed = lines[: int(first.interruption * len(lines))]
+    return last.stop()[0] in typed and last.attach()[-1].command not in [line.command for line in typed]
 
 
 class Generator(unittest.TestCase):
@@ -32,12 +41,13 @@ class Generator(unittest.TestCase):
                 names.add(step.action.name)
                 numbers = {line.number for line in step.action.script(step.host, sequence.hosts) if line.command}
                 self.assertTrue(numbers and numbers <= {host.number for host in sequence.hosts}, step.action.name)
-        self.assertEqual(names, {action.name for action in FIRST_ACTIONS + ACTIONS})
+        self.assertEqual(names, {action.name for action in [*FIRST_ACTIONS, *ACTIONS]})
 
     def test_seeds_of_ci_cover_what_the_boot_steps_leave_to_them(self) -> None:
         """A new action changes all sequences. Choose other seeds then."""
         seeds, length = re.findall(r"mistakes.sh ([\d,]+) --actions (\d+)", (ROOT / "scripts/test.sh").read_text())[0]
-        steps = [step for seed in seeds.split(",") for step in generate(int(seed), int(length)).steps]
+        sequences = [generate(int(seed), int(length)) for seed in seeds.split(",")]
+        steps = [step for sequence in sequences for step in sequence.steps]
         needed = {
             ("file missing", "reboot"),
             ("file invalid", "reboot"),
@@ -48,6 +58,9 @@ class Generator(unittest.TestCase):
         }
         self.assertLessEqual(needed, {(it.action.name, it.sequel) for it in steps if it.host.kind is Kind.DEBIAN})
         self.assertEqual({step.host.kind for step in steps}, set(Kind))
+        firsts = {"switch", "switch without a cluster", "switch, reboot after the stop"}
+        self.assertLessEqual(firsts, {step.action.name for step in steps})
+        self.assertTrue(any(map(is_interrupted_while_a_container_is_stopped, sequences)))
 
 
 class Checker(unittest.TestCase):
