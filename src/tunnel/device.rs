@@ -37,7 +37,6 @@ use crate::cause::Cause;
 use crate::net::datagram::{Endpoint, Stream, Transmit};
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::{Joined, Joiner, Offload, Segments, VnetHeader};
-use crate::net::tcp::Segment;
 use crate::sys::locked::Locked;
 
 /// The MTU before [`Device::set_mtu`], as for any WireGuard device.
@@ -76,6 +75,14 @@ pub struct Device {
     drops: Drops,
     /// Buffer for the next packet to seal.
     segment: Vec<u8>,
+}
+
+/// What a packet from the TUN means to Alertmanager's cluster.
+struct Role {
+    /// True for a gossip datagram, which is kept for a resend.
+    is_gossip: bool,
+    /// Its step in a TCP handshake between two members.
+    step: Option<Step>,
 }
 
 impl Device {
@@ -140,30 +147,10 @@ impl Device {
         if self.is_own_datagram(headers) {
             return self.drops.count(DropReason::RoutingLoop);
         }
-        let mut ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
-        let is_gossip = ports.any(|port| headers.may_be_udp_to(*port));
-        let step = self.gossip_port().and_then(|port| Step::of(headers, packet, port));
-        if is_gossip && self.probes.intercept_egress(id, headers)
-            || step.is_some()
-                && self.probes.intercept_ingress(id, headers, packet, &mut self.packets)
-        {
+        let Some(Role { is_gossip, step }) = self.watch_gossip(now, id, offload, headers, packet)
+        else {
             return;
-        }
-        let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
-        self.has_dialed |= matches!(step, Some(Step::Syn(_)));
-        if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
-            self.member.datagram_sent(now, headers.payload(packet));
-            self.probes.gossip_sent(id);
-        }
-        if let Some(port) = self.gossip_port()
-            && headers.protocol == ip::TCP
-        {
-            match self.member.segment_sent(now, port, offload, headers, packet) {
-                SegmentVerdict::Pass => {}
-                SegmentVerdict::Held => return,
-                SegmentVerdict::Replaced => return self.send_leaves(now),
-            }
-        }
+        };
         let Ok(mut segments) = Segments::new(offload, headers, packet) else {
             return self.drops.count(DropReason::MalformedPacket);
         };
@@ -183,10 +170,7 @@ impl Device {
                     Ecn::Congested.write(packet);
                 }
                 if let Some(step) = step {
-                    cx.probes.step_sent(now, id, peer.last_heard(), step, packet);
-                    if let (Step::Syn(_), Some(syn)) = (step, Segment::of(headers, packet)) {
-                        peer.join_mut().syn_sent(now, syn);
-                    }
+                    peer.step_sent(cx, step, headers, packet);
                 }
                 if is_gossip || segments.is_done() || !peer.send_segment(cx, packet) {
                     peer.send(cx, packet, is_gossip);
@@ -214,15 +198,6 @@ impl Device {
             }
             None => is_endpoint(None),
         }
-    }
-
-    /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
-    ///
-    /// The peer silently drops other sources, and hosts in a subnet behind it may be off.
-    fn is_between_members(&self, id: PeerId, source: IpAddr, step: Step) -> bool {
-        let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
-        (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
-            && !matches!(step, Step::Syn(address) if !is_peer(address))
     }
 
     // Datagrams from the underlay.
@@ -864,6 +839,55 @@ impl Device {
     }
 
     // The local Alertmanager, and probes for host firewalls.
+
+    /// Shows a packet for a peer to the probes and the leave. Returns `None` if one of them has taken it.
+    #[inline(always)]
+    fn watch_gossip(
+        &mut self,
+        now: Instant,
+        id: PeerId,
+        offload: &VnetHeader,
+        headers: &Headers,
+        packet: &[u8],
+    ) -> Option<Role> {
+        let mut ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
+        let is_gossip = ports.any(|port| headers.may_be_udp_to(*port));
+        let step = self.gossip_port().and_then(|port| Step::of(headers, packet, port));
+        if is_gossip && self.probes.intercept_egress(id, headers)
+            || step.is_some()
+                && self.probes.intercept_ingress(id, headers, packet, &mut self.packets)
+        {
+            return None;
+        }
+        let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
+        self.has_dialed |= matches!(step, Some(Step::Syn(_)));
+        if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
+            self.member.datagram_sent(now, headers.payload(packet));
+            self.probes.gossip_sent(id);
+        }
+        if let Some(port) = self.gossip_port()
+            && headers.protocol == ip::TCP
+        {
+            match self.member.segment_sent(now, port, offload, headers, packet) {
+                SegmentVerdict::Pass => {}
+                SegmentVerdict::Held => return None,
+                SegmentVerdict::Replaced => {
+                    self.send_leaves(now);
+                    return None;
+                }
+            }
+        }
+        Some(Role { is_gossip, step })
+    }
+
+    /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
+    ///
+    /// The peer silently drops other sources, and hosts in a subnet behind it may be off.
+    fn is_between_members(&self, id: PeerId, source: IpAddr, step: Step) -> bool {
+        let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
+        (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
+            && !matches!(step, Step::Syn(address) if !is_peer(address))
+    }
 
     /// Handles the start of the local Alertmanager, some time ago. It now connects to each peer.
     pub(crate) fn begin_join(&mut self, now: Instant, ago: Duration) {

@@ -18,7 +18,7 @@ use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
 use super::path::{Failing, PathSelector, Purpose};
-use super::probe::Probes;
+use super::probe::{Probes, Step};
 use super::resend::{Gossip, ResendBuffer};
 use super::session::{Opened, Received, RoundTrip};
 use super::sessions::{Identity, Sessions};
@@ -30,6 +30,7 @@ use crate::cause::Cause;
 use crate::net::datagram::Endpoint;
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::Joiner;
+use crate::net::tcp::Segment;
 use crate::sys::locked::Locked;
 
 /// Packets that may wait for a session (`MAX_STAGED_PACKETS` in the kernel's messages.h).
@@ -158,6 +159,21 @@ impl Peer {
         self.counters.tx_packets += 1;
         self.timers.data_sent(cx.now, cx.rng);
         self.keep_fresh(cx, REKEY_AFTER_TIME);
+    }
+
+    /// Reports a step of a TCP handshake with the peer's member to the probes and the join.
+    #[cold]
+    pub(super) fn step_sent(
+        &mut self,
+        cx: &mut Context<'_>,
+        step: Step,
+        headers: &Headers,
+        packet: &[u8],
+    ) {
+        cx.probes.step_sent(cx.now, cx.id, self.last_heard(), step, packet);
+        if let (Step::Syn(_), Some(syn)) = (step, Segment::of(headers, packet)) {
+            self.join.syn_sent(cx.now, syn);
+        }
     }
 
     /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
