@@ -912,15 +912,17 @@ impl Device {
         }
     }
 
-    /// Sends each member the leave messages for the local Alertmanager.
+    /// Sends the leave messages for the local Alertmanager to each member that may lack them.
     ///
     /// They bypass the resend buffer: by the time of a resend, a new process may have the same name.
     #[cold]
     fn send_leaves(&mut self, now: Instant) {
         let Some(port) = self.gossip_port() else { return };
         for (id, mut packet) in self.member.leaves(port) {
-            packet.resize(message::padded_len(packet.len(), self.mtu), 0);
-            self.with_peer(now, id, |peer, cx| _ = peer.send_gossip(cx, &packet));
+            if self.member.is_leave_due(now, self.peers.get(id).and_then(Peer::up_since)) {
+                packet.resize(message::padded_len(packet.len(), self.mtu), 0);
+                self.with_peer(now, id, |peer, cx| _ = peer.send_gossip(cx, &packet));
+            }
         }
     }
 

@@ -18,7 +18,7 @@ use crate::net::offload::VnetHeader;
 use crate::net::tcp::{SYN, Segment};
 use crate::net::udp;
 
-/// How long the leave is repeated while the port stays closed. Peers ignore the copies.
+/// How long the leave is repeated to a peer that is up, while the port stays closed. Peers ignore the copies.
 const REPEAT_PERIOD: Duration = Duration::from_secs(10);
 /// The lead of the leave over the join of a successor. In the other order, peers count the address as failed.
 const HOLD_TIME: Duration = Duration::from_millis(100);
@@ -194,22 +194,29 @@ impl LocalMember {
         }
     }
 
-    /// Handles the observation that the gossip port was closed. Returns true if the leave is to be sent.
+    /// Handles the observation that the gossip port was closed. Returns true if the names are dead.
+    ///
+    /// They stay until a successor replaces them: an outage may outlast any number of leave messages.
     pub(super) fn port_closed(&mut self, observed: Instant) -> bool {
         // A successor with the same name may have started since.
         if self.names.is_empty() || self.last_active > Some(observed) || self.hold.is_some() {
             return false;
         }
-        let is_first = self.closed_since.is_none();
-        if self.is_disabled || observed > *self.closed_since.get_or_insert(observed) + REPEAT_PERIOD
-        {
+        if self.is_disabled {
             self.names.clear();
             return false;
         }
-        if is_first {
+        if self.closed_since.is_none() {
             info!(member = %list(&self.names), "Alertmanager has exited: telling the peers that it has left");
+            self.closed_since = Some(observed);
         }
         true
+    }
+
+    /// Returns true if a peer that last came up at this time may still lack the leave.
+    pub(super) fn is_leave_due(&self, now: Instant, up_since: Option<Instant>) -> bool {
+        self.hold.is_some()
+            || self.closed_since.max(up_since).is_some_and(|since| now <= since + REPEAT_PERIOD)
     }
 
     /// Returns the packets with the leave messages, each with its peer.
@@ -276,7 +283,8 @@ mod tests {
         /// Returns the leave messages after the port was seen closed, some time later.
         fn close(&mut self, later: Duration) -> Vec<Vec<u8>> {
             self.1 += later;
-            if self.0.port_closed(self.1) { self.leaves() } else { Vec::new() }
+            let is_due = self.0.port_closed(self.1) && self.0.is_leave_due(self.1, None);
+            if is_due { self.leaves() } else { Vec::new() }
         }
 
         fn leaves(&self) -> Vec<Vec<u8>> {
@@ -312,6 +320,8 @@ mod tests {
         }
         assert_eq!(local.close(SECOND), [memberlist::leave(b"lab", b"a", 4)]);
         assert!(local.close(REPEAT_PERIOD).is_empty());
+        assert!(local.0.is_leave_due(local.1, Some(local.1 - SECOND)), "a peer has returned");
+        assert_eq!(local.leaves(), [memberlist::leave(b"lab", b"a", 4)]);
     }
 
     #[test]

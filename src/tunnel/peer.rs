@@ -66,6 +66,8 @@ pub(super) struct Peer {
     join: Join,
     evidence: Evidence,
     added: Instant,
+    /// When the tunnel last came up, after an outage in either direction.
+    up_since: Option<Instant>,
     /// When there last was a TCP connection, or the tunnel came up, whichever is later.
     unconnected_since: Instant,
     round_trip: Option<Duration>,
@@ -87,6 +89,7 @@ impl Peer {
             join: Join::default(),
             evidence: Evidence::default(),
             added: now,
+            up_since: None,
             unconnected_since: now,
             round_trip: None,
             missing: 0,
@@ -601,6 +604,9 @@ impl Peer {
         let awaits_response = sessions.is_some_and(Sessions::awaits_response);
         let was_down = self.timers.established(cx.now, at, awaits_response);
         self.evidence.session_established();
+        if was_down || self.resend.is_held() {
+            self.up_since = Some(cx.now);
+        }
         if was_down {
             self.unconnected_since = cx.now;
             cx.probes.tunnel_interrupted(cx.id);
@@ -863,6 +869,10 @@ impl Peer {
     /// Returns when the peer was last heard; before that, when it was added.
     pub(super) fn last_heard(&self) -> Instant {
         self.timers.last_heard().unwrap_or(self.added)
+    }
+
+    pub(super) fn up_since(&self) -> Option<Instant> {
+        self.up_since
     }
 
     /// Returns for how long there has been no TCP connection; `None` if there is one.

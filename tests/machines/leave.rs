@@ -105,6 +105,40 @@ fn old_name_leaves_before_the_successor_joins() {
     assert_eq!(tunnels[0].process().log().matches("its old name has left").count(), 3);
 }
 
+/// Kills the member of machine2 in an outage that outlasts the repeats of its leave, and runs a function before its end.
+fn kill_in_a_long_outage(lab: &Lab, member: &mut Alertmanager<'_>, then: impl FnOnce()) {
+    let cut =
+        "table inet cut { chain out { type filter hook output priority 0; oifname eth0 drop; }; }";
+    lab.machine(2).run("nft", &[cut]);
+    member.process().kill();
+    std::thread::sleep(seconds(13));
+    then();
+    lab.machine(2).run("nft", &["delete table inet cut"]);
+}
+
+#[test]
+fn member_that_dies_in_a_long_outage_leaves_after_it() {
+    let lab = Lab::new(2);
+    let tunnels = tunnels(&lab, 2, Family::V4);
+    let [first, mut second] = [0, 1].map(|index| launch(&tunnels[index], &[], &[]));
+    wait_for_names(&lab, 2);
+    wait_for_poll(&tunnels[1]);
+    kill_in_a_long_outage(&lab, &mut second, || assert_eq!(first.cluster().1.len(), 2));
+    first.wait_for_members(&members(1, Family::V4), seconds(60));
+}
+
+#[test]
+fn member_that_is_replaced_in_a_long_outage_leaves_after_it() {
+    let lab = Lab::new(2);
+    let tunnels = tunnels(&lab, 2, Family::V4);
+    let [_first, mut second] = [0, 1].map(|index| launch(&tunnels[index], &[], &[]));
+    wait_for_names(&lab, 2);
+    wait_for_poll(&tunnels[1]);
+    let mut successor = None;
+    kill_in_a_long_outage(&lab, &mut second, || successor = Some(launch(&tunnels[1], &[], &[])));
+    wait_for_names(&lab, 2);
+}
+
 /// `scripts/test.sh --all` runs this with an Alertmanager that has the two flags.
 #[test]
 fn member_with_a_label_and_a_fixed_name_leaves_and_returns_repeatedly() {
