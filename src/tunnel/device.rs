@@ -870,6 +870,7 @@ impl Device {
         {
             match self.member.segment_sent(now, port, offload, headers, packet) {
                 SegmentVerdict::Pass => {}
+                SegmentVerdict::State => self.state_sent(id, (headers.destination, port).into()),
                 SegmentVerdict::Held => return None,
                 SegmentVerdict::Replaced => {
                     self.send_leaves(now);
@@ -887,6 +888,14 @@ impl Device {
         let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
         (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
             && !matches!(step, Step::Syn(address) if !is_peer(address))
+    }
+
+    /// Handles the local Alertmanager's whole state on its way to a member, which supersedes earlier gossip.
+    #[cold]
+    fn state_sent(&mut self, id: PeerId, member: SocketAddr) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.resend_mut().forget_sent(member);
+        }
     }
 
     /// Handles the start of the local Alertmanager, some time ago. It now connects to each peer.

@@ -5,7 +5,7 @@
 //! ever used, and no gossip is changed.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
+use std::io::{self, BufRead};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use tracing::info;
 
 use super::PeerId;
 use crate::net::ip::Headers;
+use crate::net::memberlist::wire::Reader;
 use crate::net::memberlist::{self, Node, PUSH_PULL, StateHeader};
 use crate::net::offload::VnetHeader;
 use crate::net::tcp::{SYN, Segment};
@@ -40,6 +41,8 @@ type Packet = (VnetHeader, Headers, Vec<u8>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SegmentVerdict {
     Pass,
+    /// It passes, and begins the whole state of the member.
+    State,
     /// [`LocalMember::release`] will return it.
     Held,
     /// It is held, and comes from a successor: send the leave for the previous process.
@@ -117,16 +120,18 @@ impl LocalMember {
             return SegmentVerdict::Pass;
         }
         let was_holding = self.hold.is_some();
-        if let Some(data) = self.first_data(now, headers, packet) {
+        let state = self.first_data(now, headers, packet).and_then(open_state);
+        let verdict = if state.is_some() { SegmentVerdict::State } else { SegmentVerdict::Pass };
+        if let Some((nodes, reader)) = state {
             // A truncated list has still shown its first nodes.
-            let _ = self.read_state(now, SocketAddr::new(headers.source, port), data);
+            let _ = self.read_nodes(now, SocketAddr::new(headers.source, port), nodes, reader);
         }
         match &mut self.hold {
             Some(hold) if hold.packets.len() < MAX_HELD => {
                 hold.packets.push((*offload, *headers, packet.to_vec()));
                 if was_holding { SegmentVerdict::Held } else { SegmentVerdict::Replaced }
             }
-            _ => SegmentVerdict::Pass,
+            _ => verdict,
         }
     }
 
@@ -158,9 +163,13 @@ impl LocalMember {
         (!data.is_empty()).then(|| self.connections.remove(index)).map(|_| data)
     }
 
-    fn read_state(&mut self, now: Instant, own: SocketAddr, data: &[u8]) -> io::Result<()> {
-        let (PUSH_PULL, mut reader) = memberlist::open(data)? else { return Ok(()) };
-        let StateHeader { nodes, .. } = StateHeader::read(&mut reader)?;
+    fn read_nodes(
+        &mut self,
+        now: Instant,
+        own: SocketAddr,
+        nodes: u64,
+        mut reader: Reader<impl BufRead>,
+    ) -> io::Result<()> {
         for _ in 0..nodes.min(MAX_NODES) {
             let node = Node::read(&mut reader)?;
             if node.address != own {
@@ -241,6 +250,13 @@ impl LocalMember {
     pub(super) fn release(&mut self) -> Vec<Packet> {
         self.hold.take().map_or(Vec::new(), |hold| hold.packets)
     }
+}
+
+/// Returns the number of nodes and their reader, if the data begins a member's state. hushwire's own requests have no node.
+fn open_state(data: &[u8]) -> Option<(u64, Reader<impl BufRead>)> {
+    let (PUSH_PULL, mut reader) = memberlist::open(data).ok()? else { return None };
+    let StateHeader { nodes, .. } = StateHeader::read(&mut reader).ok()?;
+    (nodes > 0).then_some((nodes, reader))
 }
 
 fn list(names: &Names) -> String {
@@ -327,7 +343,7 @@ mod tests {
     #[test]
     fn successor_with_another_name_waits_for_the_leave() {
         let mut local = Local::new();
-        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), SegmentVerdict::Pass);
+        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), SegmentVerdict::State);
         assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::Replaced);
         assert_eq!(local.segment(2, ACK, b"rest"), SegmentVerdict::Held);
         assert_eq!(local.leaves(), [memberlist::leave(b"", b"a", 1)]);
@@ -341,7 +357,7 @@ mod tests {
         local.send(1, &state(&[(b'a', 1, 1)]));
         let observed = local.1 + SECOND;
         local.1 += 2 * SECOND;
-        assert_eq!(local.send(2, &state(&[(b'a', 1, 1)])), SegmentVerdict::Pass, "a fixed name");
+        assert_eq!(local.send(2, &state(&[(b'a', 1, 1)])), SegmentVerdict::State, "a fixed name");
         assert!(!local.0.port_closed(observed), "the observation is outdated");
 
         local.send(3, &state(&[(b'c', 1, 1)]));
@@ -349,7 +365,7 @@ mod tests {
         let retransmitted = local.segment(2, ACK, &state(&[(b'a', 1, 1)]));
         assert_eq!(retransmitted, SegmentVerdict::Pass);
         let truncated = state(&[(b'a', 1, 1), (b'c', 1, 1)]);
-        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), SegmentVerdict::Pass);
+        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), SegmentVerdict::State);
     }
 
     #[test]
@@ -357,7 +373,7 @@ mod tests {
         let mut local = Local::new();
         local.0.set_enabled(false);
         local.send(1, &state(&[(b'a', 1, 1)]));
-        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::Pass);
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::State);
         assert!(local.close(SECOND).is_empty());
     }
 

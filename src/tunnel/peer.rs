@@ -843,6 +843,10 @@ impl Peer {
         &self.resend
     }
 
+    pub(super) fn resend_mut(&mut self) -> &mut ResendBuffer {
+        &mut self.resend
+    }
+
     /// Takes over gossip that a previous device could not deliver.
     pub(super) fn restore_gossip(&mut self, created: Instant, packet: Vec<u8>) {
         self.resend.push(created, packet);

@@ -8,12 +8,18 @@
 //! makes the gossip of the last seconds count as lost. That gossip is held until a handshake completes: only this proves that
 //! the peer receives us again.
 //!
+//! A restarted peer starts a handshake too, and may have a new Alertmanager, in which old gossip would revive dead names. So
+//! gossip that seems to have arrived is not resent after a state exchange, which begins every join, nor if it names its receiver.
+//!
 //! A resend leaves in batches. All at once, it would overflow the socket of the peer's Alertmanager.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::keys::PublicKey;
+use crate::net::ip::Headers;
+use crate::net::memberlist;
 
 /// A packet that is unacknowledged after this time was lost: the acknowledgement can be 300 ms in transit.
 const ACK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -120,6 +126,18 @@ impl ResendBuffer {
         }
     }
 
+    /// Forgets the packets that a member seems to have received, and their repeats.
+    pub(super) fn forget_sent(&mut self, member: SocketAddr) {
+        let is_for_another = |packet: &Vec<u8>| {
+            !Headers::of(packet).is_some_and(|headers| {
+                headers.destination == member.ip() && headers.may_be_udp_to(member.port())
+            })
+        };
+        self.history.retain(|entry| is_for_another(&entry.packet));
+        self.repeats.retain(is_for_another);
+        self.due_repeats.retain(is_for_another);
+    }
+
     /// Marks the pending packets as lost.
     pub(super) fn mark_lost(&mut self) {
         if self.state == State::InFlight && !self.pending.is_empty() {
@@ -129,6 +147,7 @@ impl ResendBuffer {
 
     /// Marks all recent packets as lost, because their acknowledgements may have been false.
     pub(super) fn rewind(&mut self) {
+        self.history.retain(|entry| !names_receiver(&entry.packet));
         self.history.append(&mut self.due);
         self.history.append(&mut self.pending);
         std::mem::swap(&mut self.history, &mut self.pending);
@@ -216,7 +235,8 @@ impl ResendBuffer {
     ///
     /// They include the acknowledged ones of the last seconds: an outage in one direction may not have shown yet.
     pub(super) fn recent(&self) -> impl Iterator<Item = (Instant, &[u8])> {
-        let entries = self.history.iter().chain(&self.due).chain(&self.pending);
+        let history = self.history.iter().filter(|entry| !names_receiver(&entry.packet));
+        let entries = history.chain(&self.due).chain(&self.pending);
         entries.map(|entry| (entry.created, entry.packet.as_slice()))
     }
 
@@ -244,6 +264,18 @@ impl ResendBuffer {
             self.history.pop_front();
         }
     }
+}
+
+/// Returns true if a packet declares a member alive at its own destination, as gossip does just after that member's join.
+fn names_receiver(packet: &[u8]) -> bool {
+    let Some(headers) = Headers::of(packet) else { return false };
+    let (_, message) = memberlist::split_label(headers.payload(packet));
+    let mut is_named = false;
+    // What cannot be parsed is not memberlist's, or is a fragment.
+    let _ = memberlist::read_alive(message, |node| {
+        is_named |= node.address.ip() == headers.destination;
+    });
+    is_named
 }
 
 #[cfg(test)]

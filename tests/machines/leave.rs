@@ -139,6 +139,57 @@ fn member_that_is_replaced_in_a_long_outage_leaves_after_it() {
     wait_for_names(&lab, 2);
 }
 
+/// Waits until the resend to machine2 and its repeat have arrived, and checks that they have revived no name.
+#[track_caller]
+fn assert_nothing_revived(lab: &Lab, first: &Alertmanager<'_>, successor: &Alertmanager<'_>) {
+    wait_for_names(lab, 2);
+    std::thread::sleep(seconds(2));
+    successor.wait_for_silence(&first.silence("after the resend"), seconds(60));
+    wait_for_names(lab, 2);
+    successor.assert_calm();
+}
+
+/// Both members are replaced, so the gossip to the old one has named both dead names.
+#[test]
+fn restart_of_hushwire_revives_no_name_in_a_new_member() {
+    let lab = Lab::new(2);
+    let mut tunnels = tunnels(&lab, 2, Family::V4);
+    let mut all = [0, 1].map(|index| launch(&tunnels[index], &[], &[]));
+    for index in [0, 1] {
+        wait_for_names(&lab, 2);
+        all[1].wait_for_silence(&all[0].silence("follows the names"), seconds(60));
+        all[index].restart_through(&tunnels[index].launcher(&[]), &[NO_PROBES.to_owned()]);
+    }
+    wait_for_names(&lab, 2);
+    for tunnel in tunnels.iter_mut().rev() {
+        tunnel.terminate();
+        tunnel.restart();
+        tunnel.wait_until_attached();
+        assert_nothing_revived(&lab, &all[0], &all[1]);
+    }
+}
+
+/// The resend precedes the successor's join.
+#[test]
+fn member_that_starts_before_its_hushwire_gets_no_dead_name() {
+    let lab = Lab::new(2);
+    lab.machine(2).sysctl("net/ipv4/ip_nonlocal_bind", "1");
+    let mut tunnels = tunnels(&lab, 2, Family::V4);
+    // A further state exchange would supersede the gossip.
+    let rare = ["--cluster.pushpull-interval=1h"];
+    let [first, mut second] = [0, 1].map(|index| launch(&tunnels[index], &[], &rare));
+    wait_for_names(&lab, 2);
+    second.wait_for_silence(&first.silence("follows the names"), seconds(60));
+    second.process().terminate(seconds(20));
+    wait_for_names(&lab, 1);
+    tunnels[1].terminate();
+    let successor = launch(&tunnels[1], &["--wait=0"], &rare);
+    // A peer's handshake in the first second of a session is no sign of an outage.
+    std::thread::sleep(seconds(1));
+    tunnels[1].restart();
+    assert_nothing_revived(&lab, &first, &successor);
+}
+
 /// `scripts/test.sh --all` runs this with an Alertmanager that has the two flags.
 #[test]
 fn member_with_a_label_and_a_fixed_name_leaves_and_returns_repeatedly() {
