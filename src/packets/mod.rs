@@ -8,7 +8,7 @@
 //! network → UDP → receive → write → TUN → Alertmanager
 //! ```
 //!
-//! While UDP is blocked, TCP connections replace it in `send` and `receive`: see tcp_transport.rs.
+//! While UDP is blocked, TCP connections replace it in `send` and `receive`: see connections.rs.
 //!
 //! A second thread was no faster: most received packets are answered, and the answer would have to wait until
 //! the other thread wakes up. The loop takes no lock for a packet, and an error with one packet does not affect
@@ -32,10 +32,11 @@ use tracing::{debug, trace};
 
 use self::buffers::{BUFFER, Buffers};
 use self::bulk::{Bulk, Packet};
+use self::connections::Connections;
 use self::sentry::Sentry;
 pub(crate) use self::sentry::{Alarms, COMMAND_INTERVAL};
-use self::tcp_transport::TcpTransport;
 use self::timer::Timer;
+use crate::net::datagram::Stream;
 use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 use crate::sys::scheduler;
@@ -45,7 +46,9 @@ use crate::tunnel::{Device, DropReason, Event, Snapshot};
 
 mod buffers;
 mod bulk;
+mod connections;
 pub mod egress_probe;
+mod framed;
 mod reset;
 mod sentry;
 pub mod tcp_transport;
@@ -66,10 +69,12 @@ const RECEIVE_BUDGET: usize = 192 << 10;
 /// sender retransmits its SYN.
 const RESET_AFTER: Duration = Duration::from_secs(3);
 
-/// The sources of events, as numbers for epoll(7). The UDP sockets have the numbers 0 and 1.
+/// The sources of events, as numbers for epoll(7). The UDP sockets have 0 and 1, and TCP connections the highest.
 const TUN: u64 = 2;
 const COMMANDS: u64 = 3;
 const TIMER: u64 = 4;
+/// Sources that one round of the loop serves. Others come first in the next one.
+const MAX_READY: usize = 16;
 
 /// A message from the loop to its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,7 +185,7 @@ impl Handle {
         self.commands.run(|packets, now| packets.set_udp(now, udp)).await
     }
 
-    /// Returns what TCP connections need to deliver their datagrams.
+    /// Returns what tasks need to hand TCP connections to the loop.
     pub fn commands(&self) -> Commands {
         self.commands.clone()
     }
@@ -211,7 +216,7 @@ pub fn start(
 ) -> io::Result<Handle> {
     let (sender, commands) = mpsc::channel();
     let wake = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
-    let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+    let epoll = Arc::new(epoll::create(epoll::CreateFlags::CLOEXEC)?);
     let timer = Timer::new()?;
     for (fd, number) in [(wake.as_fd(), COMMANDS), (timer.as_fd(), TIMER)] {
         let number = epoll::EventData::new_u64(number);
@@ -222,13 +227,13 @@ pub fn start(
         udp: None,
         tun: None,
         tun_lost: None,
+        tcp: Connections::new(epoll.clone()),
         epoll,
         timer,
         sentry: None,
         wake: wake.clone(),
         commands,
         notices,
-        tcp: TcpTransport::default(),
         bulk: Bulk::default(),
         buffers: Buffers::default(),
         received: vec![0; BUFFER],
@@ -250,7 +255,7 @@ struct PacketLoop {
     /// The time since which there is no TUN, or its interface is down.
     tun_lost: Option<Instant>,
     /// Waits for the TUN, the sockets, the timer and `wake`.
-    epoll: OwnedFd,
+    epoll: Arc<OwnedFd>,
     timer: Timer,
     /// `None` in a bare device.
     sentry: Option<Sentry>,
@@ -258,7 +263,7 @@ struct PacketLoop {
     commands: mpsc::Receiver<Command>,
     notices: UnboundedSender<Notice>,
     /// TCP connections, which replace UDP where it is blocked.
-    tcp: TcpTransport,
+    tcp: Connections,
     bulk: Bulk,
     buffers: Buffers,
     /// The buffer for datagrams.
@@ -272,7 +277,7 @@ impl PacketLoop {
         let mut now = Instant::now();
         self.set_tun(now, tun);
         self.set_udp(now, udp);
-        let mut ready = Vec::with_capacity(5);
+        let mut ready = Vec::with_capacity(MAX_READY);
         while !self.is_ended {
             self.wait(now, &mut ready);
             // In this order, a pause between the two does not look like a clock that was set ahead.
@@ -288,9 +293,11 @@ impl PacketLoop {
                     COMMANDS => self.run_commands(now),
                     // The device has handled it.
                     TIMER => {}
+                    number @ connections::FIRST_NUMBER.. => self.receive_tcp(now, number),
                     socket => self.receive(now, socket as usize, is_alone),
                 }
             }
+            self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
             self.seal_bulk(now);
             // `receive` has written its packets. Commands and the device itself may have queued others.
             self.write(now);
@@ -306,7 +313,8 @@ impl PacketLoop {
             self.device.refresh_timeout(now);
         }
         let look = self.sentry.as_ref().map(Sentry::deadline);
-        self.timer.set(now, self.device.next_timeout().into_iter().chain(look).min());
+        let deadlines = [self.device.next_timeout(), self.tcp.next_timeout(), look];
+        self.timer.set(now, deadlines.into_iter().flatten().min());
         let timeout = (!self.bulk.is_empty()).then(Timespec::default);
         let space = rustix::buffer::spare_capacity(ready);
         // A signal may interrupt the call, which does no harm.
@@ -438,6 +446,13 @@ impl PacketLoop {
         }
     }
 
+    /// Does the same for the TCP connection with this number.
+    fn receive_tcp(&mut self, now: Instant, number: u64) {
+        let stream = Stream((number - connections::FIRST_NUMBER) as u32);
+        self.tcp.serve(now, &mut self.device, stream, &mut self.received);
+        self.write(now);
+    }
+
     /// Writes the packets of the device to the TUN.
     fn write(&mut self, now: Instant) {
         let mut failed = 0;
@@ -464,8 +479,7 @@ impl PacketLoop {
 
     // Commands.
 
-    /// Runs the commands that were sent until then. Busy TCP connections send others as fast as these run, and would hold up
-    /// all packets.
+    /// Runs the commands that were sent until then. An endless supply would hold up all packets.
     #[cold]
     fn run_commands(&mut self, now: Instant) {
         self.sentry.iter_mut().for_each(|sentry| sentry.command_received(now));
@@ -518,7 +532,7 @@ mod tests {
 
     use super::*;
 
-    /// Sends a command that sends the next one, as a busy TCP connection does.
+    /// Sends a command that sends the next one.
     fn send_on(commands: &Commands) {
         let next = commands.clone();
         commands.command(move |_, _| send_on(&next));

@@ -10,10 +10,12 @@ use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
 use crate::support::{millis, seconds, wait_for};
 
-/// Starts two tunnels, and an Alertmanager on each through the launcher.
+/// Starts two tunnels as in the quick start, and an Alertmanager on each through the launcher.
 fn cluster(lab: &Lab) -> (Vec<Tunnel<'_>>, Vec<Alertmanager<'_>>) {
     let head = format!("{GOSSIP_ONLY}strict = \"root\"\n");
-    let tunnels = Tunnel::start_all_with(lab, &head, &Identity::all(2, Family::V4, &[Family::V4]));
+    let identities =
+        [1, 2].map(|number| Identity::new(number, Family::V4, &[Family::V4]).with_tcp());
+    let tunnels = Tunnel::start_all_with(lab, &head, &identities);
     let launch = |number: usize| {
         let launcher = tunnels[number - 1].launcher(&[]);
         Alertmanager::start_through(lab.machine(number), &launcher, CONFIGURATION, &[])
@@ -44,20 +46,39 @@ fn wait_for_rest(parent: u32) {
     sleep(millis(600));
 }
 
-/// A long timer of tokio wakes its thread up to three times. Polling twice a second exceeds both limits.
 #[test]
 fn parent_and_main_thread_of_the_worker_sleep_between_events() {
-    const WINDOW: Duration = seconds(10);
     let lab = Lab::new(2);
     let (tunnels, _alertmanagers) = cluster(&lab);
-    let processes = <[u32; 2]>::try_from(tunnels[0].processes()).expect("parent and worker");
+    wait_for("the TCP standby", seconds(60), || {
+        lab.machine(1).run("ss", &["-Htn", "state", "established"]).contains(":51820").then_some(())
+    });
+    wait_for_few_wakeups(&tunnels[0]);
+}
+
+#[test]
+fn they_also_sleep_while_a_firewall_refuses_the_tcp_standby() {
+    let lab = Lab::new(2);
+    let closed = "table inet closed { chain in { type filter hook input priority 0; tcp dport 51820 reject with tcp reset; }; }";
+    for number in [1, 2] {
+        lab.machine(number).run("nft", &[closed]);
+    }
+    let (tunnels, _alertmanagers) = cluster(&lab);
+    wait_for_few_wakeups(&tunnels[0]);
+}
+
+/// A long timer of tokio wakes its thread up to three times. Polling twice a second exceeds both limits.
+#[track_caller]
+fn wait_for_few_wakeups(tunnel: &Tunnel<'_>) {
+    const WINDOW: Duration = seconds(10);
+    let processes = <[u32; 2]>::try_from(tunnel.processes()).expect("parent and worker");
     // A lock that another test holds in the kernel counts too, so one quiet window is enough.
     wait_for("a window with few wakeups", seconds(120), || {
         let before = processes.map(wakeups);
         sleep(WINDOW);
         let [parent, worker] = [0, 1].map(|index| wakeups(processes[index]) - before[index]);
         println!("wakeups in {WINDOW:?}: parent {parent}, main thread of the worker {worker}");
-        (parent <= 10 && worker <= 40).then_some(())
+        (parent <= 10 && worker <= 30).then_some(())
     });
 }
 

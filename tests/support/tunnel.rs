@@ -59,6 +59,14 @@ impl Identity {
         (1..=count).map(|number| Self::new(number, endpoint, families)).collect()
     }
 
+    /// Adds a TCP endpoint on the same port, as the quick start has.
+    pub(crate) fn with_tcp(mut self) -> Self {
+        if let Some(udp) = self.endpoint.take() {
+            let _ = writeln!(self.extra, "endpoint = [\"{udp}\", \"tcp:{udp}\"]");
+        }
+        self
+    }
+
     /// Returns the public key in base64.
     pub(crate) fn public_key(&self) -> String {
         self.private_key.public_key().to_string()

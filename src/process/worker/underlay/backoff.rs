@@ -18,10 +18,16 @@ impl Backoff {
         self.0 = (!has_succeeded).then_some((first, now));
     }
 
-    /// Returns true if the next attempt is due. The delay is half as long as the failures have lasted.
+    /// Returns true if the next attempt is due.
     pub(super) fn is_due(&self, now: Instant, is_needed: bool) -> bool {
+        self.left(now, is_needed).is_zero()
+    }
+
+    /// Returns the time until the next attempt. The delay is half as long as the failures have lasted.
+    pub(super) fn left(&self, now: Instant, is_needed: bool) -> Duration {
         let max = if is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };
-        self.0.is_none_or(|(first, last)| now >= last + ((last - first) / 2).min(max))
+        let due = self.0.map_or(now, |(first, last)| last + ((last - first) / 2).min(max));
+        due.saturating_duration_since(now)
     }
 }
 

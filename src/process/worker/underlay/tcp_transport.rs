@@ -157,6 +157,13 @@ impl Dialer {
                     was_heard = self.carry(&packets, socket, address).await == Ok(true);
                 }
                 backoff.record(Clock::now(), was_heard);
+            } else if !is_needed {
+                tokio::select! {
+                    () = sleep(backoff.left(Clock::now(), false)) => {}
+                    () = tcp_transport::wait_until_needed(&packets, self.peer) => {}
+                    Ok(()) = addresses.changed() => addresses.mark_changed(),
+                }
+                continue;
             }
             sleep(jitter(POLL_INTERVAL)).await;
         }

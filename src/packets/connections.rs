@@ -1,0 +1,203 @@
+//! The packet loop's TCP connections. It reads and writes them itself, so a standby never wakes the main thread.
+//!
+//! tcp_transport.rs hands them over, and tunnel/path.rs decides which datagrams take one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustix::event::epoll::{self, EventData, EventFlags};
+use tokio::sync::oneshot;
+use tracing::debug;
+
+use super::framed::Framed;
+use crate::net::datagram::{Endpoint, Stream, Transmit};
+use crate::net::ip::Ecn;
+use crate::sys::udp::Sent;
+use crate::tunnel::{Device, PublicKey};
+
+/// The number for epoll(7) of a connection is this plus that of its stream.
+pub(super) const FIRST_NUMBER: u64 = 1 << 32;
+/// Maximum number of connections per peer. It needs one, and another one while it replaces that.
+const MAX_PER_PEER: usize = 4;
+/// The longest time until a dialer learns that UDP has failed. After half of it, any round of the loop checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct Connections {
+    epoll: Arc<OwnedFd>,
+    last: u32,
+    open: BTreeMap<Stream, Connection>,
+    /// The deadline of each open connection, the earliest first.
+    deadlines: BTreeSet<(Instant, Stream)>,
+    /// Dialers that wait for the end of a connection. Dropping a sender wakes its task.
+    until_closed: Vec<oneshot::Sender<()>>,
+    /// Dialers that wait while their peer has UDP and no connection.
+    until_needed: Vec<(PublicKey, oneshot::Sender<()>)>,
+    /// When they were last checked; `None` if there are none.
+    checked: Option<Instant>,
+}
+
+struct Connection {
+    framed: Framed,
+    peer: PublicKey,
+    endpoint: Endpoint,
+    /// When it is closed, unless something arrives.
+    deadline: Instant,
+    /// True while the loop waits for room in the socket.
+    is_full: bool,
+    /// Takes whether a datagram has arrived.
+    end: oneshot::Sender<bool>,
+}
+
+impl Connections {
+    pub(super) fn new(epoll: Arc<OwnedFd>) -> Self {
+        let (open, deadlines, until_closed, until_needed) = Default::default();
+        Self { epoll, last: 0, open, deadlines, until_closed, until_needed, checked: None }
+    }
+
+    /// Returns the stream for the next connection.
+    pub(super) fn next_stream(&mut self) -> Stream {
+        self.last = self.last.wrapping_add(1);
+        Stream(self.last)
+    }
+
+    /// Adds a connection, and closes the peer's oldest one if it has too many. Returns the receiver of its end.
+    pub(super) fn add(
+        &mut self,
+        now: Instant,
+        device: &mut Device,
+        peer: PublicKey,
+        (stream, endpoint): (Stream, Endpoint),
+        socket: TcpStream,
+    ) -> oneshot::Receiver<bool> {
+        let (framed, (end, ended)) = (Framed::new(socket), oneshot::channel());
+        if let Err(error) = epoll::add(&*self.epoll, &framed, number(stream), EventFlags::IN) {
+            debug!(%error, "cannot wait for a TCP connection");
+            return ended;
+        }
+        let deadline = now + framed.timeout();
+        self.deadlines.insert((deadline, stream));
+        self.open
+            .insert(stream, Connection { framed, peer, endpoint, deadline, is_full: false, end });
+        let mut others = self.open.iter().filter(|(_, connection)| connection.peer == peer);
+        if let Some((&oldest, _)) = others.next()
+            && others.count() >= MAX_PER_PEER
+        {
+            self.close(device, oldest, "the peer has too many");
+        }
+        ended
+    }
+
+    /// Sends datagrams on a connection.
+    ///
+    /// # Errors
+    /// `WouldBlock` if too many wait for it, `NotConnected` if it has ended.
+    pub(super) fn send(
+        &mut self,
+        stream: Stream,
+        transmit: &Transmit<'_>,
+        is_gossip: bool,
+    ) -> io::Result<Sent> {
+        let connection = self.open.get_mut(&stream).ok_or(ErrorKind::NotConnected)?;
+        connection.framed.queue(transmit, is_gossip)?;
+        if !connection.is_full {
+            connection.flush(&self.epoll, stream);
+        }
+        Ok(Sent::AsAsked)
+    }
+
+    /// Writes what waits for a connection, and gives the device what has arrived on it.
+    pub(super) fn serve(
+        &mut self,
+        now: Instant,
+        device: &mut Device,
+        stream: Stream,
+        buffer: &mut [u8],
+    ) {
+        let Some(connection) = self.open.get_mut(&stream) else { return };
+        connection.flush(&self.epoll, stream);
+        let from = connection.endpoint;
+        let handle = |datagram: &[u8]| device.handle_udp(now, from, Ecn::NotCapable, datagram);
+        match connection.framed.receive(buffer, handle) {
+            Ok(()) => {
+                self.deadlines.remove(&(connection.deadline, stream));
+                connection.deadline = now + connection.framed.timeout();
+                self.deadlines.insert((connection.deadline, stream));
+            }
+            Err(error) if error.kind() != ErrorKind::WouldBlock => {
+                self.close(device, stream, &error.to_string());
+            }
+            Err(_) if now >= connection.deadline => self.close(device, stream, "timed out"),
+            Err(_) => {}
+        }
+    }
+
+    /// Closes a connection, if it is open.
+    pub(super) fn close(&mut self, device: &mut Device, stream: Stream, reason: &str) {
+        let Some(connection) = self.open.remove(&stream) else { return };
+        debug!(with = %connection.endpoint.address, reason, "TCP connection closed");
+        // The parent may not have closed its descriptor yet, which would keep the socket registered.
+        let _ = epoll::delete(&*self.epoll, &connection.framed);
+        self.deadlines.remove(&(connection.deadline, stream));
+        device.close_stream(stream);
+        let _ = connection.end.send(connection.framed.is_heard());
+        self.until_closed.clear();
+    }
+
+    /// Drops a sender when any connection ends.
+    pub(super) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
+        self.until_closed.push(dialer);
+    }
+
+    /// Drops a sender when UDP fails with a peer, or the peer has connected.
+    pub(super) fn wake_when_needed(
+        &mut self,
+        now: Instant,
+        peer: PublicKey,
+        dialer: oneshot::Sender<()>,
+    ) {
+        self.until_needed.push((peer, dialer));
+        self.checked.get_or_insert(now);
+    }
+
+    /// Returns the latest time for the next [`Self::handle_timeout`].
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        let check = self.checked.map(|checked| checked + CHECK_INTERVAL);
+        self.deadlines.first().map(|(deadline, _)| *deadline).into_iter().chain(check).min()
+    }
+
+    /// Closes silent connections, and wakes the dialers that are needed.
+    pub(super) fn handle_timeout(&mut self, now: Instant, device: &mut Device, buffer: &mut [u8]) {
+        while let Some(&(deadline, stream)) = self.deadlines.first()
+            && deadline <= now
+        {
+            // Read first: it may be this process that was paused.
+            self.serve(now, device, stream, buffer);
+        }
+        if self.checked.is_some_and(|checked| now >= checked + CHECK_INTERVAL / 2) {
+            self.until_needed.retain(|(peer, dialer)| {
+                !dialer.is_closed() && device.is_up_by_udp(now, peer) && !device.has_stream(peer)
+            });
+            self.checked = (!self.until_needed.is_empty()).then_some(now);
+        }
+    }
+}
+
+impl Connection {
+    /// Writes what is queued, and waits for room in the socket while some is left.
+    fn flush(&mut self, epoll: &OwnedFd, stream: Stream) {
+        let is_full = self.framed.flush();
+        if std::mem::replace(&mut self.is_full, is_full) != is_full {
+            let events = if is_full { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
+            // It fails only for a socket that is not registered.
+            let _ = epoll::modify(epoll, &self.framed, number(stream), events);
+        }
+    }
+}
+
+fn number(stream: Stream) -> EventData {
+    EventData::new_u64(FIRST_NUMBER + u64::from(stream.0))
+}
