@@ -110,6 +110,7 @@ impl Peer {
             if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
             self.resend.push(cx.now, packet.to_vec());
+            self.report_early(cx);
         }
         if is_sent {
             return;
@@ -715,6 +716,15 @@ impl Peer {
         self.check_transport(cx);
     }
 
+    /// Sends a report that is almost due together with a datagram, which spares both ends a wakeup.
+    fn report_early(&mut self, cx: &mut Context<'_>) {
+        // It must say the same as at its time, or a failover would be later.
+        let is_standby = |due| self.path.receives_udp(due) && !self.path.uses_tcp(cx.now);
+        if self.timers.report_near(cx.now).is_some_and(is_standby) {
+            self.send_report(cx);
+        }
+    }
+
     /// Handles the peer's report whether our UDP datagrams arrive.
     pub(super) fn receive_report(&mut self, cx: &mut Context<'_>, receives_udp: bool) {
         self.path.report_received(cx.now, receives_udp);
@@ -770,6 +780,7 @@ impl Peer {
                 Timer::Retry => self.retry(cx),
                 Timer::Ack => {
                     self.seal(cx, &[]);
+                    self.report_early(cx);
                 }
                 Timer::Unanswered => {
                     // As in `retry` (kernel: timers.c, `wg_expired_new_handshake`).
@@ -793,6 +804,7 @@ impl Peer {
                     if self.seal(cx, &[]) {
                         // As after any packet (kernel: send.c, `keep_key_fresh`).
                         self.keep_fresh(cx, REKEY_AFTER_TIME);
+                        self.report_early(cx);
                     } else {
                         self.want_handshake(cx);
                         self.timers.restart_keepalive(cx.now, self.has_session(cx.now));

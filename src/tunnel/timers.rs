@@ -78,6 +78,8 @@ const PASSIVE_THRESHOLD: u32 = 3;
 
 /// Interval of reports on a TCP connection, and of keepalives that probe UDP meanwhile.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// How much earlier a report may be sent with another datagram: Alertmanager's gossip interval.
+const REPORT_LEAD: Duration = Duration::from_millis(200);
 
 /// A datagram that other ones have overtaken by this time was lost.
 const REORDER_WINDOW: Duration = Duration::from_millis(100);
@@ -387,9 +389,9 @@ impl Timers {
         self.set(Timer::Report, now);
     }
 
-    /// Handles a report that was sent.
+    /// Handles a report that was sent. An early one does not move the next.
     pub(super) fn reported(&mut self, now: Instant) {
-        self.set(Timer::Report, now + REPORT_INTERVAL);
+        self.set(Timer::Report, self.report_near(now).unwrap_or(now).max(now) + REPORT_INTERVAL);
     }
 
     /// Handles a resend of lost gossip.
@@ -495,6 +497,11 @@ impl Timers {
     /// Returns true while the kernel chooses the local address.
     pub(super) fn is_source_changing(&self, now: Instant) -> bool {
         self.source_changes_until.is_some_and(|until| now < until)
+    }
+
+    /// Returns the time of the next report, if it may be sent now.
+    pub(super) fn report_near(&self, now: Instant) -> Option<Instant> {
+        self.due.get(Timer::Report as usize)?.filter(|due| *due <= now + REPORT_LEAD)
     }
 
     pub(super) fn is_set(&self, timer: Timer) -> bool {
