@@ -289,7 +289,7 @@ impl PacketLoop {
             for event in ready.drain(..) {
                 match event.data.u64() {
                     _ if self.is_ended => {}
-                    TUN => self.read(now),
+                    TUN => self.read(now, is_alone),
                     COMMANDS => self.run_commands(now),
                     // The device has handled it.
                     TIMER => {}
@@ -309,13 +309,14 @@ impl PacketLoop {
 
     /// Waits for packets, commands or the next timer.
     fn wait(&mut self, now: Instant, ready: &mut Vec<epoll::Event>) {
-        if self.timer.is_worth_postponing(now) {
+        self.timer.count_round(now);
+        if self.timer.is_quiet() {
             self.device.refresh_timeout(now);
         }
         let look = self.sentry.as_ref().map(Sentry::deadline);
         let deadlines = [self.device.next_timeout(), self.tcp.next_timeout(), look];
-        self.timer.set(now, deadlines.into_iter().flatten().min());
-        let timeout = (!self.bulk.is_empty()).then(Timespec::default);
+        let timeout = self.timer.prepare(now, deadlines.into_iter().flatten().min());
+        let timeout = if self.bulk.is_empty() { timeout } else { Some(Timespec::default()) };
         let space = rustix::buffer::spare_capacity(ready);
         // A signal may interrupt the call, which does no harm.
         let _ = epoll::wait(&self.epoll, space, timeout.as_ref());
@@ -324,7 +325,7 @@ impl PacketLoop {
     // From Alertmanager to its peers.
 
     /// Reads packets from the TUN. The first one leaves before the others are read: it is usually the only one.
-    fn read(&mut self, now: Instant) {
+    fn read(&mut self, now: Instant, is_alone: bool) {
         for number in 0..BATCH {
             let Some(tun) = &self.tun else { return };
             let mut buffer = self.buffers.take();
@@ -346,6 +347,10 @@ impl PacketLoop {
                     self.seal_or_queue(now, Packet { offload, headers, buffer });
                     if number == 0 {
                         self.send(now);
+                        if is_alone && self.bulk.is_empty() && self.timer.is_quiet() {
+                            // If there is another one, the next wait returns at once.
+                            return;
+                        }
                     }
                 }
                 None => {

@@ -1,6 +1,7 @@
 //! The timer that wakes the packet loop.
 //!
-//! A timeout for each wait would make the kernel set a timer for each packet. This one is set only when its time changes.
+//! A timeout for each wait would make the kernel set a timer for each packet. This one is set only when its time changes. In a
+//! quiet loop it changes with each packet, so there a timeout saves a system call.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -12,6 +13,8 @@ use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerF
 /// The loop is quiet for this many rounds in each [`QUIET_WINDOW`].
 const QUIET_ROUNDS: u32 = 8;
 const QUIET_WINDOW: Duration = Duration::from_millis(100);
+/// How late a quiet loop runs its timers. The next gossip is due at the same time as an acknowledgement, and replaces it.
+const QUIET_SLACK: Duration = Duration::from_millis(2);
 
 /// A descriptor that is readable from a certain time on.
 pub(super) struct Timer {
@@ -27,16 +30,29 @@ impl Timer {
         Ok(Self { fd, until: None, window: None })
     }
 
-    /// Counts a round of the loop. Returns true if it is so quiet that a needless wakeup costs more than setting the timer.
-    pub(super) fn is_worth_postponing(&mut self, now: Instant) -> bool {
+    /// Counts a round of the loop.
+    pub(super) fn count_round(&mut self, now: Instant) {
         self.window.take_if(|(began, _)| now >= *began + QUIET_WINDOW);
-        let (_, rounds) = self.window.get_or_insert((now, 0));
-        *rounds += 1;
-        *rounds <= QUIET_ROUNDS
+        self.window.get_or_insert((now, 0)).1 += 1;
+    }
+
+    /// Returns true if the loop sleeps most of the time, so that wakeups and system calls are its main cost.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.window.is_none_or(|(_, rounds)| rounds <= QUIET_ROUNDS)
+    }
+
+    /// Makes the next wait end at a time, or never. Returns the timeout that it needs for that.
+    pub(super) fn prepare(&mut self, now: Instant, until: Option<Instant>) -> Option<Timespec> {
+        let left =
+            until.filter(|_| self.is_quiet()).map(|until| until.saturating_duration_since(now));
+        // Before Linux 5.11, a timeout must fit into an int of milliseconds.
+        let left = left.filter(|left| left.as_secs() < 3600);
+        self.set(now, until.filter(|_| left.is_none()));
+        (left? + QUIET_SLACK).try_into().ok()
     }
 
     /// Sets the time, or none.
-    pub(super) fn set(&mut self, now: Instant, until: Option<Instant>) {
+    fn set(&mut self, now: Instant, until: Option<Instant>) {
         if until == self.until {
             return;
         }
