@@ -44,7 +44,9 @@ pub async fn send(
             }
         }
     }
-    packets.with(|device, now| device.retransmit_lost_syns(now)).await
+    // Waiting for the result would cost a wakeup.
+    packets.command(|packets, now| packets.device.retransmit_lost_syns(now));
+    Ok(())
 }
 
 /// Opens a socket that is bound to the interface, and returns its port.

@@ -20,8 +20,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The reasons to wake the main thread.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    /// The device is not calm, has just become so, or needs its next ingress probe.
+    /// The device is not calm, or has just become so.
     pub(crate) health: Notify,
+    /// The device is calm, and needs its next ingress probe.
+    pub(crate) probe: Notify,
     /// The local Alertmanager has begun a connection to a peer.
     pub(crate) dialed: Notify,
 }
@@ -67,8 +69,10 @@ impl Sentry {
             watchdog::feed(&self.watchdog);
         }
         let was_calm = std::mem::replace(&mut self.is_calm, device.is_calm(now));
-        if !(was_calm && self.is_calm) || device.is_probe_due(now) {
+        if !(was_calm && self.is_calm) {
             self.alarms.health.notify_one();
+        } else if device.is_probe_due(now) {
+            self.alarms.probe.notify_one();
         }
     }
 

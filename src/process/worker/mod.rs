@@ -9,6 +9,7 @@ mod query;
 pub(super) mod report;
 mod servers;
 mod settings;
+mod ticker;
 mod underlay;
 
 use std::fs::File;
@@ -22,7 +23,6 @@ use std::time::Duration;
 use ipnet::IpNet;
 use rustix::thread::CapabilitySet;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{MissedTickBehavior, interval};
 use tracing::{debug, info, warn};
 
 use crate::config::{self, Config, Environment, Keys, PeerEndpoint, StandbyKeys};
@@ -50,6 +50,7 @@ use monitor::Monitor;
 use report::Reading;
 use servers::{Incoming, Servers};
 use settings::Settings;
+use ticker::Ticker;
 use underlay::{EndpointCache, Underlay, read_memfd};
 
 /// The shortest interval of heartbeats, whatever the service manager asks for.
@@ -202,11 +203,8 @@ impl Worker {
         self.underlay.update_mtu(&self.config).await;
         let wanted = self.heartbeat.unwrap_or(Duration::MAX);
         let period = wanted.clamp(MIN_HEARTBEAT_INTERVAL, packets::COMMAND_INTERVAL);
-        let [mut heartbeat, mut probe] = [period, egress_probe::INTERVAL].map(|period| {
-            let mut timer = interval(period);
-            timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            timer
-        });
+        let start = |period| Ticker::start(period).map_err(|error| Error::Start("a timer", error));
+        let (heartbeat, probe) = (start(period)?, start(egress_probe::INTERVAL)?);
         let mut reported = String::new();
         loop {
             let line =
@@ -221,13 +219,17 @@ impl Worker {
                     // A worker exits with its parent.
                     _ => break,
                 },
-                _ = probe.tick() => {
+                () = probe.tick() => {
                     self.monitor.probe_egress(&self.config).await.map_err(|_| Error::PacketLoop)?;
                 }
-                _ = heartbeat.tick() => self.beat().await.map_err(|_| Error::PacketLoop)?,
+                () = heartbeat.tick() => self.beat().await.map_err(|_| Error::PacketLoop)?,
                 () = self.alarms.health.notified() => {
                     self.poll().await.map_err(|_| Error::PacketLoop)?;
                     self.checkpoint().await.map_err(|_| Error::PacketLoop)?;
+                }
+                () = self.alarms.probe.notified() => {
+                    let poll = self.monitor.poll(&self.config, &self.state, &self.clock);
+                    poll.await.map_err(|_| Error::PacketLoop)?;
                 }
                 () = self.alarms.dialed.notified() => {
                     if !self.state.has_member {
