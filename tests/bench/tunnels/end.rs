@@ -1,6 +1,6 @@
 //! One end of a tunnel: the processes that serve wg0 on a machine.
 //!
-//! hushwire runs as operators run it, from a file with a filter. The other programs are configured by `wg` and `ip`.
+//! hushwire runs as in the quick start: with a filter, `strict` and TCP endpoints. The other programs are configured by `wg` and `ip`.
 
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -85,14 +85,15 @@ impl<'m> End<'m> {
     }
 }
 
-/// Writes the key, and a file with the filter of `hushwire init` that also allows iperf3.
+/// Writes the key, and the file of the quick start. Its filter also allows iperf3.
 fn files_for_hushwire(own: &Identity, peers: &[&Identity]) -> Scratch {
     let head = format!(
-        "[interface]\nname = \"wg0\"\n[filter]\nnetwork = \"10.99.0.0/16\"\n\
+        "[interface]\nname = \"wg0\"\n[filter]\nnetwork = \"10.99.0.0/16\"\nstrict = \"root\"\n\
          allow = [\"tcp/9094\", \"udp/9094\", \"icmp\", \"tcp/{}\"]\n",
         iperf3::PORT
     );
-    let all: Vec<_> = [own].iter().chain(peers).map(|&identity| identity.clone()).collect();
+    let all: Vec<_> =
+        [own].iter().chain(peers).map(|&identity| identity.clone().with_tcp()).collect();
     Tunnel::write_files(own, &shared_file(&head, &all))
 }
 

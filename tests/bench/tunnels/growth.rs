@@ -125,9 +125,10 @@ fn peers(count: u32, pace: &Pace) -> Samples {
     let delivered = traffic::udp(lab.machine(1), &to, 64, lone).delivered;
     let per_packet = (worked(hub.processes()) - before).as_secs_f64() * 1e6;
 
+    let members =
+        traffic::Members::start([(lab.machine(1), "10.99.0.1"), (lab.machine(2), "10.99.0.2")]);
     let before = worked(hub.processes());
-    let gossip = [(lab.machine(1), "10.99.0.2"), (lab.machine(2), "10.99.0.1")];
-    traffic::gossip(gossip, pace.idle);
+    members.gossip(pace.idle);
     let idle = (worked(hub.processes()) - before).as_secs_f64() * 1000.0;
     let resident = mebibytes(hub.processes().into_iter().map(resident).sum());
     drop(spokes);

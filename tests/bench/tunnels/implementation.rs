@@ -19,7 +19,7 @@ pub(crate) enum Implementation {
     Boringtun,
     /// gotatun-cli from crates.io.
     Gotatun,
-    /// `hushwire up` with a filter: the static binary of the packages, or the one that `$HUSHWIRE` names.
+    /// `hushwire up` as in the quick start: the static binary of the packages, or the one that `$HUSHWIRE` names.
     Hushwire,
 }
 

@@ -260,12 +260,11 @@ fn recovery(implementation: Implementation, pace: &Pace) -> Samples {
 fn idle(implementation: Implementation, pace: &Pace) -> Samples {
     let link = Link::new();
     let tunnel = up(&link, implementation);
-    // Wait until memory that only the start needed is released.
-    thread::sleep(millis(1500));
-    let at_rest = mean(&tunnel, resident);
     let (left, right) = (tunnel.left_address(), tunnel.right_address());
-    let ends = [(&link.left, right.as_str()), (&link.right, left.as_str())];
-    let (_, used) = tunnel.processor_time(|| traffic::gossip(ends, pace.idle));
+    // Meanwhile, memory that only the start needed is released.
+    let members = traffic::Members::start([(&link.left, &left), (&link.right, &right)]);
+    let at_rest = mean(&tunnel, resident);
+    let (_, used) = tunnel.processor_time(|| members.gossip(pace.idle));
     let used = used.unwrap_or_default().as_secs_f64() * 1000.0 / 2.0;
     traffic::tcp(&tunnel, Direction::LeftToRight, 4, pace.load_seconds);
     vec![

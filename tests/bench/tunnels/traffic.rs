@@ -1,7 +1,7 @@
 //! The traffic between the machines. Threads of the bench use sockets inside the machines, because other programs would
 //! add their own load.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -157,20 +157,36 @@ fn address(ip: &str) -> SocketAddr {
     format!("{ip}:{PORT}").parse().expect("an address")
 }
 
-/// Sends a datagram of 200 bytes in each direction every 200 ms.
-pub(crate) fn gossip(ends: [(&Machine, &str); 2], time: Duration) {
-    thread::scope(|scope| {
-        for (machine, to) in ends {
-            let socket = machine.udp(&format!("0.0.0.0:{PORT}")).expect("cannot bind");
-            scope.spawn(move || {
-                let start = Instant::now();
-                while start.elapsed() < time {
-                    let _ = socket.send_to(&[b'g'; 200], address(to));
-                    thread::sleep(millis(200));
-                }
-            });
-        }
-    });
+/// Stand-ins for two Alertmanagers. Without a listener on its gossip port, a hushwire with `strict` polls for one.
+pub(crate) struct Members([(UdpSocket, TcpListener); 2]);
+
+impl Members {
+    /// Opens the gossip port of two machines on their overlay addresses, and waits until the tunnels are at rest.
+    pub(crate) fn start(ends: [(&Machine, &str); 2]) -> Self {
+        let sockets = ends.map(|(machine, own)| {
+            let own = address(own).to_string();
+            (machine.udp(&own).expect("cannot bind"), machine.listen(&own).expect("cannot bind"))
+        });
+        thread::sleep(millis(1500));
+        Self(sockets)
+    }
+
+    /// Sends a datagram of 200 bytes in each direction every 200 ms.
+    pub(crate) fn gossip(&self, time: Duration) {
+        let [(left, _), (right, _)] = &self.0;
+        thread::scope(|scope| {
+            for (socket, other) in [(left, right), (right, left)] {
+                let to = other.local_addr().expect("it is bound");
+                scope.spawn(move || {
+                    let start = Instant::now();
+                    while start.elapsed() < time {
+                        socket.send_to(&[b'g'; 200], to).expect("cannot send gossip");
+                        thread::sleep(millis(200));
+                    }
+                });
+            }
+        });
+    }
 }
 
 /// Runs a function while an echo server runs on a machine.
