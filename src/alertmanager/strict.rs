@@ -1,7 +1,7 @@
 //! Applies `strict` to a network namespace: finds its users, and tells Alertmanager's sockets from their neighbours.
 //!
-//! Another socket that listens while the member is on the overlay cannot be that member's. So it is remembered as a neighbour, and
-//! the rules spare it.
+//! Another socket that has the gossip port while the member is on the overlay cannot be that member's. So it is remembered as a
+//! neighbour. The parent runs this code, which therefore asks only the kernel and the user database.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ pub(crate) struct Confinement {
     looked_up_for: Option<(BTreeSet<u32>, Vec<Socket>)>,
     /// The uids in `/etc/passwd` at that time.
     accounts: BTreeSet<u32>,
-    /// The listeners that were last seen beside the member, and the member's uid.
+    /// The listeners on the gossip port that were last seen beside the member, and the member's uid.
     neighbours: Vec<Socket>,
     member_uid: Option<u32>,
 }
@@ -47,25 +47,21 @@ impl Confinement {
         let on_port = || sockets.tcp.iter().filter(move |socket| socket.address.port() == port);
         let member = on_port().find(|socket| !is_outside(socket));
         if member.is_some() || !expects_member {
-            let is_gossip = |socket: &Socket| sockets.gossiping().any(|other| other == socket);
-            let all = sockets.tcp.iter().filter(is_outside).copied();
-            self.neighbours = all.filter(|it| !it.address.ip().is_loopback()).collect();
+            let all = on_port().filter(is_outside).copied();
+            self.neighbours = all.filter(|socket| !socket.address.ip().is_loopback()).collect();
             self.member_uid = member.map(|member| member.uid);
-            // A second cluster of the same user on the gossip port is what a stray member looks like.
-            self.neighbours.retain(|it| !is_gossip(it) || Some(it.uid) != self.member_uid);
         }
         let users = match strict {
             Strict::Users(names) => {
                 let owners = sockets.tcp.iter().map(|socket| socket.uid).collect();
                 self.look_up(names, (owners, on_port().copied().collect()));
-                self.users()
+                self.users(on_port())
             }
             _ => Users::AllBut(BTreeSet::new()),
         };
         let is_confined = |socket: &&Socket| users.contains(socket.uid);
         let ip = |socket: &Socket| socket.address.ip();
         let others = on_port().chain(&sockets.udp).filter(|socket| !is_confined(socket));
-        let services = self.neighbours.iter().filter(is_confined);
         // A listener on all addresses excludes the member. One on a single address may be a receiver that was there first.
         let replaces_member = |socket: &Socket| {
             let is_new = self.neighbours.iter().all(|known| known.address != socket.address);
@@ -75,7 +71,6 @@ impl Confinement {
         Some(Confined {
             exposed: sockets.gossiping().filter(is_outside).filter(is_confined).map(ip).collect(),
             foreign: others.filter(is_outside).map(ip).collect(),
-            other_ports: services.map(|it| it.address.port()).filter(|it| *it != port).collect(),
             blocks_tls: member.is_none() && expects_member && outside.any(replaces_member),
             users,
         })
@@ -99,12 +94,15 @@ impl Confinement {
     }
 
     /// Returns the named users. While one has no fixed uid, every uid that is not known to be another user's counts.
-    fn users(&self) -> Users {
+    fn users<'a>(&self, on_port: impl Iterator<Item = &'a Socket>) -> Users {
         let (named, may_change) = &self.named;
         if !may_change {
             return Users::Only(named.clone());
         }
-        let neighbours = self.neighbours.iter().map(|socket| socket.uid);
+        // The names were resolved after these sockets had appeared. If none resolves, the lookup itself may have failed.
+        let present = on_port.map(|socket| socket.uid);
+        let present = present.filter(|uid| !named.is_empty() && !accounts::DYNAMIC.contains(uid));
+        let neighbours = self.neighbours.iter().map(|socket| socket.uid).chain(present);
         let neighbours = neighbours.filter(|uid| Some(*uid) != self.member_uid);
         let others = self.accounts.iter().copied().chain(neighbours);
         Users::AllBut(others.filter(|uid| !named.contains(uid)).collect())
@@ -177,13 +175,12 @@ pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
 
 /// Returns a warning if `strict` cuts an Alertmanager that runs here off from its cluster outside the overlay.
 pub(crate) fn live_cluster_warning(strict: &Strict, config: &Config) -> Option<String> {
-    let Confined { users, other_ports, .. } = confined_now(strict, config)?;
+    let Confined { users, .. } = confined_now(strict, config)?;
     let sockets = Sockets::list(config.gossip_port()).ok()?;
     // On another port, or with TLS, only its process tells that a listener is an Alertmanager's.
     let processes = discover::alertmanagers().filter(discover::Process::is_in_this_namespace);
     let ports: Vec<u16> = processes
         .filter_map(|process| process.flags().gossip_port())
-        .filter(|port| !other_ports.contains(port))
         .collect();
     let by_process = sockets.tcp.iter().filter(|socket| ports.contains(&socket.address.port()));
     let Socket { address, .. } = sockets

@@ -1,6 +1,5 @@
 //! Finds members of the cluster outside the overlay, to which the others send plaintext, and checks `strict`.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -63,13 +62,15 @@ pub(super) fn failure(
 ) -> Check {
     let is_there = |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| it.ip() == address.ip());
     let machine = status.peers.iter().find(is_there).map(|peer| format!(" ({})", peer.label()));
+    let has_gossip_port = address.port() == gossip_port(facts);
     let (effect, prevention) = match installed(facts, netns) {
         Err(_) => ("its gossip is unencrypted unless a firewall blocks it", ""),
-        Ok(None) => (
+        Ok(None) if has_gossip_port => (
             "members that list it send it silences in plaintext",
             ". Then set strict in [filter], and reload",
         ),
-        Ok(Some(rules)) => (effect_of_strict(facts, netns, &rules, address), ""),
+        Ok(None) => ("members that list it send it silences in plaintext", ""),
+        Ok(Some(users)) => (effect_of_strict(facts, netns, &users, address), ""),
     };
     let detail = format!("{address}{}", machine.unwrap_or_default());
     let mut failure = Check::failed_here(Cause::StrayMember, &detail);
@@ -81,30 +82,36 @@ pub(super) fn failure(
 fn effect_of_strict(
     facts: &Facts,
     netns: &OverlayNetns,
-    (users, other_ports): &(Users, BTreeSet<u16>),
+    users: &Users,
     address: SocketAddr,
 ) -> &'static str {
-    let port = facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
+    let port = gossip_port(facts);
     let sockets = netns.inside(|| Sockets::list(port)).and_then(|it| it).unwrap_or_default();
     let is_overlay = |ip| facts.config.as_ref().is_some_and(|config| config.is_in_overlay(ip));
     let mut local = sockets.tcp.iter().filter(|socket| {
         let bound = socket.address;
         bound.port() == port && (bound.ip().is_unspecified() || is_overlay(bound.ip()))
     });
-    let is_spared = other_ports.contains(&address.port());
     match local.next() {
-        Some(local) if users.contains(local.uid) && !is_spared => {
+        _ if address.port() != port => {
+            "strict does not cover its port, so members that list it send it silences in plaintext"
+        }
+        Some(local) if users.contains(local.uid) => {
             "strict blocks gossip with it on this machine, which can cause duplicate notifications"
         }
         Some(_) => {
-            "strict does not cover its user or port, so this machine sends it silences in plaintext"
+            "strict does not name Alertmanager's user, so this machine sends it silences in plaintext"
         }
-        None => "its gossip is unencrypted unless strict covers its user and port",
+        None => "its gossip is unencrypted unless strict on its machine blocks it",
     }
 }
 
-/// Returns the rules of `strict` in the installed table. The file may differ from them.
-fn installed(facts: &Facts, netns: &OverlayNetns) -> io::Result<Option<(Users, BTreeSet<u16>)>> {
+fn gossip_port(facts: &Facts) -> u16 {
+    facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port)
+}
+
+/// Returns the users of `strict` in the installed table. The file may differ from them.
+fn installed(facts: &Facts, netns: &OverlayNetns) -> io::Result<Option<Users>> {
     let interface = &facts.interface;
     netns.inside(|| overlay::installed_strict(interface))?
 }
@@ -130,7 +137,7 @@ pub(super) fn check_strict(
                 "to block plaintext to such a member, add below [filter]{when}:\nstrict = {value}"
             )))
         }
-        Some((users, _)) if !users.contains(uid) => {
+        Some(users) if !users.contains(uid) => {
             Some(Check::failed_here(Cause::UnconfinedUser, &value))
         }
         _ => None,

@@ -2,15 +2,15 @@
 //!
 //! A receiver can have any TCP port, so a connection is refused only by its first bytes, or if Alertmanager is seen to
 //! hold the port. No receiver uses UDP. A packet without an owner, as from a closed socket, counts as Alertmanager's.
+//! Loki, Mimir, Consul and Grafana begin their streams with the same bytes, so no rule applies beyond the gossip port.
 //!
 //! ```text
 //! chain spared      { meta skuid { other users } accept }
 //! chain refuse      { jump spared; counter name stray; reject with tcp reset; drop }
 //! chain memberlist  { tcp doff 8 @th,256,56 0x0982a4416c676f goto refuse; … }
 //! chain tls         { tcp doff 8 @th,256,24 0x160303 goto refuse; … }
-//! chain other_ports { from or to { ports of other services } accept }
 //! chain strict_out  { oifgroup { overlays } accept; ip daddr { closed } accept; udp from or to 9094 goto refuse
-//!                     tcp sport 9094 jump tls; jump other_ports; goto memberlist }
+//!                     tcp sport 9094 jump tls; tcp from or to 9094 goto memberlist }
 //! chain exposed     { udp drop; goto refuse }
 //! chain strict_in   { iifgroup { overlays } accept; ip daddr { Alertmanager's } goto exposed
 //!                     ip daddr { other users' } accept; udp drop; goto memberlist }
@@ -34,13 +34,12 @@ use crate::sys::netlink::Netlink;
 /// The chain for outgoing packets. It has rules only while `strict` is on.
 pub(super) const OUTGOING: &str = "strict_out";
 const SPARED: &str = "spared";
-const OTHER_PORTS: &str = "other_ports";
 
 /// How a memberlist message begins: its type, then a MessagePack map with its first key.
 ///
-/// Alertmanager compresses every stream, but also accepts an uncompressed state or update. None of these is valid UTF-8.
+/// Alertmanager compresses every stream, but also accepts an uncompressed update. Neither is valid UTF-8.
 /// A cluster label travels in a segment of its own, before the message.
-const MEMBERLIST: [&[u8]; 3] = [b"\x09\x82\xa4Algo", b"\x06\x83\xa5Node", b"\x08\x81\xaaUser"];
+const MEMBERLIST: [&[u8]; 2] = [b"\x09\x82\xa4Algo", b"\x08\x81\xaaUser"];
 /// How the handshake of a TLS server begins.
 const TLS_HANDSHAKE: &[u8] = b"\x16\x03\x03";
 
@@ -68,8 +67,6 @@ pub(crate) struct Confined {
     pub(crate) exposed: BTreeSet<IpAddr>,
     /// The addresses at which other users have the gossip port.
     pub(crate) foreign: BTreeSet<IpAddr>,
-    /// The TCP ports of these users' other services, such as a second cluster.
-    pub(crate) other_ports: BTreeSet<u16>,
     /// True if a listener of these users has taken the member's place on the gossip port.
     pub(crate) blocks_tls: bool,
 }
@@ -89,13 +86,6 @@ impl Confined {
         add_signatures(table, "memberlist", &MEMBERLIST);
         add_signatures(table, "tls", &[TLS_HANDSHAKE]);
 
-        table.chain(OTHER_PORTS, None);
-        for other in &self.other_ports {
-            for field in [DPORT, SPORT] {
-                table.rule(&[tcp.clone(), is(field, &other.to_be_bytes())], ACCEPT);
-            }
-        }
-
         table.chain(OUTGOING, None);
         table.rule(&is_overlay(OIFGROUP), ACCEPT);
         // The rest of the table drops these. Their connections must survive a restart of hushwire.
@@ -103,13 +93,13 @@ impl Confined {
         for field in [DPORT, SPORT] {
             table.rule(&[udp.clone(), has_port(field)], goto("refuse"));
         }
-        table.rule(&[is_not(L4PROTO, &[TCP as u8])], ACCEPT);
         if self.blocks_tls {
             // With --cluster.tls-config, Alertmanager has no UDP socket to give it away, and accepts any client.
             table.rule(&[tcp.clone(), has_port(SPORT)], jump("tls"));
         }
-        table.rule(&[], jump(OTHER_PORTS));
-        table.rule(&[], goto("memberlist"));
+        for field in [DPORT, SPORT] {
+            table.rule(&[tcp.clone(), has_port(field)], goto("memberlist"));
+        }
 
         table.chain("exposed", None);
         table.rule(std::slice::from_ref(&udp), DROP);
@@ -174,18 +164,13 @@ fn is_overlay(group: Field) -> [Vec<u8>; 2] {
     [1, 0xff_ff00_u32].map(|bits| has_any_bit(group, &bits.to_ne_bytes()))
 }
 
-/// Returns the users and the other ports that an installed table has; `None` if it has no rules for `strict`.
-pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<(Users, BTreeSet<u16>)>> {
+/// Returns the users that an installed table confines; `None` if it has no rules for `strict`.
+pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<Users>> {
     if nftables::comparisons(kernel, table, OUTGOING)?.is_empty() {
         return Ok(None);
     }
     let spared = nftables::comparisons(kernel, table, SPARED)?;
     let uids = spared.iter().filter_map(|it| Some(u32::from_ne_bytes(it.value()?))).collect();
-    let users = if spared.iter().all(|comparison| comparison.is_equal) {
-        Users::AllBut(uids)
-    } else {
-        Users::Only(uids)
-    };
-    let ports = nftables::comparisons(kernel, table, OTHER_PORTS)?;
-    Ok(Some((users, ports.iter().filter_map(|it| Some(u16::from_be_bytes(it.value()?))).collect())))
+    let lists_others = spared.iter().all(|comparison| comparison.is_equal);
+    Ok(Some(if lists_others { Users::AllBut(uids) } else { Users::Only(uids) }))
 }

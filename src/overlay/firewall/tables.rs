@@ -44,8 +44,8 @@ pub fn has_firewall(interface: &str) -> Result<bool, Error> {
     tables.map(|all| all.contains(&table_name(interface))).map_err(Error::Firewall)
 }
 
-/// Returns the users whom the installed table confines, and the ports that it spares; `None` without `strict`.
-pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<(Users, BTreeSet<u16>)>> {
+/// Returns the users whom the installed table confines; `None` without `strict`.
+pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<Users>> {
     strict::read(&Netlink::netfilter()?, &table_name(interface))
 }
 

@@ -92,14 +92,13 @@ fn table_with_strict_needs_no_optional_feature() {
             users: users.clone(),
             exposed: BTreeSet::new(),
             foreign: BTreeSet::new(),
-            other_ports: [9095].into(),
             blocks_tls: true,
         };
         let kernel = Netlink::netfilter().unwrap();
         for features in Features::all() {
             nftables::delete(&kernel, "t").unwrap();
             table("t", &overlay(), &[], Some(&confined), features).install(&kernel).unwrap();
-            assert_eq!(strict::read(&kernel, "t").unwrap(), Some((users.clone(), [9095].into())));
+            assert_eq!(strict::read(&kernel, "t").unwrap(), Some(users.clone()));
             assert!(probe::protects([[10, 99, 0, 2].into()]));
             assert!(!probe::protects([[10, 99, 0, 3].into()]));
         }
