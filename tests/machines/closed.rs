@@ -12,6 +12,8 @@
 use std::net::{IpAddr, TcpListener};
 use std::thread::sleep;
 
+use nix::sys::signal::Signal;
+
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab, overlay, with_port};
@@ -45,11 +47,13 @@ fn launcher_binds_an_unassigned_address_only_behind_the_table() {
         let start =
             || Alertmanager::start_through(machine, &launcher, CONFIGURATION, &[]).cluster();
 
+        let capture = Capture::start(machine, "eth0");
         machine.run("nft", &["flush ruleset"]);
         assert_eq!(start().0, "disabled");
         assert!(tunnels[0].hushwire("firewall", &[]).status.success());
         assert_eq!(start().1, members(1, family));
         assert!(gateway.accept().is_err(), "{family:?}: gossip reached the gateway");
+        assert_eq!(packets_to_the_peer(capture, family), 0, "{family:?}");
     }
 }
 
@@ -71,7 +75,12 @@ fn nothing_leaves(family: Family) {
         alertmanager.wait_until_ready(&ours);
     }
 
-    let peer: IpAddr = overlay(2, family).parse().expect("an address");
+    let capture = Capture::start(machine, "eth0");
+    tunnels[0].signal_both(Signal::SIGSTOP);
+    sleep(seconds(3));
+    tunnels[0].signal_both(Signal::SIGCONT);
+    assert_eq!(packets_to_the_peer(capture, family), 0, "frozen");
+
     for is_killed in [false, true] {
         let capture = Capture::start(machine, "eth0");
         if is_killed {
@@ -83,8 +92,7 @@ fn nothing_leaves(family: Family) {
             (!machine.has_interface("hush0")).then_some(())
         });
         sleep(seconds(5));
-        let plaintext = capture.stop().packets.iter().filter(|packet| packet.1 == peer).count();
-        assert_eq!(plaintext, 0, "killed: {is_killed}");
+        assert_eq!(packets_to_the_peer(capture, family), 0, "killed: {is_killed}");
         assert!(gateway.accept().is_err(), "killed: {is_killed}: gossip reached the gateway");
         tunnels[0].restart();
         tunnels[0].wait_until_attached();
@@ -98,6 +106,12 @@ fn nothing_leaves(family: Family) {
     let what = "plaintext gossip, without the firewall";
     let (_, time) = wait_for(what, seconds(60), || gateway.accept().ok());
     println!("{family:?}: without the firewall, gossip reaches the gateway after {time:.1?}");
+}
+
+/// Returns how many captured packets were addressed to machine2's overlay address.
+fn packets_to_the_peer(capture: Capture, family: Family) -> usize {
+    let peer: IpAddr = overlay(2, family).parse().expect("an address");
+    capture.stop().packets.iter().filter(|packet| packet.1 == peer).count()
 }
 
 /// Makes the switch the default gateway of machine1, with machine2's overlay address.
