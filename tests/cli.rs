@@ -219,9 +219,34 @@ fn init_writes_a_key_and_prints_a_peer_block() {
 
     let again = init(&config, &["--name", "machine1", "--address", "10.99.0.1"]);
     assert_code(&again, 1);
-    assert!(again.stdout.is_empty());
+    let public_key = text(&public_key.stdout).trim();
+    assert_eq!(
+        text(&again.stdout),
+        format!(
+            "[[peer]]\nname = \"machine1\"\npublic_key = \"{public_key}\"\nallowed_ips = [\"10.99.0.1/32\"]\n"
+        )
+    );
     assert!(text(&again.stderr).contains("private.key exists"));
     assert_eq!(std::fs::read(&key_file).unwrap(), key);
+}
+
+#[test]
+fn repeated_init_prints_the_same_output_unless_the_key_is_invalid() {
+    let scratch = Scratch::new();
+    let config = scratch.path("hushwire.toml");
+    let arguments = ["--name", "machine1", "--address", "10.99.0.1", "--strict", "54321"];
+    let first = init(&config, &arguments);
+    assert!(!text(&first.stderr).contains("warning"), "{}", text(&first.stderr));
+    std::fs::write(&config, &first.stdout).unwrap();
+    let again = init(&config, &arguments);
+    assert_code(&again, 1);
+    assert_eq!(text(&again.stdout), text(&first.stdout));
+
+    std::fs::write(scratch.path("private.key"), "no key").unwrap();
+    let invalid = init(&config, &arguments);
+    assert_code(&invalid, 1);
+    assert!(invalid.stdout.is_empty() && !text(&invalid.stderr).contains("block above"));
+    assert_eq!(std::fs::read_to_string(scratch.path("private.key")).unwrap(), "no key");
 }
 
 #[test]
@@ -233,7 +258,7 @@ fn commands_that_init_prints_on_a_terminal_can_be_copied() {
     let init = format!("{program} init --name machine1 --address 10.99.0.1 --config {config}");
     let output = run("script", &["--quiet", "--command", &init, "/dev/null"], b"");
     let seen = text(&output.stdout);
-    assert!(seen.contains(&format!("  4. hushwire check --config {config}\r\n")), "{seen}");
+    assert!(seen.contains(&format!("     hushwire check --config {config}\r\n")), "{seen}");
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! - [`install`]: `attach`, `detach` and the uninstall, which change how a service of [`systemd`] starts
 //! - [`observe`]: what `doctor`, `wait` and `attach` see of the local Alertmanager
 //! - [`convergence`]: whether the next member may restart
-//! - [`strict`]: the users whose gossip must stay in the tunnel
+//! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that this would cut
 //!
 //! What they share:
 //!
@@ -24,6 +24,7 @@ pub(crate) mod decoder;
 pub(crate) mod flags;
 pub(crate) mod install;
 pub(crate) mod launch;
+pub(crate) mod live_cluster;
 pub mod memberlist;
 pub(crate) mod membership;
 pub(crate) mod observe;

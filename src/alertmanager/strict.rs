@@ -10,7 +10,6 @@ use super::observe::discover;
 use super::observe::sockets::{Socket, Sockets};
 use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::health::status::MIGRATION_PAGE;
 use crate::overlay::{self, Confined, Users};
 use crate::sys::accounts;
 
@@ -76,6 +75,15 @@ impl Confinement {
         })
     }
 
+    /// Returns a gossip port of a named user that the rules miss, because it is not the configured one.
+    pub(crate) fn other_port(&self, config: &Config) -> Option<SocketAddr> {
+        let all = outside_overlays(&Sockets::list_all(), config);
+        let is_missed = |socket: &&Socket| {
+            self.named.0.contains(&socket.uid) && socket.address.port() != config.gossip_port()
+        };
+        all.iter().find(is_missed).map(|socket| socket.address)
+    }
+
     /// Makes the next update resolve the names again.
     pub(crate) fn forget_users(&mut self) {
         self.looked_up_for = None;
@@ -133,7 +141,8 @@ pub(crate) fn outside_overlays(sockets: &Sockets, config: &Config) -> Vec<Socket
     all
 }
 
-fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
+/// Returns true if other machines can reach an address without the tunnel of any hushwire.
+pub(super) fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
     let is_in_another = || {
         let all = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
         all.iter().any(|(ip, _)| *ip == address.ip())
@@ -148,10 +157,9 @@ pub(crate) fn is_outdated(address: SocketAddr) -> bool {
         && overlay::addresses_of_others(|_, _| false).iter().all(|(own, _)| *own != ip)
 }
 
-/// Returns the warnings of `hushwire check`.
-pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
-    let strict = in_own_namespace(strict, config, discover::is_in_sidecar());
-    let scope = match &strict {
+/// Returns a warning if `strict` applies to all users of a machine, or to none.
+pub(crate) fn scope_warning(strict: &Strict, config: &Config) -> Option<String> {
+    match &in_own_namespace(strict, config, discover::is_in_sidecar()) {
         Strict::Namespace if super::systemd::is_booted() => Some(
             "strict = true blocks the gossip of every process on this machine outside the tunnel; name \
              Alertmanager's user instead"
@@ -169,28 +177,7 @@ pub(crate) fn warnings(strict: &Strict, config: &Config) -> Vec<String> {
             ))
         }
         _ => None,
-    };
-    scope.into_iter().chain(live_cluster_warning(&strict, config)).collect()
-}
-
-/// Returns a warning if `strict` cuts an Alertmanager that runs here off from its cluster outside the overlay.
-pub(crate) fn live_cluster_warning(strict: &Strict, config: &Config) -> Option<String> {
-    let Confined { users, .. } = confined_now(strict, config)?;
-    let sockets = Sockets::list(config.gossip_port()).ok()?;
-    // On another port, or with TLS, only its process tells that a listener is an Alertmanager's.
-    let processes = discover::alertmanagers().filter(discover::Process::is_in_this_namespace);
-    let ports: Vec<u16> = processes
-        .filter_map(|process| process.flags().gossip_port())
-        .collect();
-    let by_process = sockets.tcp.iter().filter(|socket| ports.contains(&socket.address.port()));
-    let Socket { address, .. } = sockets
-        .gossiping()
-        .chain(by_process)
-        .find(|socket| users.contains(socket.uid) && is_outside_overlays(socket.address, config))?;
-    Some(format!(
-        "an Alertmanager gossips on {address}, outside the overlay. If it is in a live cluster, strict cuts it \
-         off, which causes duplicate notifications: omit strict until you have migrated, see {MIGRATION_PAGE}"
-    ))
+    }
 }
 
 /// Returns true if the interface is in another network namespace than hushwire.

@@ -309,8 +309,7 @@ pub(crate) struct UpOptions {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct InitOptions {
-    /// Block gossip outside the tunnel for this user, who runs Alertmanager; omit it
-    /// until an existing cluster has migrated
+    /// Block gossip outside the tunnel for this user, who runs Alertmanager
     #[arg(long, value_name = "USER", value_parser = crate::config::strict::user)]
     #[arg(conflicts_with = "block_only")]
     pub(crate) strict: Option<String>,

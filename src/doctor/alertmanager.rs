@@ -14,6 +14,7 @@ use super::peers::PeerResult;
 use super::{latency, paging, parallel, stray, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
+use crate::alertmanager::live_cluster;
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::observe::listeners::{self, Listener};
@@ -135,6 +136,14 @@ impl<'a> LocalAlertmanager<'a> {
         is_pod: bool,
     ) -> Vec<Check> {
         let mut checks = self.check_alone(facts, netns, healthy, !strays.is_empty(), is_pod);
+        if !self.is_listening()
+            && self.launch.is_none()
+            && let Some(advice) = live_cluster::advice(self.config)
+        {
+            // All members are outside, and attaching them one by one would split the cluster.
+            strays.clear();
+            return checks.into_iter().map(|check| check.with_fix(advice.clone())).collect();
+        }
         if let Some(own) = self.advertised().filter(|it| strays.contains(it))
             && let Some(failure) = checks.iter_mut().find(|it| it.is_failure())
         {
@@ -226,10 +235,14 @@ impl<'a> LocalAlertmanager<'a> {
         let port = other.address.port();
         let is_forwarder = port == own.port() && self.is_listening();
         let consequence = if is_forwarder { ": if it forwards to Alertmanager," } else { ", so" };
-        let detail = format!(
-            "{program} listens on {}{consequence} hosts other than peers can join the cluster",
-            other.address
-        );
+        let is_cut_off = |process: Process| {
+            process.is_alertmanager() && live_cluster::is_cut_off(process, self.config)
+        };
+        let effect = match other.process.is_some_and(is_cut_off) {
+            true => ", and strict keeps it out of every cluster".to_owned(),
+            false => format!("{consequence} hosts other than peers can join the cluster"),
+        };
+        let detail = format!("{program} listens on {}{effect}", other.address);
         let failure = Check::failed_here(Cause::OpenPort, &detail);
         match self.is_listening() {
             // A process on another port belongs to another cluster.

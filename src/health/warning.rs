@@ -2,7 +2,7 @@
 //!
 //! Readers decide by the [`Kind`] of a warning. Its text is only shown, and another version may word it differently.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ pub(crate) enum Kind {
 pub(crate) enum Outside {
     /// The local one has its gossip port there, and `strict` refuses its connections.
     CutOff,
-    /// The local one has its gossip port there, without `strict`.
+    /// The local one has its gossip port there, and no rule of `strict` covers it.
     Plaintext,
     /// The local one listens on a former overlay address.
     OutdatedAddress,
@@ -68,6 +68,21 @@ impl Warning {
         Self::new(Kind::NoSocketList, format!("{}; {}", cause.message(context), cause.fix(context)))
     }
 
+    /// Returns the notice for an Alertmanager that was there before hushwire, and has no gossip for `strict` to block.
+    pub(crate) fn not_attached_yet() -> Self {
+        let text = "Alertmanager is not on the overlay yet; until it is, strict keeps its gossip port closed";
+        Self::new(Kind::Outside(Outside::CutOff), text)
+    }
+
+    /// Returns the warning for a gossip port of Alertmanager's user that is not the configured one.
+    pub(crate) fn other_port(address: SocketAddr) -> Self {
+        let text = format!(
+            "Alertmanager's user has a gossip port open outside the overlay, on {address}, where strict does not \
+             block plaintext; `hushwire doctor` has the fix"
+        );
+        Self::new(Kind::Outside(Outside::Plaintext), text)
+    }
+
     /// Returns true if both warnings are known to be about the same problem.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         self.kind == other.kind && self.kind != Kind::Other
@@ -78,9 +93,9 @@ impl From<Outside> for Warning {
     fn from(outside: Outside) -> Self {
         let text = match outside {
             Outside::CutOff => &format!(
-                "Alertmanager is outside the overlay, and strict refuses its connections, which causes duplicate \
-                 notifications; `hushwire doctor` has the fix. If it is in a live cluster, remove strict, reload, and \
-                 follow {MIGRATION_PAGE}"
+                "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \
+                 `hushwire doctor` has the fix. If it was in a live cluster, start over. {}",
+                switch_advice()
             ),
             Outside::Plaintext => {
                 "Alertmanager's gossip port is open outside the overlay, in plaintext; `hushwire doctor` has the fix"
@@ -89,9 +104,17 @@ impl From<Outside> for Warning {
                 "Alertmanager listens on an address that this machine no longer has; restart it to join the overlay"
             }
             Outside::StrayMember => {
-                "in the last minute, Alertmanager has gossiped to a member outside the overlay; `hushwire doctor` names it"
+                "in the last minute, Alertmanager has gossiped to a member outside the overlay; `hushwire doctor` checks whether that member is still there"
             }
         };
         Self::new(Kind::Outside(outside), text)
     }
+}
+
+/// Returns how a live cluster moves to the overlay: by the switch, or else by the migration.
+pub(crate) fn switch_advice() -> String {
+    format!(
+        "Leave strict off, stop Alertmanager on all machines but one, then turn strict on and attach that one: see \
+         \"Quick start\" in /usr/share/doc/hushwire/README.md. If all members must keep running, follow {MIGRATION_PAGE}"
+    )
 }

@@ -23,6 +23,8 @@ debian_unit() {
   succeeds hushwire attach "$DEBIAN"
   said already
   refuses 'Permission denied' setpriv --reuid prometheus cat /etc/hushwire/private.key
+  refuses private.key setpriv --reuid prometheus hushwire check
+  if grep 'falls back' "$work/said"; then fail 'the service can read the key'; fi
 }
 
 missing_binary() {
@@ -222,18 +224,21 @@ wrapper_script() {
 # Its old peer is a listener on this host, which must get no byte.
 dynamic_user() {
   with_strict_tunnel
+  # The capture would count the empty packets of its connection.
+  expects_plaintext=true
   sed -i 's/^strict = .*/strict = "dynamic"/' "$tree/etc/hushwire/hushwire.toml"
   succeeds systemctl reload hushwire
-  perl -MIO::Socket::INET -e '$| = 1; my $server = IO::Socket::INET->new(LocalPort => 9096, Listen => 9) or die "$!\n";
+  perl -MIO::Socket::INET -e '$| = 1; my $server = IO::Socket::INET->new(LocalAddr => "192.0.2.1:9094", Listen => 9) or die "$!\n";
     my $client = $server->accept; print STDERR "connected\n"; $client->recv(my $data, 99); print $data' \
     >"$work/received" 2>"$work/connected" &
-  until_true 30 sh -c "ss -Hltn 'sport = 9096' | grep ." || fail 'the listener does not start'
+  until_true 30 sh -c "ss -Hltn 'src 192.0.2.1:9094' | grep ." || fail 'the listener does not start'
   succeeds systemd-run --unit dynamic --property DynamicUser=yes /usr/local/bin/alertmanager "${BASICS% *}" \
-    --storage.path=/tmp --cluster.listen-address=192.0.2.2:9096 --cluster.peer=192.0.2.1:9096
+    --storage.path=/tmp --cluster.listen-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9094
   until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not start'
   until_true 30 test -s "$work/connected" || fail 'it does not try to join'
   succeeds systemctl stop dynamic
   [[ ! -s $work/received ]] || fail 'its first join is not blocked'
+  if grep ' 192.0.2.2.* > .*length [1-9]' "$work/clear"; then fail 'it has sent plaintext'; fi
 }
 
 hard_coded_addresses() {
@@ -335,11 +340,50 @@ former_cluster() {
   listens 192.0.2.2:9094
   until_true 60 has_two_members || fail 'the former cluster does not form'
   until_true 10 test -s "$work/clear" || fail 'the capture cannot see plaintext'
-  refuses migration/README.md hushwire attach own
+  refuses 'stop Alertmanager on all machines but one' hushwire attach own
+  said migration/README.md
   listens 192.0.2.2:9094
   succeeds hushwire attach own --migrate listen
   listens '*:9094'
   refuses 'it runs with --migrate listen' hushwire doctor
   succeeds hushwire attach own --force
+  listens 10.99.0.2:9094
+}
+
+# Each of these has the flags of a cluster outside the overlay, and none is in a live one.
+old_members() {
+  local command="ExecStart=/usr/local/bin/alertmanager $BASICS" peer
+  with_strict_tunnel
+  peer=$!
+  unit stopped <<<"$command --cluster.peer=192.0.2.1:9094 --cluster.tls-config=/etc/prometheus/tls.yml"
+  succeeds hushwire attach stopped
+  said '`systemctl enable --now stopped.service`'
+  said "--cluster.tls-config must go: remove it from $UNITS/stopped.service, line 5"
+  forget stopped
+
+  unit last <<<"$command --cluster.listen-address=192.0.2.2:9095 --cluster.peer=192.0.2.1:9095"
+  restart last
+  listens ''
+  succeeds hushwire attach last
+  said 'joined: here'
+  if grep -E 'warning|live cluster' "$work/said"; then fail 'a false warning'; fi
+  forget last
+
+  # After `detach --restore` on all machines, the members still meet at their overlay addresses, and list each other.
+  local old='--cluster.listen-address=0.0.0.0:9094 --cluster.probe-interval=1m'
+  unit restored <<<"$command $old --cluster.advertise-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9094"
+  succeeds hushwire attach restored
+  restart restored
+  is_member
+  no_plaintext
+  # This host has no strict.
+  expects_plaintext=true
+  kill "$peer" && wait "$peer"
+  succeeds hushwire detach restored --restore
+  # shellcheck disable=SC2086
+  prometheus-alertmanager --config.file="$work/alertmanager.yml" --storage.path="$work/peer/data" $old \
+    --cluster.advertise-address=192.0.2.1:9094 --cluster.peer=10.99.0.2:9094 >/dev/null 2>&1 &
+  until_true 60 on sh -c 'curl --silent 127.0.0.1:9093/api/v2/status | grep -F 192.0.2.1:9094' || fail 'they do not meet'
+  succeeds hushwire attach restored
   listens 10.99.0.2:9094
 }

@@ -8,7 +8,7 @@ use std::thread::sleep;
 
 use crate::migration::tls_flag;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
-use crate::support::capture::Capture;
+use crate::support::capture::{Capture, Captured};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::Process;
@@ -20,6 +20,10 @@ pub(crate) const SIGNATURE: &str = "Algo";
 
 /// Makes a plaintext member retry each second, so that a short test sees many attempts.
 const EAGER: [&str; 2] = ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
+
+/// Gives a machine a user database in which uid 0 has no account.
+const WITHOUT_ROOT: &str =
+    "echo other:x:1:1::/:/bin/sh >/run/passwd; mount --bind /run/passwd /etc/passwd";
 
 /// hushwire on machine1. The other machine of its file never starts.
 struct Host<'lab> {
@@ -43,6 +47,26 @@ impl<'lab> Host<'lab> {
 
     fn reload(&self) {
         assert!(self.tunnel.hushwire("reload", &[]).status.success());
+    }
+
+    /// Returns what `init`, `check` and `reload` print on standard error when they turn `strict` on.
+    fn turn_strict_on(&self) -> [String; 3] {
+        let init =
+            "init --config /run/new/hushwire.toml --name a --address 10.99.0.1 --strict root";
+        let init = self.tunnel.machine().attempt(HUSHWIRE, &init.split(' ').collect::<Vec<_>>());
+        self.write("\"root\"");
+        [init, self.tunnel.hushwire("check", &[]), self.tunnel.hushwire("reload", &[])].map(
+            |output| {
+                assert!(output.status.success(), "{output:?}");
+                words(&output.stderr)
+            },
+        )
+    }
+
+    #[track_caller]
+    fn wait_for_log(&mut self, text: &str) -> String {
+        let has_text = || Some(self.tunnel.process().log()).filter(|log| log.contains(text));
+        wait_for(&format!("{text:?} in the log"), seconds(60), has_text).0
     }
 
     /// Starts its member on the overlay.
@@ -79,6 +103,24 @@ fn second_alertmanager(lab: &Lab, scratch: &Scratch, port: u16) -> Process {
     lab.machine(1).start("prometheus-alertmanager", &flags)
 }
 
+/// Starts the other member of the second cluster, and asserts that TCP and UDP pass between both.
+#[track_caller]
+fn assert_second_cluster_works(lab: &Lab, port: u16) {
+    let other = Alertmanager::start(lab.machine(2), &plaintext(2, 1, port, &[]));
+    let both = [1, 2].map(|number| format!("192.0.2.{number}:{port}"));
+    other.wait_for_members(&both, seconds(30));
+    let id = other.silence(&random_text(2000));
+    wait_for("the silence", seconds(30), || {
+        let (web, path) =
+            (SocketAddr::from(([127, 0, 0, 1], 9193)), format!("/api/v2/silence/{id}"));
+        http::request(lab.machine(1), web, "GET", &path, "").ok().filter(|(code, _)| *code == 200)
+    });
+    // Its probes by UDP are answered.
+    let pings = || other.metric("alertmanager_cluster_pings_seconds_count");
+    let before = pings();
+    wait_for("an answered probe", seconds(30), || (pings() > before).then_some(()));
+}
+
 /// Asserts that no silence passes between two Alertmanagers that keep trying, and that none is on the wire.
 #[track_caller]
 fn assert_apart(lab: &Lab, inside: &Alertmanager<'_>, outside: &Alertmanager<'_>, what: &str) {
@@ -89,10 +131,14 @@ fn assert_apart(lab: &Lab, inside: &Alertmanager<'_>, outside: &Alertmanager<'_>
     sleep(seconds(5));
     assert!(secret.iter().all(|id| outside.comment(id).is_none()), "{what}: a silence has left");
     assert!(forged.iter().all(|id| inside.comment(id).is_none()), "{what}: a silence has entered");
-    let captured = capture.stop();
+    assert_eq!(sent_gossip(&capture.stop()), 0, "{what}");
+}
+
+/// Returns the number of plaintext messages that machine1 has sent by TCP.
+fn sent_gossip(captured: &Captured) -> usize {
     let is_ours = |packet: &&Vec<u8>| packet.get(12..16) == Some(&[192, 0, 2, 1]);
     let is_gossip = |packet: &&Vec<u8>| packet.windows(4).any(|it| it == SIGNATURE.as_bytes());
-    assert_eq!(captured.raw().iter().filter(is_ours).filter(is_gossip).count(), 0, "{what}");
+    captured.raw().iter().filter(is_ours).filter(is_gossip).count()
 }
 
 /// Returns the flags for no cluster label, and for one if this Alertmanager knows labels.
@@ -103,6 +149,21 @@ fn labels(machine: &Machine) -> Vec<&'static [&'static str]> {
     // Alertmanager 0.25 has none. `scripts/unstable.sh` runs these tests with a newer one.
     labels.extend(help.contains("--cluster.label").then_some(&["--cluster.label=prod"][..]));
     labels
+}
+
+/// Starts a plaintext cluster on machines 1 and 2.
+fn live_cluster<'lab>(lab: &'lab Lab, port: u16, more: &[&str]) -> [Alertmanager<'lab>; 2] {
+    let outside = Alertmanager::start(lab.machine(2), &plaintext(2, 1, port, more));
+    let inside = Alertmanager::start(lab.machine(1), &plaintext(1, 2, port, more));
+    inside.wait_for_silence(&outside.silence("before"), seconds(30));
+    [inside, outside]
+}
+
+/// Asserts that a text advises the switch, and then the migration.
+#[track_caller]
+fn assert_advises_the_switch(text: &str) {
+    let (_, rest) = text.split_once("all machines but one").unwrap_or_default();
+    assert!(rest.contains("Quick start") && rest.contains("migration/README.md"), "{text}");
 }
 
 fn words(bytes: &[u8]) -> String {
@@ -170,22 +231,22 @@ fn member_without_its_flags_neither_joins_nor_is_joined() {
 }
 
 #[test]
-fn first_join_is_blocked_on_any_port_even_if_the_reset_is_lost() {
+fn first_join_is_blocked_even_if_the_reset_is_lost() {
     for label in labels(&Machine::new("machine")) {
         let lab = Lab::new(2);
         let _host = Host::start(&lab, "\"root\"");
         // Without timestamps, TCP has a shorter header.
         lab.machine(1).sysctl("net/ipv4/tcp_timestamps", "0");
         let lose_resets = "table inet host { chain in { type filter hook input priority 0; \
-            iif lo tcp sport 9095 tcp flags & rst == rst drop; }; }";
+            iif lo tcp sport 9094 tcp flags & rst == rst drop; }; }";
         lab.machine(1).run("nft", &[lose_resets]);
-        let mut flags = plaintext(2, 2, 9095, label);
+        let mut flags = plaintext(2, 2, 9094, label);
         flags.retain(|flag| !flag.contains("peer="));
         let outside = Alertmanager::start(lab.machine(2), &flags);
         let capture = Capture::start(lab.machine(2), "eth0");
         // After its timeout, it closes the socket, which then has no owner.
         let hasty = [label, &["--cluster.tcp-timeout=500ms"]].concat();
-        let stray = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9095, &hasty));
+        let stray = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9094, &hasty));
         assert_apart(&lab, &stray, &outside, &format!("{label:?}"));
         assert_eq!(capture.count(SIGNATURE), 0, "{label:?}");
         assert!(capture.stop().packets.iter().any(|packet| packet.2 == 6), "no TCP connection");
@@ -193,28 +254,117 @@ fn first_join_is_blocked_on_any_port_even_if_the_reset_is_lost() {
 }
 
 #[test]
-fn live_cluster_is_cut_in_both_directions_and_every_step_warns() {
+fn start_cuts_a_live_cluster_in_both_directions_and_warns() {
     let lab = Lab::new(2);
-    let outside = Alertmanager::start(lab.machine(2), &plaintext(2, 1, 9094, &[]));
-    let inside = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9094, &[]));
-    inside.wait_for_silence(&outside.silence("before"), seconds(30));
-    let warning = ["an Alertmanager gossips on [::]:9094", "migration/README.md"];
-
-    let init = "init --config /run/new/hushwire.toml --name a --address 10.99.0.1 --strict root";
-    let init = lab.machine(1).attempt(HUSHWIRE, &init.split(' ').collect::<Vec<_>>());
+    let [inside, outside] = live_cluster(&lab, 9094, &[]);
     let mut host = Host::start(&lab, "\"root\"");
-    for output in [init, host.tunnel.hushwire("check", &[])] {
-        let said = words(&output.stderr);
-        assert!(output.status.success() && warning.iter().all(|it| said.contains(it)), "{said}");
-    }
     // The outside member still lists this one, and so sends it datagrams.
     assert_apart(&lab, &inside, &outside, "a live cluster");
-    wait_for("a warning in the log", seconds(10), || {
-        host.tunnel.process().log().contains(warning[1]).then_some(())
-    });
+    assert_advises_the_switch(&host.wait_for_log("strict blocks its gossip"));
+    assert_advises_the_switch(&words(&host.tunnel.hushwire("check", &[]).stderr));
     // The port is closed whatever a client would send.
     let connected = lab.machine(2).connect(([192, 0, 2, 1], 9094).into(), seconds(30));
     assert_eq!(connected.map(drop).map_err(|it| it.kind()), Err(ErrorKind::ConnectionRefused));
+}
+
+#[test]
+fn every_command_warns_of_a_live_cluster_on_any_port_and_with_tls() {
+    let scratch = Scratch::new("tls");
+    let tls = tls_flag(&scratch);
+    for (port, flags, effect, logged) in [
+        (9094, &[][..], "strict cuts it off", "strict blocks its gossip"),
+        (9094, &[&tls[..]], "strict cuts it off", "strict blocks its gossip"),
+        (9095, &[], "strict does not reach that port", "outside the overlay, on [::]:9095"),
+    ] {
+        let lab = Lab::new(2);
+        let _members = live_cluster(&lab, port, flags);
+        let mut host = Host::start(&lab, "false");
+        let doctor = host.tunnel.said("doctor");
+        assert_advises_the_switch(&doctor);
+        assert!(!doctor.contains("run `hushwire attach"), "{doctor}");
+        for said in host.turn_strict_on() {
+            let seen = format!("in a live cluster with 192.0.2.2:{port}: {effect}");
+            assert!(said.contains(&seen), "{said}");
+            assert_advises_the_switch(&said);
+        }
+        host.wait_for_log(logged);
+    }
+}
+
+#[test]
+fn open_connections_show_a_live_cluster_behind_tls_and_a_password() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("tls"));
+    let (tls, web) = (tls_flag(&scratch), scratch.path().join("web.yml"));
+    let hash = "$2y$10$X0h1gDsPszWURQaxFh.zoubFi6DXncSjhoQNJgRrnGs7EsimhC7zG";
+    std::fs::write(&web, format!("basic_auth_users: {{a: '{hash}'}}"))
+        .expect("cannot write a file");
+    let web = format!("--web.config.file={}", web.display());
+    let _inside = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9094, &[&tls, &web]));
+    let outside = Alertmanager::start(lab.machine(2), &plaintext(2, 1, 9094, &[&tls]));
+    let host = Host::start(&lab, "false");
+    host.write("\"root\"");
+    let warns = || words(&host.tunnel.hushwire("check", &[]).stderr).contains("live cluster");
+    wait_for("the warning", seconds(30), || warns().then_some(()));
+    drop(outside);
+    wait_for("the warning to end", seconds(30), || (!warns()).then_some(()));
+}
+
+#[test]
+fn new_alertmanager_is_no_live_cluster() {
+    let lab = Lab::new(2);
+    let flags = ["--cluster.advertise-address=192.0.2.1:9094".to_owned()];
+    let _alone = Alertmanager::start(lab.machine(1), &flags);
+    let mut host = Host::start(&lab, "\"root\"");
+    for said in host.turn_strict_on() {
+        assert!(!said.contains("warning") && !said.contains("migrat"), "{said}");
+    }
+    let doctor = host.tunnel.said("doctor");
+    assert!(doctor.contains("strict keeps it out") && !doctor.contains("can join"), "{doctor}");
+    let log = host.wait_for_log("not on the overlay yet");
+    assert!(
+        !log.lines().any(|line| line.contains("WARN") && line.contains("Alertmanager")),
+        "{log}"
+    );
+}
+
+#[test]
+fn switch_of_a_live_cluster_prints_no_false_warning() {
+    let lab = Lab::new(2);
+    let [mut first, mut second] = live_cluster(&lab, 9094, &[]);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let mut tunnels = Tunnel::start_all(&lab, &identities);
+    for command in ["status", "doctor"] {
+        let has_advice =
+            || Some(tunnels[0].said(command)).filter(|said| said.contains("Quick start"));
+        assert_advises_the_switch(&wait_for(command, seconds(30), has_advice).0);
+    }
+    second.process().terminate(seconds(20));
+    first.wait_for_members(&["192.0.2.1:9094".to_owned()], seconds(30));
+
+    let capture = Capture::start(lab.machine(1), "eth0");
+    for tunnel in &tunnels {
+        tunnel.write_config(&shared_file(&format!("{GOSSIP_ONLY}strict = \"root\""), &identities));
+        for command in ["check", "reload"] {
+            let said = words(&tunnel.hushwire(command, &[]).stderr);
+            assert!(said.is_empty() || said.contains("not on the overlay yet"), "{said}");
+            assert!(!said.contains("warning"), "{said}");
+        }
+    }
+    // It keeps trying to reconnect, during two scans of hushwire.
+    sleep(seconds(11));
+    first.restart_through(&tunnels[0].launcher(&[]), &plaintext(1, 2, 9094, &[]));
+    let (launcher, flags) = (tunnels[1].launcher(&[]), plaintext(2, 1, 9094, &[]));
+    let _second = Alertmanager::start_through(lab.machine(2), &launcher, CONFIGURATION, &flags);
+    first.wait_for_members(&members(2, Family::V4), seconds(30));
+    for tunnel in &mut tunnels {
+        let is_quiet = || (!tunnel.said("status").contains("warning")).then_some(());
+        wait_for("a status without a warning", seconds(20), is_quiet);
+        let (doctor, log) = (tunnel.said("doctor"), tunnel.process().log());
+        assert!(doctor.contains("has every healthy peer"), "{doctor}");
+        assert!(!doctor.contains("as failed") && !doctor.contains('✗'), "{doctor}");
+        assert!(!log.contains("strict blocks") && !log.contains("gossiped to"), "{log}");
+    }
+    assert_eq!(capture.count(SIGNATURE), 0);
 }
 
 #[test]
@@ -243,31 +393,30 @@ fn second_cluster_of_another_user_or_on_another_port_keeps_working() {
         let host = Host::start(&lab, strict);
         let _member = host.member(CONFIGURATION);
         let _second = second_alertmanager(&lab, &scratch, port);
-        let other = Alertmanager::start(lab.machine(2), &plaintext(2, 1, port, &[]));
-        let both = [1, 2].map(|number| format!("192.0.2.{number}:{port}"));
-        other.wait_for_members(&both, seconds(30));
-        let id = other.silence(&random_text(2000));
-        wait_for("the silence", seconds(30), || {
-            let (web, path) =
-                (SocketAddr::from(([127, 0, 0, 1], 9193)), format!("/api/v2/silence/{id}"));
-            http::request(lab.machine(1), web, "GET", &path, "")
-                .ok()
-                .filter(|(code, _)| *code == 200)
-        });
-        // Its probes by UDP are answered.
-        let pings = || other.metric("alertmanager_cluster_pings_seconds_count");
-        let before = pings();
-        wait_for("an answered probe", seconds(30), || (pings() > before).then_some(()));
+        assert_second_cluster_works(&lab, port);
         let said = words(&host.tunnel.hushwire("check", &[]).stderr);
         assert!(!said.contains("live cluster"), "{strict}: {said}");
+    }
+}
+
+/// hushwire has never seen the second cluster beside the member, as after an upgrade during maintenance.
+#[test]
+fn second_cluster_keeps_working_while_the_member_is_stopped() {
+    let unknown = "[\"other\", \"missing\"]";
+    for (strict, port) in [("0", 9095), ("\"missing\"", 9095), (unknown, 9094)] {
+        let (lab, scratch) = (Lab::new(2), Scratch::new("second"));
+        // The second cluster's uid has no account, as that of a container.
+        lab.machine(1).run("sh", &["-ec", WITHOUT_ROOT]);
+        let _second = second_alertmanager(&lab, &scratch, port);
+        let _host = Host::start(&lab, strict);
+        assert_second_cluster_works(&lab, port);
     }
 }
 
 #[test]
 fn user_that_does_not_exist_yet_is_confined_from_its_first_packet() {
     let lab = Lab::new(2);
-    let passwd = "echo other:x:1:1::/:/bin/sh >/run/passwd; mount --bind /run/passwd /etc/passwd";
-    lab.machine(1).run("sh", &["-ec", passwd]);
+    lab.machine(1).run("sh", &["-ec", WITHOUT_ROOT]);
     let mut host = Host::start(&lab, "\"late\"");
     // No daemon can react in time.
     host.tunnel.terminate();
@@ -306,17 +455,18 @@ fn doctor_claims_protection_only_while_no_plaintext_flows() {
     let tunnels = Tunnel::start_all(&lab, &identities);
     let flags = [tunnels[0].alertmanager_flags(), EAGER.map(String::from).into()].concat();
     let member = Alertmanager::start(lab.machine(1), &flags);
-    let mut flags = plaintext(2, 1, 9095, &[]);
-    flags[2] = format!("--cluster.peer={}", members(1, Family::V4)[0]);
     let mut head = GOSSIP_ONLY.to_owned();
     // This lets a member on another port join through the overlay.
     head = head.replace("\"icmp\"", "\"icmp\", \"udp/9095\"");
-    for (strict, is_reloaded, is_blocked) in [
-        ("false", true, false),
-        ("\"root\"", false, false),
-        ("54321", true, false),
-        ("\"root\"", true, true),
+    for (strict, port, is_reloaded, is_blocked) in [
+        ("false", 9094, true, false),
+        ("\"root\"", 9094, false, false),
+        ("54321", 9094, true, false),
+        ("\"root\"", 9094, true, true),
+        ("\"root\"", 9095, true, false),
     ] {
+        let mut flags = plaintext(2, 1, port, &[]);
+        flags[2] = format!("--cluster.peer={}", members(1, Family::V4)[0]);
         tunnels[0].write_config(&shared_file(&format!("{head}strict = {strict}"), &identities));
         assert!(!is_reloaded || tunnels[0].hushwire("reload", &[]).status.success());
         let capture = Capture::start(lab.machine(1), "eth0");
@@ -325,9 +475,12 @@ fn doctor_claims_protection_only_while_no_plaintext_flows() {
             let _stray = Alertmanager::start(lab.machine(2), &flags);
             member.silence(&random_text(2000));
             sleep(seconds(1));
-            Some(tunnels[0].said("doctor")).filter(|said| said.contains("member 192.0.2.2:9095"))
+            Some(tunnels[0].said("doctor"))
+                .filter(|said| said.contains(&format!("member 192.0.2.2:{port}")))
         });
-        assert_eq!(capture.count(SIGNATURE) == 0, is_blocked, "{strict}");
-        assert_eq!(said.contains("strict blocks"), is_blocked, "{strict}: {said}");
+        assert_eq!(sent_gossip(&capture.stop()) == 0, is_blocked, "{strict}, {port}");
+        let about_it = said.split_once(&format!("member 192.0.2.2:{port}")).unwrap_or_default().1;
+        let about_it = about_it.split('✗').next().unwrap_or_default();
+        assert_eq!(about_it.contains("strict blocks"), is_blocked, "{strict}: {said}");
     }
 }

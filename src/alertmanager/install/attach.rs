@@ -10,15 +10,11 @@ use super::debian;
 use super::started::{Peers, Started};
 use crate::alertmanager::flags::{self, LISTEN};
 use crate::alertmanager::launch::launcher::shell_line;
-use crate::alertmanager::membership;
-use crate::alertmanager::observe::api::Api;
+use crate::alertmanager::live_cluster;
 use crate::alertmanager::observe::discover::{self, Process};
-use crate::alertmanager::observe::observed::{self, Observed};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
 use crate::config::Config;
-use crate::health::status::MIGRATION_PAGE;
-use crate::overlay;
 use crate::sys::command::run;
 
 /// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
@@ -26,6 +22,7 @@ const MAX_POLLS: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of processes that shows a crash loop. The launcher's own restart makes two.
 const CRASH_LOOP_THRESHOLD: usize = 3;
+const TLS_FLAG: &str = "--cluster.tls-config";
 
 /// The effect of a change on a service.
 pub(crate) enum Applied {
@@ -256,46 +253,23 @@ fn wrapper_advice(service: &Service) -> String {
 
 /// Returns the other members outside the overlay with which a service's Alertmanager forms a cluster now.
 pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String> {
-    let Some(process) = service.process().and_then(Process::find_alertmanager) else {
-        return Vec::new();
-    };
-    let flags = process.flags();
-    if flags.value(LISTEN).is_some_and(|address| address.is_empty()) {
-        return Vec::new();
-    }
-    let is_outside =
-        |peer: &String| !peer.parse().is_ok_and(|it: SocketAddr| config.is_in_overlay(it.ip()));
-    let old_peers: Vec<_> = flags.peers().into_iter().filter(is_outside).collect();
-    let is_migrating = matches!(process.launch_mode().as_deref(), Some("listen" | "advertise"));
-    let others = || {
-        let observed = Observed::of(process);
-        let (gossip, mut members) = (observed.gossip?, observed.members(&flags.label()).ok()?);
-        // In a quick start, the first attached member joins all that still listen on every address, as by default.
-        let has_overlay_member =
-            members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-        // They remember each other after that member has left. With `strict`, that is no cluster to preserve.
-        let is_blocked =
-            || overlay::installed_strict(&config.interface.name).is_ok_and(|it| it.is_some());
-        if old_peers.is_empty() && !is_migrating && (has_overlay_member || is_blocked()) {
-            members.clear();
-        }
-        // Its own address is listed, perhaps also under a former name.
-        let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
-        let is_own = |address: SocketAddr| {
-            Some(address) == advertised
-                || address.port() == gossip.port() && membership::is_assigned(address)
-        };
-        let is_alone = members.len() == 1;
-        members.retain(|(address, _)| !is_alone && !is_own(*address));
-        Some(members)
-    };
-    match process.in_its_netns(others).flatten() {
-        Some(members) => {
-            observed::strays(config, [&members]).iter().map(ToString::to_string).collect()
-        }
-        // It is starting, or TLS and a password hide the members, so assume that the configured peers are alive.
-        None => old_peers,
-    }
+    let process = service.process().and_then(Process::find_alertmanager);
+    process.map(|process| live_cluster::members_outside(process, config)).unwrap_or_default()
+}
+
+/// Returns a warning if a service's Alertmanager has its own TLS for gossip. A running one has just been restarted.
+pub(crate) fn tls_warning(service: &Service) -> Option<String> {
+    let line = service.lines().into_iter().find(|line| line.text.contains(TLS_FLAG));
+    let process = service.process().and_then(Process::find_alertmanager);
+    process.map_or(line.is_some(), |process| process.flags().has_tls()).then(|| {
+        let place = line.map_or(service.name().to_owned(), |line| {
+            format!("{}, line {}", line.file.display(), line.number)
+        });
+        format!(
+            "{TLS_FLAG} must go: remove it from {place}, and restart Alertmanager if it runs. hushwire encrypts \
+             the gossip, and members cannot join with certificates that lack the overlay's addresses."
+        )
+    })
 }
 
 /// Returns the port on which a service's Alertmanager gossips now.
@@ -327,9 +301,7 @@ pub(crate) fn explain() -> Option<String> {
                 line.file.display(),
                 line.number
             ),
-            None => {
-                format!("{command}{start}. For a live cluster, follow {MIGRATION_PAGE} instead")
-            }
+            None => format!("{command}{start}"),
         }
     };
     let mut services = Service::all();

@@ -3,6 +3,7 @@
 //! The source is sock_diag, which does not walk through all connections of the machine, so the daemon can poll it.
 //! Commands fall back to `/proc/net` where the kernel or a sandbox has no sock_diag.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::{fs, io};
 
@@ -10,6 +11,7 @@ use crate::sys::netlink::{Netlink, bytes_at, message};
 
 /// From `linux/sock_diag.h` and `net/tcp_states.h`. An unconnected UDP socket is in the state `TCP_CLOSE`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const TCP_ESTABLISHED: u32 = 1;
 const TCP: Protocol = Protocol { name: "tcp", number: libc::IPPROTO_TCP, listening: 10 };
 const UDP: Protocol = Protocol { name: "udp", number: libc::IPPROTO_UDP, listening: 7 };
 
@@ -73,6 +75,15 @@ impl Sockets {
     }
 }
 
+/// Returns the hosts that have a TCP connection to a local port. This walks through all connections.
+pub(crate) fn clients(port: u16) -> BTreeSet<IpAddr> {
+    let client = |line: &str| {
+        parse_line(line, TCP_ESTABLISHED).filter(|socket| socket.address.port() == port)?;
+        Some(parse_address(line.split_whitespace().nth(2)?)?.ip())
+    };
+    proc_table(&TCP).lines().filter_map(client).collect()
+}
+
 /// Returns the listening sockets of a protocol. Port 0 stands for all.
 fn dump(kernel: &Netlink, protocol: &Protocol, port: u16) -> io::Result<Vec<Socket>> {
     let mut sockets = Vec::new();
@@ -100,17 +111,27 @@ fn dump(kernel: &Netlink, protocol: &Protocol, port: u16) -> io::Result<Vec<Sock
 
 /// Returns the listening sockets of a protocol from `/proc/net`.
 fn read_proc(protocol: &Protocol) -> Vec<Socket> {
+    proc_table(protocol).lines().filter_map(|line| parse_line(line, protocol.listening)).collect()
+}
+
+fn proc_table(protocol: &Protocol) -> String {
     let read =
         |family| fs::read_to_string(format!("/proc/thread-self/net/{}{family}", protocol.name));
-    let tables: String = ["", "6"].into_iter().flat_map(read).collect();
-    tables.lines().filter_map(|line| parse_line(line, protocol.listening)).collect()
+    ["", "6"].into_iter().flat_map(read).collect()
 }
 
 /// Parses a line if its socket is in this state. An example:
 /// `0: 0100007F:2386 00000000:0000 0A 00000000:00000000 00:00000000 00000000  0  0 4711 …`.
 fn parse_line(line: &str, state: u32) -> Option<Socket> {
     let fields: Vec<_> = line.split_whitespace().collect();
-    let (address, port) = fields.get(1)?.split_once(':')?;
+    let address = parse_address(fields.get(1)?)?;
+    let (uid, inode) = (fields.get(7)?.parse().ok()?, fields.get(9)?.parse().ok()?);
+    let socket = Socket { address, uid, cookie: u64::from(inode), inode };
+    (u32::from_str_radix(fields.get(3)?, 16) == Ok(state)).then_some(socket)
+}
+
+fn parse_address(field: &str) -> Option<SocketAddr> {
+    let (address, port) = field.split_once(':')?;
     // Each word is in native byte order.
     let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
     let address = match (word(0)?, word(8), word(16), word(24)) {
@@ -119,10 +140,7 @@ fn parse_line(line: &str, state: u32) -> Option<Socket> {
         }
         (ipv4, ..) => IpAddr::from(ipv4),
     };
-    let address = SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?);
-    let (uid, inode) = (fields.get(7)?.parse().ok()?, fields.get(9)?.parse().ok()?);
-    let socket = Socket { address, uid, cookie: u64::from(inode), inode };
-    (u32::from_str_radix(fields.get(3)?, 16) == Ok(state)).then_some(socket)
+    Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cli::additions::{Attach, Detach, UnitChoice};
 use crate::config::{self, Config, strict::Strict};
-use crate::health::status::MIGRATION_PAGE;
+use crate::health::warning::switch_advice;
 use crate::text::wrap;
 
 pub(super) fn attach(
@@ -29,10 +29,11 @@ pub(super) fn attach(
     if !arguments.force && arguments.migrate.is_none() && !outside.is_empty() {
         return Err(Failure::failed(format_args!(
             "{} is in a live cluster with {}, outside the overlay. Nothing was changed.\n\
-             To stay one cluster, follow the migration steps, beginning with --migrate:\n  {MIGRATION_PAGE}\n\
+             {}\n\
              With --force, expect duplicate notifications until all members are attached.",
             service.name(),
             outside.join(" and "),
+            switch_advice(),
         )));
     }
     if !arguments.force
@@ -85,7 +86,12 @@ pub(super) fn attach(
         state,
         Some(&config),
         out,
-    )
+    )?;
+    // A migration keeps the old transport for now.
+    if let Some(warning) = attach::tls_warning(&service).filter(|_| arguments.migrate.is_none()) {
+        remark(format_args!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 pub(super) fn detach(arguments: &Detach, out: &mut dyn Write) -> Result<(), Failure> {
@@ -150,7 +156,13 @@ fn change(
             format!("restarted {name}: it is {state}{}", members.unwrap_or_default())
         }
         Applied::Pending => {
-            format!("{name} is {state}, from its next start: `systemctl restart {name}`")
+            let is_disabled = || systemd::systemctl(&["is-enabled", name]).is_err();
+            let verb = match service.should_run() {
+                true => "restart",
+                false if is_disabled() => "enable --now",
+                false => "start",
+            };
+            format!("{name} is {state}, from its next start: `systemctl {verb} {name}`")
         }
     };
     Ok(out.write_all(wrap::lines(&text).as_bytes())?)
@@ -169,6 +181,6 @@ fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
         let names = peers.iter().map(name).reduce(|all, name| format!("{all}, {name}"));
         names.map(|names| format!("\n{label}: {names}{advice}")).unwrap_or_default()
     };
-    let advice = "; if they are attached, run `hushwire doctor`";
+    let advice = "; once they are attached and running, run `hushwire doctor`";
     line("joined", &joined, "") + &line("not joined yet", &[apart, absent].concat(), advice)
 }

@@ -1,13 +1,13 @@
 //! `hushwire check`: prints every error of the configuration, or a summary for this machine.
 //!
-//! It changes nothing and sends nothing: host names of peers are not resolved.
+//! It changes nothing, and sends nothing to another machine: host names of peers are not resolved.
 
 use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use super::{Environment, Failure, remark, running_with};
-use crate::alertmanager::strict;
+use crate::alertmanager::{live_cluster, strict};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::strict::Strict;
 use crate::config::{
@@ -16,6 +16,7 @@ use crate::config::{
 use crate::doctor::drift::Drift;
 use crate::doctor::{find_conflicts, missing_forwarding};
 use crate::health::status::Status;
+use crate::health::warning::{Outside, Warning};
 use crate::overlay;
 use crate::process::unit::{Unit, sandbox};
 use crate::process::{LastKnownGood, Removed, netns_capabilities};
@@ -31,13 +32,19 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     // The file may be a pipe, which can be read only once.
-    let loaded = config::read(arguments.path()).and_then(|text| {
+    let text = config::read(arguments.path());
+    let is_invalid =
+        text.as_ref().is_ok_and(|text| config::parse_for_all(text, arguments.path()).is_err());
+    let loaded = text.and_then(|text| {
         let loaded = parse(&text, arguments.path(), environment)?;
         Ok((loaded, config::parse_with_additions(&text, arguments.path())?))
     });
     let last_known_good =
         LastKnownGood::of(arguments.path(), environment.state_directory.as_deref());
-    if loaded.is_err() && last_known_good.read().is_some() {
+    // If the copy fails as well, the cause is elsewhere: an ordinary user cannot read the key, but the service can.
+    let stands_in =
+        |copy: String| is_invalid || parse(&copy, arguments.path(), environment).is_ok();
+    if loaded.is_err() && last_known_good.read().is_some_and(stands_in) {
         remark(format_args!(
             "hushwire: with these errors, a start falls back to the last good configuration, {}",
             last_known_good.usable_path().display()
@@ -62,7 +69,13 @@ pub(super) fn run(
     let missing_privilege = missing_privilege(&config, place, running.as_deref());
     let conflicts = find_conflicts(&config, running.as_ref()).into_iter();
     let conflicts = conflicts.map(|warning| warning.text).chain(missing_privilege);
-    for warning in conflicts.chain(strict::warnings(&strict, &config)).chain(risks) {
+    // A cluster that strict has cut lists no other member any more.
+    let cut_off = Warning::from(Outside::CutOff);
+    let is_cut_off = running.iter().any(|running| running.warnings.contains(&cut_off));
+    let cut_off = (is_cut_off && strict != Strict::Off).then_some(cut_off.text);
+    let live = live_cluster::warning(&strict, &config).or(cut_off);
+    for warning in conflicts.chain(strict::scope_warning(&strict, &config)).chain(live).chain(risks)
+    {
         remark(wrap::words("warning: ".to_owned(), 2, &warning).trim_end());
     }
     let mut text = format!("{}: {verdict}\n", config.path.display());

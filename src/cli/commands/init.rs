@@ -1,7 +1,7 @@
 //! `hushwire init`: writes the private key of this machine and prints its `[[peer]]` block.
 //!
 //! The key file stays only if its block was printed. An existing key is the identity of this machine and is never
-//! changed.
+//! changed: its block is printed again.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -12,17 +12,16 @@ use ipnet::IpNet;
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
 use super::{Failure, enable_command};
-use crate::alertmanager::strict;
+use crate::alertmanager::live_cluster;
 use crate::cli::additions::InitOptions;
 use crate::cli::{DEFAULT_CONFIG, Init};
 use crate::config::strict::Strict;
 use crate::config::{self, PeerEndpoint, network};
-use crate::health::status::MIGRATION_PAGE;
 use crate::overlay;
 use crate::process::unit::Unit;
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
-use crate::tunnel::PublicKey;
+use crate::tunnel::{PrivateKey, PublicKey};
 
 pub(super) fn run(
     arguments: &Init,
@@ -40,14 +39,17 @@ pub(super) fn run(
     })?;
     let key = new_private_key()?;
     let path = directory.join("private.key");
-    let file =
-        KeyFile::write(&path, &key.to_base64()).map_err(|error| not_written(&path, error))?;
-    let filter = match arguments.block_only || has_filter(config) {
-        true => String::new(),
-        false => filter(arguments, options),
+    let file = match KeyFile::write(&path, &key.to_base64()) {
+        Ok(file) => file,
+        Err(NotWritten::Exists) => return repeat(&path, arguments, options, out),
+        Err(NotWritten::Failed(error)) => {
+            return Err(Failure::failed(format_args!(
+                "cannot write {}: {error}; run this as root, or choose another directory with --config",
+                path.display()
+            )));
+        }
     };
-    let Init { name, endpoint, address, .. } = arguments;
-    let text = filter + &block(name, &[key.public_key()], endpoint, address);
+    let text = output(key.public_key(), arguments, options, !has_filter(config));
     // Here a closed standard output is an error: without its block the key is of no use.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
         Failure::failed(format_args!(
@@ -59,8 +61,8 @@ pub(super) fn run(
         path.display()
     );
     let mut notes = wrap::words(String::new(), 0, &wrote);
-    if let Some(user) = &options.strict {
-        notes += &wrap::words("\nwarning: ".to_owned(), 2, &strict_warning(user, &text, config));
+    if let Some(warning) = strict_warning(options, &text, config) {
+        notes += &wrap::words("\nwarning: ".to_owned(), 2, &warning);
     }
     let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
     // The commands stay on one line, so that they can be copied. A closed standard error is ignored.
@@ -69,36 +71,70 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Returns the warning that `strict` cuts a live cluster. `text` is the configuration that was printed.
-fn strict_warning(user: &str, text: &str, path: &Path) -> String {
-    let seen = config::parse_for_all(text, path).ok().and_then(|config| {
-        strict::live_cluster_warning(&Strict::Users(vec![user.to_owned()]), &config)
+/// Prints the block of an existing key, since the shell has just emptied the file with the first output. It still fails.
+fn repeat(
+    path: &Path,
+    arguments: &Init,
+    options: &InitOptions,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let wants_filter = options.strict.is_some() || !has_filter(arguments.file.path());
+    let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {
+        let text = output(key.public_key(), arguments, options, wants_filter);
+        out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
-    seen.unwrap_or_else(|| {
-        format!("strict cuts a live cluster as soon as hushwire starts. If you have one, omit strict until you have migrated, see {MIGRATION_PAGE}")
-    })
+    let printed =
+        if is_printed { "It was kept, and the block above has its public key.\n" } else { "" };
+    Err(Failure::failed(format_args!(
+        "{} exists: it is the identity of this machine, which its peers know.\n{printed}\
+         To see only its public key, run `hushwire pubkey < {}`.\n\
+         For a new identity, move that file away and run this again.",
+        path.display(),
+        shell::quote(path)
+    )))
+}
+
+/// Returns this machine's part of the configuration.
+fn output(key: PublicKey, arguments: &Init, options: &InitOptions, wants_filter: bool) -> String {
+    let filter = (wants_filter && !arguments.block_only).then(|| filter(arguments, options));
+    let Init { name, endpoint, address, .. } = arguments;
+    filter.unwrap_or_default() + &block(name, &[key], endpoint, address)
+}
+
+/// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
+fn strict_warning(options: &InitOptions, text: &str, path: &Path) -> Option<String> {
+    let strict = Strict::Users(vec![options.strict.clone()?]);
+    live_cluster::warning(&strict, &config::parse_for_all(text, path).ok()?)
 }
 
 /// Returns the steps of the README's quick start. `start` is the command that starts hushwire.
+///
+/// Without a service, this may be the image, whose user starts containers and sees no Alertmanager.
 fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
     let option = match config == Path::new(DEFAULT_CONFIG) {
         true => String::new(),
         false => format!(" --config {}", shell::quote(config)),
     };
-    let launch = match has_service {
-        true => format!("attach UNIT{option}    # Alertmanager's service"),
-        false => format!("exec{option} -- alertmanager FLAGS"),
+    let (container, attach) = match has_service {
+        true => ("", format!("a systemd service: hushwire attach UNIT{option}\n     ")),
+        false => (" (with Compose, its container)", String::new()),
     };
     format!(
         "Next:
   1. run `hushwire init` on the other machines; all but one take --block-only
   2. put all outputs into one file, the same on each machine:
      {}
-  3. open the ports of the endpoints between the machines
-  4. hushwire check{option}
+     if the Alertmanagers form a cluster now, comment out `strict` until step 4
+  3. open the ports of the endpoints between the machines, and start hushwire
+     on each{container}:
+     hushwire check{option}
      {start}
-  5. hushwire {launch}
+  4. stop Alertmanager on all machines but one; if you commented out `strict`,
+     put it back and reload hushwire
+  5. restart that one through the launcher, then the others, one at a time:
+     {attach}a container or a command: hushwire exec{option} -- alertmanager FLAGS
   6. hushwire doctor{option}
+The README's quick start links to the commands for Docker and Compose.
 ",
         config.display()
     )
@@ -163,20 +199,6 @@ fn list(values: &[impl Display]) -> String {
     format!("[{}]", quoted.join(", "))
 }
 
-fn not_written(path: &Path, error: NotWritten) -> Failure {
-    let (path, quoted) = (path.display(), shell::quote(path));
-    match error {
-        NotWritten::Exists => Failure::failed(format_args!(
-            "{path} exists: it is the identity of this machine, which its peers know.\n\
-             To see its public key, run `hushwire pubkey < {quoted}`.\n\
-             For a new identity, move that file away and run this again."
-        )),
-        NotWritten::Failed(error) => Failure::failed(format_args!(
-            "cannot write {path}: {error}; run this as root, or choose another directory with --config"
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,7 +214,7 @@ mod tests {
             "--block-only",
             DEFAULT_CONFIG,
             " between the machines",
-            "hushwire check",
+            "reload",
             "hushwire attach ",
             "hushwire doctor",
         ];
@@ -210,14 +232,13 @@ mod tests {
     fn next_steps_without_a_service_use_the_file_and_the_launcher() {
         let config = Path::new("ci/hushwire.toml");
         let steps = next_steps(config, &enable_command(config), false);
-        let (_, commands) = steps.split_once("\n  4. ").unwrap();
-        assert_eq!(
-            commands,
-            "hushwire check --config ci/hushwire.toml
-     hushwire up --config ci/hushwire.toml
-  5. hushwire exec --config ci/hushwire.toml -- alertmanager FLAGS
-  6. hushwire doctor --config ci/hushwire.toml
-"
-        );
+        for command in ["check", "up", "exec", "doctor"] {
+            let command = format!("hushwire {command} --config ci/hushwire.toml");
+            assert!(steps.contains(&command), "{steps}");
+        }
+        assert!(!steps.contains("systemctl") && !steps.contains("attach"), "{steps}");
+        let in_image = next_steps(Path::new(DEFAULT_CONFIG), "hushwire up", false);
+        assert!(in_image.contains("with Compose, its container"), "{in_image}");
+        assert!(in_image.lines().all(|line| line.len() <= wrap::WIDTH), "{in_image}");
     }
 }

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
+use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
 use crate::control::uapi::{
@@ -55,6 +56,13 @@ pub(super) fn run(
             path.display(),
             shell::quote(&present)
         )));
+    }
+    // Once strict is on, the members soon stop listing each other.
+    if let Ok((_, additions)) =
+        config::read(path).and_then(|text| config::parse_with_additions(&text, path))
+        && let Some(warning) = live_cluster::warning(&additions.strict, &config)
+    {
+        remark(format_args!("warning: {warning}"));
     }
     let outcome = request_reload(&before).map_err(Failure::failed)?;
     let name = match &outcome {

@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
 use crate::alertmanager::install::attach;
+use crate::alertmanager::live_cluster;
 use crate::cli;
 use crate::cli::render::{legacy_fields, matrix};
+use crate::config;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
@@ -130,7 +132,11 @@ fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String
     let mut kinds = status.warnings.iter().map(|warning| warning.kind);
     let is_outside =
         kinds.any(|it| matches!(it, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
-    let fix = is_outside.then(attach::explain).flatten();
+    let switch = || {
+        let path = &status.configuration.as_ref()?.path;
+        live_cluster::advice(&config::parse_for_all(&config::read(path).ok()?, path).ok()?)
+    };
+    let fix = is_outside.then(|| switch().or_else(attach::explain)).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }

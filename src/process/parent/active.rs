@@ -319,9 +319,8 @@ impl Active {
         }
         let has_strays = self.member.has_strays(reconciler.strays());
         let has_refused = has_strays && *self.current.loaded.strict() != Strict::Off;
-        let outside =
-            self.exposure.warning(has_refused).or(has_strays.then_some(Outside::StrayMember));
-        found.extend(outside.map(Warning::from));
+        let stray = has_strays.then(|| Outside::StrayMember.into());
+        found.extend(self.exposure.warning(has_refused).or(stray));
         self.conflicts.update(found, &misrouted);
     }
 

@@ -26,6 +26,8 @@ impl MemberWatch {
         let is_new = before.is_some_and(|before| listeners.iter().any(|it| !before.contains(it)));
         if is_new {
             self.last_start = Some(Instant::now());
+            // The stray gossip so far was its predecessor's.
+            (self.strays, self.last_stray) = (None, None);
         }
         is_new
     }

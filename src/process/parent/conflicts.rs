@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::health::warning::Warning;
 
@@ -51,7 +51,12 @@ impl Conflicts {
     pub(super) fn update(&mut self, mut warnings: Vec<Warning>, misrouted: &[(IpAddr, String)]) {
         warnings.truncate(MAX_CONFLICTS);
         for new in warnings.iter().filter(|it| !self.warnings.contains(it)) {
-            warn!("{}", new.text);
+            // Every setup passes through this state.
+            if *new == Warning::not_attached_yet() {
+                info!("{}", new.text);
+            } else {
+                warn!("{}", new.text);
+            }
         }
         let misrouted = misrouted.iter().map(|(address, _)| *address).take(MAX_MISROUTED).collect();
         *self =

@@ -6,7 +6,7 @@ use crate::alertmanager::observe::sockets::{Socket, Sockets};
 use crate::alertmanager::strict::{self, Confinement};
 use crate::config::Config;
 use crate::config::strict::Strict;
-use crate::health::warning::Outside;
+use crate::health::warning::{Outside, Warning};
 use crate::overlay::Confined;
 
 /// The sockets of hushwire's own network namespace, and of the interface's if that is another one.
@@ -27,12 +27,14 @@ impl NamespaceSockets {
 pub(super) struct Exposure {
     /// The sockets for which the rules were last derived.
     observed: Option<NamespaceSockets>,
+    /// The cookies of the listeners that were there before hushwire.
+    earlier: Option<Vec<u64>>,
     here: Confinement,
     there: Confinement,
-    /// True if a member is expected, and nothing listens on its overlay address alone.
-    is_member_missing: bool,
+    /// True if a member is expected, and the gossip port has a listener, but not on its overlay address alone.
+    is_member_replaced: bool,
     /// The warning, if a gossip port is open outside the overlay instead.
-    warning: Option<Outside>,
+    warning: Option<Warning>,
 }
 
 impl Exposure {
@@ -57,20 +59,33 @@ impl Exposure {
 
         let sockets = observed.of_member();
         let own = config.own_address().map(|ip| SocketAddr::new(ip, config.gossip_port()));
-        self.is_member_missing =
+        let is_member_missing =
             expects_member && !sockets.tcp.iter().any(|socket| Some(socket.address) == own);
-        self.warning = None;
+        let has_port = |socket: &Socket| {
+            socket.address.port() == config.gossip_port() && !socket.address.ip().is_loopback()
+        };
+        self.is_member_replaced = is_member_missing && sockets.tcp.iter().any(has_port);
+        let earlier = self
+            .earlier
+            .get_or_insert_with(|| observed.here.tcp.iter().map(|socket| socket.cookie).collect());
         let is_outdated =
             |socket: &Socket| observed.there.is_none() && strict::is_outdated(socket.address);
-        if self.is_member_missing && sockets.gossiping().any(is_outdated) {
-            self.warning = Some(Outside::OutdatedAddress);
-        } else if self.is_member_missing {
-            let confined = if observed.there.is_some() { &there } else { &here };
-            self.warning = strict::outside_overlays(sockets, config).first().map(|socket| {
-                let is_confined = confined.iter().any(|rules| rules.users.contains(socket.uid));
-                if is_confined { Outside::CutOff } else { Outside::Plaintext }
-            });
-        }
+        let confined = if observed.there.is_some() { &there } else { &here };
+        self.warning = if !is_member_missing {
+            None
+        } else if sockets.gossiping().any(is_outdated) {
+            Some(Outside::OutdatedAddress.into())
+        } else if let Some(socket) = strict::outside_overlays(sockets, config).first() {
+            Some(match confined.iter().any(|rules| rules.users.contains(socket.uid)) {
+                true if earlier.contains(&socket.cookie) => Warning::not_attached_yet(),
+                true => Outside::CutOff.into(),
+                false => Outside::Plaintext.into(),
+            })
+        } else if is_here && matches!(strict, Strict::Users(_)) {
+            self.here.other_port(config).map(Warning::other_port)
+        } else {
+            None
+        };
         Some([here, there])
     }
 
@@ -81,8 +96,13 @@ impl Exposure {
     }
 
     /// Returns the warning for the log and the status. `has_refused` is true if `strict` has lately refused gossip.
-    pub(super) fn warning(&self, has_refused: bool) -> Option<Outside> {
-        // Alertmanager may have another port, or use TLS.
-        self.warning.or((has_refused && self.is_member_missing).then_some(Outside::CutOff))
+    pub(super) fn warning(&self, has_refused: bool) -> Option<Warning> {
+        // Only refused gossip shows that `strict` cuts a cluster, or that a listener with TLS is Alertmanager.
+        let is_unexplained =
+            self.warning.as_ref().is_none_or(|known| *known == Warning::not_attached_yet());
+        if has_refused && self.is_member_replaced && is_unexplained {
+            return Some(Outside::CutOff.into());
+        }
+        self.warning.clone()
     }
 }
