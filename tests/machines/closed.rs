@@ -8,6 +8,10 @@
 //!        hush0                  hush0              10.99.0.2:9094 [fd99::2]:9094
 //!        eth0 ----------------- eth0 ----------------- br0
 //! ```
+//!
+//! The other cases of the security page have their captures in [`crate::strict`] (no launcher, a late user, the copy put
+//! back), in the boot steps `own_faults`, `missing_binary`, `own_unit` (prefix, wrapper) and `dynamic_user`, and in the
+//! operators' mistakes (a missing file at boot).
 
 use std::net::{IpAddr, TcpListener};
 use std::thread::sleep;
