@@ -4,6 +4,10 @@ alertmanager:
     hushwire_package: hushwire_0.6.0-1_amd64.deb
     hushwire_network: 10.99.0.0/24
     hushwire_tcp_fallback: true
+    # The user who runs Alertmanager. For Docker, replace this line with the two below it.
+    hushwire_strict: prometheus
+    # hushwire_strict: 65534
+    # hushwire_container: alertmanager
   hosts:
     machine1.example.org:
       hushwire_address: 10.99.0.1

@@ -51,3 +51,30 @@ argument_specs:
         description:
           - Public key of a machine that the play cannot reach. Set it in the inventory.
           - The role reads the keys of all other machines.
+      hushwire_strict:
+        description:
+          - User who runs Alertmanager, by name or uid, or a list of users. It becomes C(strict) in the C([filter]) section.
+          - While a member runs outside the overlay, the role does not add it, because it would cut a live cluster.
+        type: raw
+        default: false
+      hushwire_switch:
+        description:
+          - Whether to stop all members but one if any runs outside the overlay.
+          - A later play must start them again with the role's C(attach) tasks, as the example playbook does.
+        type: bool
+        default: false
+      hushwire_unit:
+        description: Systemd service of Alertmanager.
+        default: prometheus-alertmanager
+      hushwire_container:
+        description: Name of Alertmanager's Docker container, instead of a service. It must exist, but need not run.
+        default: ""
+      hushwire_alertmanager_url:
+        description:
+          - URL at which a machine reaches its own Alertmanager during a switch, with user and password if it needs them.
+          - The default comes from Alertmanager's flags.
+      hushwire_old_transport:
+        description: Services that the switch stops and disables, such as C(haproxy) and C(socat).
+        type: list
+        elements: str
+        default: []

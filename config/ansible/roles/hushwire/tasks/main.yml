@@ -31,39 +31,12 @@
     without_key: "{{ groups[hushwire_group] | map('extract', hostvars) | selectattr('hushwire_public_key', 'undefined')
       | map(attribute='inventory_hostname') }}"
 
-# If one machine refuses the file, none gets it.
-- name: Check the new configuration on all machines
-  ansible.builtin.command:
-    cmd: hushwire check --config /dev/stdin
-    stdin: "{{ lookup('ansible.builtin.template', 'hushwire.toml.j2') }}"
-  environment:
-    # Where hushwire looks for private.key.
-    CREDENTIALS_DIRECTORY: /etc/hushwire
-  changed_when: false
-  check_mode: false
-  any_errors_fatal: true
-  when: _hushwire_is_there
+- name: Observe the Alertmanagers
+  ansible.builtin.include_tasks: observe.yml
+  when: hushwire_switch | bool or hushwire_strict is truthy
 
-- name: Write the configuration
-  ansible.builtin.template:
-    src: hushwire.toml.j2
-    dest: /etc/hushwire/hushwire.toml
-    mode: "0644"
-  notify: Restart hushwire
-
-# An earlier run may have been interrupted before the restart. hushwire keeps a copy of the file that it runs with.
-- name: Check whether hushwire runs with this key and this file
-  ansible.builtin.shell: >-
-    cmp --silent /etc/hushwire/hushwire.toml /var/lib/hushwire/etc-hushwire-hushwire.toml &&
-    case "$(hushwire status --json)" in *'{{ hushwire_public_key }}'*) ;; *) false ;; esac
-  register: _hushwire_running
-  changed_when: _hushwire_running.rc != 0
-  failed_when: false
-  check_mode: false
-  notify: Restart hushwire
-
-- name: Apply changes now, before Alertmanager is started
-  ansible.builtin.meta: flush_handlers
+- name: Configure hushwire
+  ansible.builtin.import_tasks: configure.yml
 
 - name: Start hushwire, now and at boot
   ansible.builtin.service:
@@ -87,3 +60,10 @@
       peers: "{{ flags | regex_findall('peer=(\\S+)') }}"
   vars:
     flags: "{{ _hushwire_flags.stdout | default('--cluster.listen-address=' ~ hushwire_address ~ ':9094', true) }}"
+
+- name: Prepare the Alertmanagers for the overlay
+  ansible.builtin.include_tasks:
+    file: prepare.yml
+    apply:
+      any_errors_fatal: true
+  when: hushwire_switch | bool

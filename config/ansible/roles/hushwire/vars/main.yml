@@ -6,3 +6,18 @@ _hushwire_file: "{{ hushwire_package if '://' in hushwire_package else '/var/cac
 _hushwire_has_file: "{{ not (ansible_check_mode and _hushwire_copy is changed) }}"
 # False in check mode for a new machine, which has neither hushwire nor a key.
 _hushwire_is_there: "{{ _hushwire_pubkey.rc == 0 }}"
+
+# The member of this machine, for the module in library/.
+_hushwire_arguments:
+  unit: "{{ hushwire_unit }}"
+  container: "{{ hushwire_container }}"
+  address: "{{ hushwire_address }}"
+  flags: "{{ hushwire_alertmanager_flags | default('') }}"
+_hushwire_api: "{{ hushwire_alertmanager_url | default(_hushwire_member.url) }}/api/v2"
+# What the run has observed, also on machines that have failed since.
+_hushwire_members: "{{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('_hushwire_member', 'defined')
+  | map(attribute='_hushwire_member') | list }}"
+_hushwire_outside: "{{ _hushwire_members | selectattr('state', '==', 'outside') | list }}"
+# The member that the others join: one that runs, has the most alerts, and is on the overlay if possible.
+_hushwire_best: "{{ (_hushwire_members | sort(attribute='is_held')
+  | sort(attribute='is_running,alert_count,state', reverse=true) | first).host }}"

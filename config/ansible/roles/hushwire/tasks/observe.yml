@@ -1,0 +1,26 @@
+---
+- name: Observe Alertmanager
+  hushwire_member: {step: observe, member: "{{ _hushwire_arguments }}"}
+  register: _hushwire_observed
+  any_errors_fatal: true
+
+- name: Check whether the present file has strict
+  ansible.builtin.command: grep --quiet '^ *strict *= *[^ f]' /etc/hushwire/hushwire.toml
+  register: _hushwire_has_strict
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Share the observation
+  ansible.builtin.set_fact:
+    _hushwire_member: "{{ _hushwire_observed | combine(more) }}"
+  vars:
+    more:
+      host: "{{ inventory_hostname }}"
+      has_strict: "{{ _hushwire_has_strict.rc == 0 }}"
+      alert_count: 0
+      arguments: "{{ _hushwire_arguments }}"
+
+- name: Defer strict while it could cut a live cluster
+  ansible.builtin.set_fact:
+    _hushwire_defers_strict: "{{ _hushwire_outside != [] and _hushwire_members | selectattr('has_strict') | list == [] }}"
