@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
-# Tests the Ansible role of config/ansible on three booted Debian trees, with Debian's own Alertmanager.
+# Tests the Ansible role of config/ansible on three booted Debian trees, with Debian's Alertmanager and Docker.
 #
 #      Ansible               machine1.example.org     machine2.example.org     machine3.example.org
 #   192.0.2.254/24               192.0.2.1/24             192.0.2.2/24             192.0.2.3/24
 #         |                           |                        |                        |
 #         +------------------------ bridge ---------------------------------------------+
 #
-# Needs root and some minutes. The first run takes longer: it downloads Ansible and a tree of 300 MB.
-# `scripts/ansible.sh COMMAND...` runs a command beside the machines instead of the tests, such as
-# `ansible-playbook --inventory inventory.yml playbook.yml`.
+# Needs root and some minutes. Each Molecule scenario gets its own machines, and they run in parallel.
 set -euo pipefail
 
-readonly PROGRAMS='mmdebstrap:mmdebstrap systemd-nspawn:systemd-container dpkg-shlibdeps:dpkg-dev ip:iproute2
-  unshare:util-linux ssh:openssh-client virtualenv:virtualenv'
+readonly USAGE='usage: scripts/ansible.sh [--short | COMMAND...]
+  --short  only the lints and the switch, for a service and for a container
+  COMMAND  runs beside the machines instead of the tests, such as
+           ansible-playbook --inventory inventory.yml playbook.yml
+  PACKAGE  in the environment: a Debian package, instead of a new build'
+readonly PROGRAMS='ip:iproute2 unshare:util-linux ssh:openssh-client virtualenv:virtualenv openssl:openssl'
 readonly WORK=target/ansible
 
 main() {
@@ -21,29 +23,58 @@ main() {
     inside "$@"
     return
   fi
+  [[ ${1-} != -* || $* == --short ]] || { echo "$USAGE" >&2; exit 2; }
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   ((EUID == 0)) || { echo 'only root can boot a system' >&2; exit 1; }
   . scripts/lib/common.sh
   # shellcheck disable=SC2086
   programs $PROGRAMS
-  mkdir -p "$WORK/machines" /run/netns
+  mkdir -p "$WORK/machines"
   install_ansible
-  if [[ ! -e $WORK/tree ]]; then
-    rm -rf --one-file-system "$WORK/new"
-    mmdebstrap --quiet --variant=minbase \
-      --include=systemd,systemd-sysv,dbus,iproute2,nftables,openssh-server,python3-apt,prometheus-alertmanager \
-      "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$WORK/new"
-    mv "$WORK/new" "$WORK/tree"
-  fi
-  cp "$(scripts/package.sh)" "$WORK/hushwire.deb"
-  if (($# == 0)); then
-    (cd config/ansible && ansible-lint --offline --strict --profile production)
-    set -- molecule test
-  fi
-  # The machines end with their process namespace.
-  trap 'find /sys/fs/cgroup -depth -type d -path "*/hushwire-ansible-$$*" -exec rmdir {} +' EXIT
-  export GROUP=hushwire-ansible-$$
-  in_namespaces unshare --pid --fork --kill-child --mount-proc scripts/ansible.sh inside "$@"
+  TREE=$(tests/boot/tree.sh)
+  download_additions
+  HUSHWIRE_PACKAGE=$(realpath "${PACKAGE:-$(scripts/package.sh)}")
+  CGROUPS=$(awk '$3 == "cgroup2" {print $2; exit}' /proc/mounts)
+  [[ $CGROUPS ]] || { echo 'the machines need a mounted cgroup2 file system' >&2; exit 1; }
+  export TREE HUSHWIRE_PACKAGE CGROUPS
+  trap 'find /sys/fs/cgroup -ignore_readdir_race -depth -type d -path "*/hushwire-ansible-$$-*" -delete' EXIT
+  case ${1-} in
+    '') test_scenarios service docker default ;;
+    --short) test_scenarios service docker ;;
+    *) with_machines command "$@" ;;
+  esac
+}
+
+# test_scenarios SCENARIO...: prints the output of each when all have ended.
+test_scenarios() {
+  local scenario failed=()
+  local -A pids
+  (cd config/ansible && ansible-lint --offline --strict --profile production)
+  for scenario; do
+    with_machines "$scenario" molecule test --scenario-name "$scenario" >"$WORK/$scenario.log" 2>&1 &
+    pids[$scenario]=$!
+  done
+  for scenario; do wait "${pids[$scenario]}" || failed+=("$scenario"); done
+  for scenario; do cat "$WORK/$scenario.log"; done
+  ((${#failed[@]} == 0)) || { echo "failed: ${failed[*]}; see $WORK/SCENARIO.log" >&2; return 1; }
+}
+
+# with_machines NAME COMMAND...: the machines end with their process namespace.
+with_machines() {
+  GROUP=hushwire-ansible-$$-$1 in_namespaces unshare --pid --fork --kill-child --mount-proc \
+    scripts/ansible.sh inside "${@:2}"
+}
+
+# Downloads the packages that Ansible needs and the tree lacks, once for each tree.
+download_additions() {
+  [[ ! $WORK/debs/complete -nt $TREE ]] || return 0
+  rm -rf "$WORK/debs"
+  mkdir -p "$WORK/debs/partial"
+  apt-get update --quiet=2
+  apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
+    -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
+    -o Dir::Cache::pkgcache= openssh-server python3-apt
+  touch "$WORK/debs/complete"
 }
 
 # Installs the versions of requirements.txt, again when that file changes.
@@ -59,7 +90,7 @@ install_ansible() {
 inside() {
   local number
   mount -t tmpfs machines "$WORK/machines"
-  mount -t tmpfs netns /run/netns
+  mount -t tmpfs -o mode=755 run /run
   echo '127.0.0.1 localhost' >"$WORK/machines/hosts"
   for number in 1 2 3; do echo "192.0.2.$number machine$number.example.org"; done >>"$WORK/machines/hosts"
   mount --bind "$WORK/machines/hosts" /etc/hosts
@@ -67,56 +98,78 @@ inside() {
   ip link add bridge type bridge
   ip link set bridge up
   ip address add 192.0.2.254/24 dev bridge
-  for number in 1 2 3; do boot "$number"; done
+  install_additions
+  for number in 1 2 3; do boot "$number" </dev/null >"$WORK/machines/console$number" 2>&1 & done
+  export PAGES=$PWD/$WORK/machines/pages
+  receive_pages &
   for number in 1 2 3; do wait_for_ssh "$number"; done
 
   export ANSIBLE_REMOTE_USER=root ANSIBLE_PRIVATE_KEY_FILE=$PWD/$WORK/machines/key ANSIBLE_HOST_KEY_CHECKING=False
   export ANSIBLE_SSH_COMMON_ARGS='-o UserKnownHostsFile=/dev/null'
-  export ANSIBLE_PIPELINING=True ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3 HUSHWIRE_PACKAGE=$PWD/$WORK/hushwire.deb
+  export ANSIBLE_PIPELINING=True ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3
+  # The machines of all scenarios have the same names, so they must not share connections.
+  export ANSIBLE_SSH_CONTROL_PATH_DIR=/run/ssh-control ANSIBLE_HOME=$PWD/$WORK/machines/home
   cd config/ansible
   "$@"
 }
 
-# boot NUMBER: boots a copy of the tree, which exists only in memory.
-boot() {
-  local name=machine$1 root=$WORK/machines/$1/root
-  mkdir -p "$WORK/machines/$1"/{root,upper,work}
-  mount -t overlay -o "lowerdir=$WORK/tree,upperdir=$WORK/machines/$1/upper,workdir=$WORK/machines/$1/work" overlay "$root"
-  install -D -m 600 "$WORK/machines/key.pub" "$root/root/.ssh/authorized_keys"
-  cp "$WORK/machines/hosts" "$root/etc/hosts"
-  ip netns add "$name"
-  ip link add "$name" type veth peer name eth0 netns "$name"
-  ip link set "$name" master bridge up
-  ip -n "$name" link set lo up
-  ip -n "$name" link set eth0 up
-  ip -n "$name" address add "192.0.2.$1/24" dev eth0
-  # udev gives this device the same mode.
-  [[ -e $WORK/tun ]] || mknod -m 666 "$WORK/tun" c 10 200
-  # systemd-nspawn refuses the system calls of Landlock.
-  in_own_group "$name" systemd-nspawn --quiet --directory="$root" --machine="$name" --boot --register=no --keep-unit \
-    --network-namespace-path="/run/netns/$name" --capability=CAP_NET_ADMIN,CAP_IPC_LOCK \
-    --bind="$PWD/$WORK/tun:/dev/net/tun" --console=pipe \
-    --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self' \
-    </dev/null >"$WORK/machines/$1/console" 2>&1 &
+# overlay NAME LOWER: mounts a writable copy of a tree at NAME/root, which exists only in memory.
+overlay() {
+  local at=$WORK/machines/$1
+  mkdir -p "$at"/{root,upper,work}
+  mount -t overlay -o "lowerdir=$2,upperdir=$at/upper,workdir=$at/work" overlay "$at/root"
 }
 
-# in_own_group NAME COMMAND...: runs a command in a new control group, because two systemds cannot share one.
-in_own_group() {
-  local hierarchy group
-  for hierarchy in /sys/fs/cgroup{,/systemd,/unified}; do
-    [[ -e $hierarchy/cgroup.procs ]] || continue
-    group=$hierarchy/$GROUP-$1
-    mkdir "$group"
-    echo "$BASHPID" >"$group/cgroup.procs"
-  done
-  shift
-  exec "$@"
+# Installs the additions into a layer that all machines share.
+install_additions() {
+  local root=$WORK/machines/base/root
+  overlay base "$TREE"
+  cp "$WORK"/debs/*.deb "$root/tmp/"
+  mount --bind /dev "$root/dev"
+  DEBIAN_FRONTEND=noninteractive chroot "$root" sh -c 'dpkg --install /tmp/*.deb' >"$WORK/machines/base/log" 2>&1 ||
+    { cat "$WORK/machines/base/log" >&2; exit 1; }
+  umount "$root/dev" "$root"
+}
+
+# Receives notifications, and appends the name of each alert to $PAGES.
+receive_pages() {
+  python3 -u -c '
+import http.server, json
+class Pager(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["groupLabels"]["alertname"])
+        self.send_response_only(200)
+        self.end_headers()
+http.server.HTTPServer(("", 9099), Pager).serve_forever()' >"$PAGES"
+}
+
+# boot NUMBER
+boot() {
+  local name=machine$1 at=$PWD/$WORK/machines/$1
+  overlay "$1" "$WORK/machines/base/upper:$TREE"
+  install -D -m 600 "$WORK/machines/key.pub" "$at/root/root/.ssh/authorized_keys"
+  cp "$WORK/machines/hosts" "$at/root/etc/hosts"
+  printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=192.0.2.$1/24" IPv6AcceptRA=no \
+    >"$at/root/etc/systemd/network/eth0.network"
+  systemctl --root="$at/root" enable --quiet systemd-networkd
+  # udev gives this device the same mode.
+  mknod -m 666 "$at/tun" c 10 200
+  # The layers of containers cannot be on an overlayfs.
+  mkdir "$at/docker"
+  # Two systemds cannot share a control group.
+  mkdir "$CGROUPS/$GROUP-$name"
+  echo "$BASHPID" >"$CGROUPS/$GROUP-$name/cgroup.procs"
+  # systemd-nspawn refuses these system calls: Landlock needs the first three, Docker the others.
+  SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --quiet --directory="$at/root" --machine="$name" \
+    --boot --register=no --keep-unit --network-veth-extra="$name:eth0" --console=pipe \
+    --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --bind="$at/tun:/dev/net/tun" --bind="$at/docker:/var/lib/docker" \
+    --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self add_key keyctl bpf'
 }
 
 wait_for_ssh() {
-  local end=$((SECONDS + 60))
-  until (: <"/dev/tcp/192.0.2.$1/22") 2>/dev/null; do
-    ((SECONDS < end)) || { cat "$WORK/machines/$1/console" >&2; echo "machine$1 does not boot" >&2; exit 1; }
+  local end=$((SECONDS + 120))
+  until { ip link set "machine$1" master bridge up && (: <"/dev/tcp/192.0.2.$1/22"); } 2>/dev/null; do
+    ((SECONDS < end)) || { cat "$WORK/machines/console$1" >&2; echo "machine$1 does not boot" >&2; exit 1; }
     sleep 0.1
   done
 }

@@ -19,5 +19,5 @@
   gather_facts: false
   tasks:
     - name: The machine runs with the new file
-      ansible.builtin.command: cmp /etc/hushwire/hushwire.toml /var/lib/hushwire/etc-hushwire-hushwire.toml
+      ansible.builtin.command: cmp /etc/hushwire/hushwire.toml /var/lib/hushwire/etc-hushwire-hushwire.toml.verbatim
       changed_when: false

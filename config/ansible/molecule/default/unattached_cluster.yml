@@ -4,7 +4,10 @@
   gather_facts: false
   tasks:
     - name: Return to Debian's drop-in
-      ansible.builtin.command: hushwire detach prometheus-alertmanager --restore
+      ansible.builtin.shell: |
+        rm /etc/systemd/hushwire/prometheus-alertmanager* &&
+        systemctl daemon-reload &&
+        systemctl restart prometheus-alertmanager
       changed_when: true
 
     - name: Wait for the cluster

@@ -27,6 +27,10 @@
         "/proc/$(systemctl show --value --property MainPID prometheus-alertmanager)/cmdline"
       changed_when: false
 
+    - name: The file has strict
+      ansible.builtin.command: grep --quiet '^strict = "prometheus"$' /etc/hushwire/hushwire.toml
+      changed_when: false
+
     - name: Wait for the connection of the TCP fallback
       ansible.builtin.command: ss -Htn state established 'sport = 51820 or dport = 51820'
       register: connections

@@ -1,0 +1,63 @@
+---
+- name: Fail twice
+  hosts: alertmanager
+  gather_facts: false
+  any_errors_fatal: true
+  vars:
+    run: ansible-playbook --inventory {{ playbook_dir }}/inventory {{ playbook_dir }}/../../playbook.yml
+    state: docker inspect --format '{% raw %}{{ .State.Status }} {{ .HostConfig.RestartPolicy.Name }}{% endraw %}' alertmanager
+    is_first: "{{ inventory_hostname == 'machine1.example.org' }}"
+  tasks:
+    - name: Give each member an alert that the other lacks
+      ansible.builtin.import_tasks: ../switch/tasks/alert.yml
+      vars:
+        alerts: ["Only{{ hushwire_address[-1] }}"]
+
+    - name: The playbook refuses
+      ansible.builtin.command: "{{ run }}"
+      delegate_to: localhost
+      register: playbook
+      changed_when: true
+      failed_when: playbook.rc == 0 or 'Only2' not in playbook.stdout ~ playbook.stderr
+      when: is_first
+
+    - name: Both members still run, without strict
+      ansible.builtin.shell: "{{ state }} && ! grep '^strict' /etc/hushwire/hushwire.toml"
+      register: container
+      changed_when: false
+      failed_when: container.stdout != 'running always'
+
+    - name: Send all alerts to the second member, which must therefore remain
+      ansible.builtin.import_tasks: ../switch/tasks/alert.yml
+      vars:
+        alerts: [Only1]
+
+    - name: Let handshakes pass, but no state exchange
+      ansible.builtin.command: >-
+        nft 'add table inet fault; add chain inet fault in { type filter hook input priority 0; };
+        add rule inet fault in udp dport 51820 udp length > 200 drop'
+      changed_when: true
+
+    - name: The playbook fails, because the first member cannot join
+      ansible.builtin.command: "{{ run }}"
+      delegate_to: localhost
+      register: playbook
+      changed_when: true
+      failed_when: playbook.rc == 0 or 'has not joined' not in playbook.stdout ~ playbook.stderr
+      when: is_first
+
+    - name: Restart Docker on the first machine
+      ansible.builtin.service:
+        name: docker
+        state: restarted
+      when: is_first
+
+    - name: Only the second member runs
+      ansible.builtin.command: "{{ state }}"
+      register: container
+      changed_when: false
+      failed_when: container.stdout != ('exited no' if is_first else 'running always')
+
+    - name: Repair the network
+      ansible.builtin.command: nft delete table inet fault
+      changed_when: true

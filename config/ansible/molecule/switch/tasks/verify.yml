@@ -1,0 +1,37 @@
+---
+- name: All members are on the overlay
+  ansible.builtin.uri:
+    url: "{{ api }}/status"
+  register: status
+  until: >-
+    status.json.cluster.status == 'ready' and status.json.cluster.peers | map(attribute='address') | sort
+    == ansible_play_hosts | map('extract', hostvars, 'hushwire_address') | map('regex_replace', '$', ':9094') | sort
+  retries: 60
+  delay: 1
+
+- name: The silences of all members have stayed
+  ansible.builtin.uri:
+    url: "{{ api }}/silences"
+  register: silences
+  failed_when: silences.json | map(attribute='createdBy') | sort != ansible_play_hosts | sort
+
+- name: The file has strict, and no member is held
+  ansible.builtin.shell: grep '^strict = ' /etc/hushwire/hushwire.toml && test ! -e /var/lib/hushwire-held
+  changed_when: false
+
+- name: Resend the old alert, and fire new ones
+  ansible.builtin.import_tasks: alert.yml
+  vars:
+    alerts: [Before, Silenced, After]
+
+# Each member waits for those before it, 2 s for each.
+- name: Wait until the last member would have paged
+  ansible.builtin.wait_for:
+    timeout: 10
+
+- name: Each alert was paged once
+  ansible.builtin.assert:
+    that: pages | reject('match', 'Only') | sort == ['After', 'Before']
+    fail_msg: "Pages: {{ pages }}"
+  vars:
+    pages: "{{ lookup('file', lookup('env', 'PAGES')).split() }}"
