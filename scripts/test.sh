@@ -54,7 +54,7 @@ main() {
   together lane_machines lane_slow_machines lane_small_suites lane_checks
   if [[ $mode == --all ]]; then
     together lane_systems lane_simulations
-    together lane_transfers lane_smoke lane_mistakes
+    together lane_transfers lane_smoke lane_mistakes lane_ansible
     # Without builds beside them: on a busy machine, Alertmanagers behind HAProxy and socat have notified an alert twice.
     together lane_migrations lane_notifications
   fi
@@ -132,6 +132,10 @@ lane_mistakes() {
     part "operators' mistakes" as_root scripts/mistakes.sh 21902,78224,98929,124250 --actions 4 --no-reduce
 }
 
+lane_ansible() {
+  PACKAGE=target/packages/hushwire_$VERSION-1_$(debian_arch).deb part 'Ansible' as_root scripts/ansible.sh --short
+}
+
 lane_migrations() {
   part 'migrations' with_tun run_tests --test machines -- --test-threads=10 --show-output notified_once
 }
@@ -181,9 +185,9 @@ omitted() {
   if [[ $mode != --all ]]; then
     echo 'Omitted, scripts/test.sh --all runs them: tests/netns, migrations, virtual'
     echo '  time, boringtun-cli, containers, boot, mistakes, Kubernetes, fuzzing,'
-    echo '  benchmarks, Python checks, packages, rustdoc, dependencies'
+    echo '  benchmarks, Ansible, Python checks, packages, rustdoc, dependencies'
   fi
-  echo 'Omitted, for a release: scripts/ansible.sh, and the long forms of'
+  echo 'Omitted, for a release: the long forms of scripts/ansible.sh,'
   echo '  scripts/boot.sh and scripts/unstable.sh'
 }
 
@@ -208,7 +212,7 @@ format() {
 # --all-targets omits the suites with `test = false`, and overrides --test.
 lints() {
   shellcheck --external-sources src/alertmanager/systemd/*.sh {scripts,tests}/publish.sh \
-    scripts/{boot,kubernetes,mistakes,notifications,test,lib/unpack-unstable}.sh \
+    scripts/{ansible,boot,kubernetes,mistakes,notifications,test,lib/unpack-unstable}.sh \
     tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
   cargo clippy --locked --all-targets --quiet -- -D warnings && cargo clippy --locked --test '*' --quiet -- -D warnings
 }
@@ -225,7 +229,7 @@ other_architectures() {
     TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/cross "${targets[@]/#/--target=}"
 }
 
-# Checks and tests the benchmark of notifications, and the generator of operators' mistakes.
+# Checks and tests the benchmark of notifications and the generator of operators' mistakes, and checks Ansible's module.
 python_checks() {
   python_tools "ruff==$RUFF" "mypy==$MYPY" || return 1
   local tools=$PWD/target/tools/python/bin folder
@@ -235,6 +239,11 @@ python_checks() {
         "$tools/ruff" format --check && "$tools/ruff" check && "$tools/mypy" . && python3 -B -m unittest --quiet
     ) || return 1
   done
+  # Ansible's module also runs on hosts with an older Python.
+  local module=config/ansible/roles/hushwire/library settings=tests/mistakes/pyproject.toml
+  "$tools/ruff" format --check --no-cache --config "$settings" "$module" &&
+    "$tools/ruff" check --no-cache --config "$settings" --target-version py37 "$module" &&
+    "$tools/mypy" --config-file "$settings" --cache-dir target/tools/mypy-cache --ignore-missing-imports "$module"
 }
 
 # One short outage for each transport, a member that crashes and returns, and a small state. A missing notification fails it.
