@@ -101,7 +101,9 @@
 //! | failover and failback between endpoints, and when TCP replaces UDP | `tunnel/path.rs` |
 //! | the TCP fallback: dialing, connect timeout, limits for strangers | `process/worker/underlay/tcp_transport.rs` |
 //! | the TCP fallback: delays between attempts (backoff) | `process/worker/underlay/backoff.rs` |
-//! | the TCP fallback: framing, read timeout and queue | `packets/tcp_transport.rs` |
+//! | the TCP fallback: the first handshake of a connection, and its timeout | `packets/tcp_transport.rs` |
+//! | the TCP fallback: open connections, and their limit per peer | `packets/connections.rs` |
+//! | the TCP fallback: framing, read timeout and queue | `packets/framed.rs` |
 //! | when and how often DNS names are resolved again (backoff) | `process/worker/underlay/dns.rs` |
 //! | one lookup, by `getent` | `process/resolver/mod.rs` |
 //! | one lookup by our own DNS client, and its timeout | `process/resolver/dns.rs` |
@@ -208,7 +210,7 @@
 //!
 //! 1. `packets/mod.rs`, `read`: reads the packet from the TUN, and its headers
 //! 2. `packets/mod.rs`, `seal_or_queue`: lets it overtake large packets that wait
-//! 3. `tunnel/device.rs`, `handle_queued`: finds the peer by the destination address
+//! 3. `tunnel/device.rs`, `handle_queued`: finds the peer by the destination; `watch_gossip` informs the probes and the leave
 //! 4. `net/offload/segment.rs`, `next`: finishes the checksum, or cuts a large packet
 //! 5. `tunnel/peer.rs`, `send`: keeps gossip until the peer acknowledges it
 //! 6. `tunnel/sessions.rs`, `seal`: encrypts it
