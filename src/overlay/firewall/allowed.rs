@@ -54,12 +54,15 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
     add_question_chains(table, group, replies);
     let networks = || overlay.networks.iter().copied();
     if !overlay.networks.is_empty() {
+        // `answers`: accepts only replies to allowed traffic.
         add_chain(table, overlay, "answers", |_| {}, allow_answers);
         let members = overlay.routes.iter().filter(|it| is_single(it)).copied();
         let members: Vec<_> = members.chain(own_addresses(overlay)).collect();
+        // `host`: returns for a packet from an overlay address. A host in a subnet gets `answers`.
         table.chain("host", None);
         table.rules_for(SADDR, members.clone(), RETURN);
         table.rule(&[], goto("answers"));
+        // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a subnet.
         table.chain("to_host", None);
         table.rules_to(members, RETURN);
         table.rule(&[], jump("clear"));
@@ -68,6 +71,7 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
         table.rules_for(SADDR, networks(), jump("host"));
         table.rules_to(networks(), jump("to_host"));
     };
+    // `gossip`: accepts all that `[filter]` allows through the tunnel, not only gossip. The caller drops the rest.
     add_chain(table, overlay, "gossip", check_networks, |table, rules| {
         allow(table, rules, overlay);
     });
@@ -104,6 +108,7 @@ fn add_chain(
 /// any port.
 fn add_question_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     let leaves = is(OIFGROUP, group);
+    // `ask`: accepts a UDP request, and remembers one that leaves through the tunnel.
     table.chain("ask", None);
     if replies == UdpReplies::Set {
         table.memory(ASKED, ANSWER_TIME);
@@ -113,6 +118,7 @@ fn add_question_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
         }
     }
     table.rule(&[], ACCEPT);
+    // `answer`: accepts a UDP reply that leaves, or whose request has left.
     table.chain("answer", None);
     // The peer tracks its own requests.
     table.rule(&[leaves], ACCEPT);

@@ -39,9 +39,11 @@ impl Egress<'_> {
         };
 
         table.counter(STRAY);
+        // `stray`: counts and drops a gossip datagram for a member outside the overlay.
         table.chain("stray", None);
         table.rule(&[port(UDP, SPORT), counter(STRAY)], DROP);
 
+        // `outside`: picks the gossip from our overlay address to an address outside the overlay.
         table.chain("outside", None);
         table.rules_to(self.closed.iter().copied(), RETURN);
         table.rules_for(SADDR, self.ours.iter().copied(), jump("stray"));
@@ -50,6 +52,7 @@ impl Egress<'_> {
             confined.add_chains(table, self.port, self.closed, self.can_reject);
         }
 
+        // `send`: the output hook. Passes what takes neither the tunnel nor loopback to `outside`, then to `strict_out`.
         table.chain("send", Some(libc::NF_INET_LOCAL_OUT));
         table.rule(&[is(OIFGROUP, self.group)], ACCEPT);
         table.rule(&[is(OIF, LOOPBACK)], ACCEPT);

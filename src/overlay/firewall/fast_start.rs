@@ -66,6 +66,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.port_memory("starting");
         table.port_memory("patient");
     }
+    // `signal`: consumes a `JoinSignal`, and starts its timers.
     table.chain("signal", None);
     for (signal, timers) in [
         (JoinSignal::Starting, &[("starting", START_TIMEOUT), ("patient", GRACE_PERIOD)][..]),
@@ -78,6 +79,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.rule(&rule, DROP);
     }
 
+    // `no_tunnel`: resets a connection to a peer that does not take the interface.
     // A connection opened while the interface existed succeeds by retransmission once it is back. One opened without it
     // has another source address, which the peer will never accept.
     table.chain("no_tunnel", None);
@@ -86,6 +88,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.reset(&tcp);
     }
 
+    // `unserved`: resets a starting member's SYN after the grace period, unless a daemon watches the join.
     table.chain("unserved", None);
     if has_timer {
         table.rule(&[tcp.clone(), opens_no_connection()], ACCEPT);
@@ -93,11 +96,13 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.reset(&[tcp.clone(), is_remembered_port("starting")].concat());
     }
 
+    // `connect`: chooses one of the two for a connection to a peer's gossip port.
     table.chain("connect", None);
     table.rule(&[is(OIFGROUP, egress.group)], goto("unserved"));
     table.rules_to(egress.closed.iter().copied(), goto("no_tunnel"));
 
     let port = is(DPORT, &egress.port.to_be_bytes());
+    // `dial`: a second output hook, for connections to a gossip port and for the signals.
     table.base_chain("dial", libc::NF_INET_LOCAL_OUT, PRIORITY);
     table.rule(&[tcp, port.clone(), is_not(OIF, LOOPBACK)], goto("connect"));
     let ours: Vec<_> = egress.ours.iter().map(|own| encode(own.addr())).collect();

@@ -316,9 +316,11 @@ fn table(
         fast_start::add_chains(&mut table, &egress, udp_replies == UdpReplies::Set);
     }
     probe::add_chain(&mut table, closed.iter().filter(|it| is_single(it)).map(IpNet::addr));
+    // `beside`: accepts a packet that is not for the overlay, and so ends the check. Returns for one that is.
     table.chain("beside", None);
     table.rules_to(closed, RETURN);
     table.rule(&[], ACCEPT);
+    // `clear`: drops gossip that would travel in plaintext ("in the clear").
     table.chain("clear", None);
     for port in &overlay.gossip_ports {
         for protocol in [TCP, UDP] {
@@ -326,8 +328,10 @@ fn table(
             table.rule(&[is(L4PROTO, &[protocol as u8]), port], DROP);
         }
     }
+    // `onward`: accepts a packet for a peer, which this machine forwards into the tunnel.
     table.chain("onward", None);
     table.rules_to(overlay.routes.iter().filter(|it| is_single(it)).copied(), ACCEPT);
+    // `enter`: checks a packet from another interface. One for the overlay passes only if that interface has its address.
     table.chain("enter", None);
     table.rule(&[], jump("beside"));
     table.rule(&[], jump("clear"));
@@ -337,16 +341,19 @@ fn table(
     // Replies bound for the overlay, which `forward` checks.
     table.rules_for(SADDR, overlay.behind.iter().copied(), jump("onward"));
     table.rule(&[], DROP);
+    // `own`: drops a packet from our overlay address, unless it is no gossip and its interface has that address too.
     table.chain("own", None);
     table.rule(&[], jump("clear"));
     if has_fib {
         table.rule(&[is(SADDR_OF_OIF, &local)], RETURN);
     }
     table.rule(&[], DROP);
+    // `home`: accepts a packet whose source is an address of its interface, in a subnet that overlaps the overlay.
     table.chain("home", None);
     if has_fib {
         table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
     }
+    // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in the tunnel.
     table.chain("exit", None);
     table.rules_for(SADDR, present.iter().map(single).chain(ours.clone()), jump("own"));
     table.rule(&[], jump("beside"));
@@ -357,9 +364,11 @@ fn table(
     // Packets through the interface, in both directions.
     allowed::add_chains(&mut table, overlay, &group, udp_replies);
 
+    // `arrive`: the prerouting hook. Sends packets from other interfaces to `enter`.
     table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
     table.rule(&[is_not(IIFGROUP, &group), is_not(IIF, LOOPBACK)], jump("enter"));
 
+    // `deliver`: the input hook. Repeats `enter`, and lets in from the tunnel only what `gossip` accepts.
     // Source routing and NAT change the destination after `arrive`.
     table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
     table.rule(&[is_not(IIFGROUP, &group), is_not(IIF, LOOPBACK)], jump("enter"));
@@ -369,18 +378,22 @@ fn table(
     table.rules_to(ours.into_iter().chain(behind()), jump("gossip"));
     table.rule(&[counter(REFUSED[0])], DROP);
 
+    // `inward`: forwards from the tunnel only to the subnets behind this machine.
     table.chain("inward", None);
     table.rules_to(behind(), jump("gossip"));
     table.rule(&[], DROP);
+    // `outward`: forwards into the tunnel only from those subnets.
     table.chain("outward", None);
     // Keep neighbours from spoofing this machine's overlay addresses.
     table.rules_for(SADDR, own_addresses(overlay), DROP);
     table.rules_for(SADDR, behind(), jump("gossip"));
     table.rule(&[], DROP);
+    // `forward`: the forward hook. Chooses one of the two by the direction.
     table.chain("forward", Some(libc::NF_INET_FORWARD));
     table.rule(&[is(IIFGROUP, &group)], jump("inward"));
     table.rule(&[is(OIFGROUP, &group)], jump("outward"));
 
+    // `leave`: the postrouting hook, unrelated to the leave message. Applies `exit` to other interfaces, `gossip` to ours.
     // Not in the `output` hook: after it, a mark can still choose another interface.
     table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
     table.rule(&[is_not(OIFGROUP, &group), is_not(OIF, LOOPBACK)], jump("exit"));

@@ -17,6 +17,7 @@ pub(super) const UDP_HEADER_LEN: usize = 8;
 
 pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
     let addresses: Vec<_> = addresses.map(encode).collect();
+    // `probe`: an output hook that drops the datagram of `protects` if it names a protected address.
     table.chain("probe", Some(libc::NF_INET_LOCAL_OUT));
     if !addresses.is_empty() {
         let is_probe = [

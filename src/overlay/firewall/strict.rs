@@ -83,9 +83,12 @@ impl Confined {
         let [tcp, udp] = [TCP, UDP].map(|protocol| is(L4PROTO, &[protocol as u8]));
         let has_port = |field| is(field, &port.to_be_bytes());
         self.add_refusal(table, can_reject);
+        // `memberlist`: refuses a TCP segment that begins like gossip.
         add_signatures(table, "memberlist", &MEMBERLIST);
+        // `tls`: refuses one that begins a TLS handshake.
         add_signatures(table, "tls", &[TLS_HANDSHAKE]);
 
+        // `strict_out`: refuses gossip that leaves outside every overlay.
         table.chain(OUTGOING, None);
         table.rule(&is_overlay(OIFGROUP), ACCEPT);
         // The rest of the table drops these. Their connections must survive a restart of hushwire.
@@ -101,11 +104,13 @@ impl Confined {
             table.rule(&[tcp.clone(), has_port(field)], goto("memberlist"));
         }
 
+        // `exposed`: closes a gossip port that a confined Alertmanager has opened outside the overlay.
         table.chain("exposed", None);
         table.rule(std::slice::from_ref(&udp), DROP);
         table.rule(&[], goto("refuse"));
 
         // An incoming datagram has no owner, so the port is closed unless another user is known to have it.
+        // `strict_in`: refuses gossip that arrives outside every overlay.
         table.chain("strict_in", None);
         table.rule(&is_overlay(IIFGROUP), ACCEPT);
         add_destinations(table, &self.exposed, goto("exposed"));
@@ -113,6 +118,7 @@ impl Confined {
         table.rule(std::slice::from_ref(&udp), DROP);
         table.rule(&[], goto("memberlist"));
 
+        // `receive`: an input hook. Sends packets for the gossip port to `strict_in`.
         table.chain("receive", Some(libc::NF_INET_LOCAL_IN));
         for protocol in [tcp, udp] {
             table.rule(&[protocol, has_port(DPORT), is_not(IIF, LOOPBACK)], goto("strict_in"));
@@ -120,6 +126,7 @@ impl Confined {
     }
 
     fn add_refusal(&self, table: &mut Table, can_reject: bool) {
+        // `spared`: accepts the packets of users whom `strict` does not confine.
         table.chain(SPARED, None);
         match &self.users {
             Users::Only(uids) => {
@@ -130,6 +137,7 @@ impl Confined {
                 uids.iter().for_each(|uid| table.rule(&[is(SKUID, &uid.to_ne_bytes())], ACCEPT));
             }
         }
+        // `refuse`: counts any other packet, and resets its connection or drops it.
         table.chain("refuse", None);
         table.rule(&[], jump(SPARED));
         table.rule(&[counter(STRAY)], CONTINUE);
