@@ -84,6 +84,7 @@
 //! | an attached unit's record | `alertmanager/systemd/record.rs` |
 //! | an attached unit's drop-in | `alertmanager/systemd/generator.sh` |
 //! | an attached unit's start, also without the binary | `alertmanager/systemd/launch.sh` |
+//! | detecting a live cluster, of which `init`, `check` and `attach` warn | `alertmanager/live_cluster.rs` |
 //! | what an uninstall refuses or restarts | `alertmanager/install/uninstall.rs` |
 //! | requests to Alertmanager's API | `alertmanager/observe/api.rs` |
 //! | requests to its gossip port | `alertmanager/memberlist/mod.rs` |
@@ -197,7 +198,7 @@
 //! | Compose with the driver | `../config/docker/network-driver.yml` |
 //! | Compose with a sidecar | `../config/pod/compose.yml` |
 //! | podman | `../config/pod/podman/` |
-//! | Ansible: the role's steps | `../config/ansible/roles/hushwire/tasks/` |
+//! | Ansible: the role's steps, with `install.yml`, `configure.yml`, `attach.yml` and `switch.yml` | `../config/ansible/roles/hushwire/tasks/` |
 //! | Ansible: the role's variables | `../config/ansible/roles/hushwire/defaults/main.yml` |
 //! | Ansible: the playbook | `../config/ansible/playbook.yml` |
 //! | the firewalld zone | `../config/firewalld/hushwire.xml` |
