@@ -170,6 +170,26 @@ tests:
           - labels: ALERTS{alertname="HushwireTcpFallbackDown", alertstate="firing", severity="warning", instance="machine1", peer="machine2"}
             value: 1
 
+  - name: a peer that stays on the TCP fallback
+    interval: 15s
+    input_series:
+      # One scrape of machine2's series fails. machine3 is down, and UDP to machine4 returns.
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine2"}', values: "1x40 stale 1x60" }
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine3"}', values: "0x100" }
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine4"}', values: "1x100" }
+      - { series: 'hushwire_peer_by_tcp{instance="machine1", peer="machine2"}', values: "0x7 1x32 stale 1x60" }
+      - { series: 'hushwire_peer_by_tcp{instance="machine1", peer="machine3"}', values: "1x100" }
+      - { series: 'hushwire_peer_by_tcp{instance="machine1", peer="machine4"}', values: "1x50 0x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertname="HushwirePeerOnTcpFallback", alertstate="firing"}
+        eval_time: 16m
+        exp_samples: []
+      - expr: ALERTS{alertname="HushwirePeerOnTcpFallback", alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwirePeerOnTcpFallback", alertstate="firing", severity="warning", instance="machine1", peer="machine2"}
+            value: 1
+
   - name: a crash every minute
     interval: 15s
     input_series:

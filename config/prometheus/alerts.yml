@@ -144,6 +144,20 @@ groups:
             send duplicate notifications.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiretcpfallbackdown
 
+      - alert: HushwirePeerOnTcpFallback
+        expr: |
+          min_over_time(hushwire_peer_by_tcp[2m]) == 1
+          and on (job, instance, peer) max_over_time(hushwire_peer_up[2m]) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: UDP to or from a peer is blocked.
+          description: >-
+            {{ $labels.instance }} and {{ $labels.peer }} have used their TCP fallback for 15 minutes. If that fails too,
+            their Alertmanagers send duplicate notifications.
+          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerontcpfallback
+
       - alert: HushwireDatagramsLost
         # The second condition excludes large transfers, which lose some datagrams on every busy link.
         expr: |
