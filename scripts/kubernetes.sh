@@ -27,16 +27,16 @@ main() {
     KUBECONFIG=$kubeconfig exec tests/kubernetes/steps.sh named
   fi
   if [[ ! -f /sys/fs/cgroup/memory/tasks ]] || ! command -v micromamba >/dev/null; then
-    printf 'NOT RUN: the test clusters need cgroup v1 and micromamba. Name a cluster instead.\n%s\n' "$USAGE"
+    printf 'NOT RUN, because it needs cgroup v1 and micromamba, or --kubeconfig: scripts/kubernetes.sh\n%s\n' "$USAGE"
     exit 77
   fi
   programs ip:iproute2 iptables:iptables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
   images=(--image "target/packages/hushwire-$VERSION-image.$ARCH.tar")
   # A shallow clone lacks the commit. steps.sh then reports the upgrade as not run.
   if git cat-file -e "$OLD_COMMIT" 2>/dev/null; then
-    build_old_release &
+    unpack_old_release &
     builder=$!
-    images+=(--program "hushwire:0.4.0=$OLD/image/hushwire")
+    images+=(--program "hushwire:0.4.0=$OLD/package/usr/bin/hushwire")
     export OLD_RELEASE=$PWD/$OLD
   fi
   scripts/release.sh --no-advisories >/dev/null
@@ -45,16 +45,14 @@ main() {
   tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/steps.sh own
 }
 
-# A debug build shares its dependencies with the other tests. As an example, it does not replace their binary.
-build_old_release() {
-  [[ ! -e $OLD/image/hushwire ]] || return 0
+# The package is the one that the booted machines use too.
+unpack_old_release() {
+  local package
+  package=$(tests/boot/old-package.sh $OLD_COMMIT)
   rm -rf $OLD
-  mkdir -p $OLD/examples
-  git archive $OLD_COMMIT | tar --extract --directory $OLD
-  cp $OLD/src/main.rs $OLD/examples/old_release.rs
-  cargo rustc --locked --quiet --manifest-path $OLD/Cargo.toml --target-dir target --example old_release -- \
-    -C target-feature=+crt-static -C strip=symbols
-  install -D target/debug/examples/old_release $OLD/image/hushwire
+  mkdir -p $OLD
+  dpkg-deb --extract "$package" $OLD/package
+  git archive $OLD_COMMIT config | tar --extract --directory $OLD
 }
 
 main "$@"
