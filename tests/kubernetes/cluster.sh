@@ -5,7 +5,8 @@
 # The command has kubectl and helm with one context for each cluster, and `on-node N COMMAND`. The nodes are 192.0.2.N,
 # counted through all clusters. Names below example.org come from $KUBE_WORK/hosts. Nothing is pulled: the nodes have each
 # --image, an image of each static --program, and prom/alertmanager and prom/prometheus from the binaries of Debian
-# unstable. The former has busybox too, and $KUBE_ALERTMANAGER is its binary.
+# unstable. The former has busybox too, and $KUBE_ALERTMANAGER is its binary. helm is version 4, and the folder $KUBE_HELM_3 has
+# the oldest version that the chart supports.
 #
 # The script calls itself: `main` on the host, `switch` in the namespaces of the control planes, `node` in those of a node.
 set -Eeuo pipefail
@@ -95,11 +96,12 @@ start() {
 
 fill_cache() {
   local debian=$CACHE/debian root
-  [[ ! -e $CACHE/complete || ! -e $CACHE/images/prometheus.tar ]] || return 0
+  [[ ! -e $CACHE/complete || ! -e $CACHE/helm3/bin/helm ]] || return 0
   rm -f "$CACHE/complete"
   mkdir -p "$CACHE"/{bin,images}
   [[ -x $CACHE/conda/bin/kubelet ]] || micromamba create --quiet --yes --prefix "$CACHE/conda" --channel conda-forge \
-    kubernetes-{server,node,client}=1.34 kubernetes-helm etcd coredns runc >&2
+    kubernetes-{server,node,client}=1.34 kubernetes-helm=4 etcd coredns runc >&2
+  micromamba create --quiet --yes --prefix "$CACHE/helm3" --channel conda-forge kubernetes-helm=3.17 >&2
   # Debian 12's containerd is too old for this Kubernetes, and for pods with a user namespace.
   "$ROOT/scripts/lib/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus{,-alertmanager} busybox-static
   ln -sf "$CACHE"/conda/bin/{kube*,etcd,helm,coredns} "$debian"/usr/bin/{containerd*,ctr} "$CACHE"/conda/*bin/runc "$CACHE/bin/"
@@ -146,7 +148,7 @@ switch() {
   mkdir "$KUBE_WORK"/{bin,logs}
   trap '[[ -z ${KEEP_LOGS-} ]] || { mkdir -p "$KEEP_LOGS" && cp "$KUBE_WORK"/logs/* "$KEEP_LOGS"; }' EXIT
   export PATH=$KUBE_WORK/bin:$CACHE/bin:$PATH KUBECONFIG=$KUBE_WORK/kubeconfig KUBECACHEDIR=$KUBE_WORK/cache
-  export KUBE_ALERTMANAGER=$CACHE/debian/usr/bin/prometheus-alertmanager
+  export KUBE_ALERTMANAGER=$CACHE/debian/usr/bin/prometheus-alertmanager KUBE_HELM_3=$CACHE/helm3/bin
   cat >"$KUBE_WORK/bin/on-node" <<'END'
 #!/bin/sh
 holder=$(cat "$KUBE_WORK/node$1/pid") && shift

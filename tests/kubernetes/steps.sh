@@ -22,7 +22,7 @@ main() {
   if [[ -n ${OLD_RELEASE-} ]]; then
     step 'the second site upgrades from 0.4' at east upgrade
   else
-    echo 'NOT RUN in a named cluster or a shallow clone: the upgrade from 0.4'
+    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrade from 0.4'
   fi
   step 'the checks of the page pass' until_true page 'Two clusters' 3
 
@@ -43,6 +43,8 @@ main() {
 
   step 'each Prometheus fires alerts for all members' send_to_all
   step 'a second Alertmanager in its namespace' at solo second_alertmanager
+  step "a Service's ports change" at solo service_ports "$PATH" "$PATH"
+  on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" at solo service_ports_with_helm_3
   step "each site's alerts reach all members, and are paged once" all_members_page_once
 
   on_nodes step 'the sites are cut apart' cut_sites
@@ -54,6 +56,7 @@ main() {
   on_nodes step 'the sidecar is killed' sidecar_killed
   on_nodes step 'no plaintext on the nodes' no_plaintext
   step 'migrating a live cluster' at solo migration
+  step 'the uninstall keeps the silences' at solo uninstall
   on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
   printf '\n%d passed, 0 failed\n' "$passed"
 }
@@ -68,7 +71,7 @@ step() {
 }
 
 on_nodes() {
-  if [[ $MODE == own ]]; then "$@"; else echo "NOT RUN in a named cluster: $2"; fi
+  if [[ $MODE == own ]]; then "$@"; else echo "NOT RUN, because it needs the test clusters: Kubernetes, $2"; fi
 }
 
 note() {
@@ -158,13 +161,14 @@ block() {
     END { exit !found }' "${release:-$ROOT}/config/kubernetes/README.md"
 }
 
-# Runs commands at the current site, with its names and the stand-ins for the community's charts.
+# Runs commands at the current site, with its names, the page's function, and the stand-ins for the community's charts. $chart
+# replaces our chart.
 run() {
   local edits="s/alerting/$site/; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#
-    s/\(site=\|--from-file \)west/\1$site/"
+    s/\(site=\|--from-file \)west/\1$site/; s#config/kubernetes/chart\$#${chart:-&}#"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
   sed "s/alerting/$site/" "$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
-  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$(sed "$edits")"
+  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$({ block 'Before you start' 2 && cat; } | sed "$edits")"
 }
 
 # page SECTION NUMBER: types a block of the page.
@@ -316,8 +320,7 @@ upgrade() {
   local before left
   each has_image hushwire:0.4.0 || fail 'the site does not run 0.4'
   before=$(everywhere disruptions) left=$(at west metric alertmanager-main-0 alertmanager_cluster_peers_left_total)
-  block 'Two clusters' 2 | sed -n "/^helm/,/set-file/{s#config/kubernetes/chart#$ROOT/target/packages/hushwire-$VERSION.tgz#;p}
-    /set-file/q" | run
+  block 'Two clusters' 2 | grep ^apply_chart | chart=$ROOT/target/packages/hushwire-$VERSION.tgz run
   until_true has_site_files
   add_silence alertmanager-main-1 'between the two upgrades'
   until_true everywhere has_silence
@@ -438,14 +441,20 @@ deliver_peers() {
   until_true everywhere status_has ".configuration.hash != $before"
 }
 
+# init_west EDIT: repeats the page's init-site for west, edited by a command of sed.
+init_west() {
+  block 'Two clusters' 1 | sed -n "/init-site west/{$1;p}" | run
+}
+
 key_rotation() {
   local before revision
   before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
-  page 'Rotate keys' 1
+  init_west 's/west/& --rotate/'
   deliver_peers
   page 'Change the peers' 2
   until_true each has_own_key
-  page 'Rotate keys' 2
+  rm west/*.old
+  init_west ''
   deliver_peers
   page 'Change the peers' 2
   run <<<"helm -n alerting rollback hushwire $revision"
@@ -544,7 +553,7 @@ foreign_secret() {
 }
 
 scale_up() {
-  page 'Add or remove a replica' 1
+  init_west 's/ >/ west.example.org:31822&/'
   update_peers
   page 'Change the peers' 2
   stack_command | sed s/replicas=2/replicas=3/ | run
@@ -559,7 +568,7 @@ scale_down() {
   until_true everywhere sees 4
   page 'Two clusters' 1
   update_peers
-  [[ $MODE != own ]] || for site in west east; do page 'Add or remove a replica' 2; done
+  [[ $MODE != own ]] || for site in west east; do run <<<'apply_chart hushwire --set peers.vm=null'; done
   until_true everywhere status_has '.peers | length == 3'
 }
 
@@ -665,8 +674,7 @@ optional_objects() {
     map(select(.record or .alert == "HushwireMembersMissing") | del(.for) | .expr |= gsub("2m"; "35s"))' >rules.yml
   at east k create configmap rules --from-file rules.yml
 
-  run <<<'helm -n alerting upgrade hushwire config/kubernetes/chart --reset-then-reuse-values \
-    --set commonLabels.team=sre,service.ipFamilyPolicy=PreferDualStack,networkPolicy.enabled=true'
+  run <<<'apply_chart hushwire --set commonLabels.team=sre,service.ipFamilyPolicy=PreferDualStack,networkPolicy.enabled=true'
   k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
     --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
   k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
@@ -736,7 +744,7 @@ has_three_endpoints() {
 }
 
 second_alertmanager() {
-  page 'One cluster' 2
+  page 'A second Alertmanager' 1
   rolled_out
   until_true each sees 2
   until_true notes team
@@ -745,6 +753,72 @@ second_alertmanager() {
   until_true has_three_endpoints
   helm_test_fails 'matches 3 pods'
   clear_site
+}
+
+# Ordinary changes, one after the other: the values of the Services, then the arguments of init-site.
+readonly PORT_CHANGES=(
+  'type=ClusterIP hushwire-ports-0:51820'
+  'type=ClusterIP --udp-only hushwire-ports-0:51820'
+  'type=ClusterIP hushwire-ports-0:51820'
+  'type=NodePort ports.example.org:31840'
+  'apiPort=31940 ports.example.org:31840'
+  'apiPort=0 ports.example.org:31845'
+  'type=ClusterIP ports.example.org:31845'
+  'type=NodePort ports.example.org:31845'
+)
+
+# change_ports CHANGE COMMAND: runs a command of Helm with the values of a change.
+change_ports() {
+  run <<<"hushwire init-site ports --address 172.29.96.10 ${1#* } >ports.toml
+    ${2/VALUES/--set site=ports,service.${1%% *} --set-file peers.ports=ports.toml}"
+}
+
+# Prints the type and the ports of the Service in the JSON on standard input.
+ports() {
+  jq --compact-output 'select(.metadata.name == "hushwire-ports-0").spec |
+    [.type, (.ports | map([.name, .protocol, .port, .targetPort // .port, .nodePort]) | sort)]'
+}
+
+# has_ports MANIFEST
+has_ports() {
+  local rendered present
+  rendered=$(k create --dry-run=client --validate=false --output json --filename "$1" | ports)
+  present=$(k get service hushwire-ports-0 --output json | ports)
+  [[ $present == "${rendered:?}" ]] || fail "the chart renders $rendered, but the Service has $present"
+}
+
+# service_ports PATH PATH: installs with the helm of the first path, and upgrades with that of the second.
+service_ports() {
+  local change path=$1
+  for change in "${PORT_CHANGES[@]}"; do
+    PATH=$path change_ports "$change" 'apply_chart hushwire VALUES; helm -n alerting get manifest hushwire >rendered.yaml'
+    has_ports rendered.yaml
+    path=$2
+  done
+  run <<<'helm -n alerting uninstall hushwire'
+}
+
+service_ports_with_helm_3() {
+  local helm_3=$KUBE_HELM_3:$PATH change
+  [[ $(PATH=$helm_3 helm version --short)/$(helm version --short) == v3.*/v4.* ]] || fail 'not Helm 3 and Helm 4'
+  service_ports "$helm_3" "$helm_3"
+  service_ports "$helm_3" "$PATH"
+
+  # A plain upgrade loses a port, which the chart's test names and the page's function restores.
+  for change in "${PORT_CHANGES[@]:2:2}"; do
+    PATH=$helm_3 change_ports "$change" 'helm -n alerting upgrade --install hushwire config/kubernetes/chart VALUES'
+  done
+  PATH=$helm_3 helm_test_fails 'hushwire-ports-0 lacks the port 31840/'
+  PATH=$helm_3 run <<<'apply_chart hushwire; helm -n alerting get manifest hushwire >rendered.yaml'
+  has_ports rendered.yaml
+  run <<<'helm -n alerting uninstall hushwire'
+
+  for change in "${PORT_CHANGES[@]}"; do
+    change_ports "$change" 'helm -n alerting template hushwire config/kubernetes/chart --no-hooks VALUES >rendered.yaml'
+    k apply --server-side --filename rendered.yaml
+    has_ports rendered.yaml
+  done
+  k delete --filename rendered.yaml
 }
 
 no_plaintext() {
@@ -771,9 +845,23 @@ migration() {
     until_true each has_two_members
     until_true each has_silence
   done
-  run <<<'helm -n alerting upgrade hushwire config/kubernetes/chart --reset-then-reuse-values --set strict=true'
+  run <<<'apply_chart hushwire --set strict=true'
   until_true each sees 2
   until_true hush alertmanager-0 doctor
+}
+
+has_migrated_silence() {
+  api "$1" api/v2/silences | jq --exit-status 'map(select(.status.state == "active").comment) == ["before the migration"]'
+}
+
+uninstall() {
+  page 'Keep the silences' 1
+  run <<<'helm -n alerting upgrade alertmanager prometheus-community/alertmanager --reset-values --set replicaCount=2'
+  rolled_out
+  run <<<'helm -n alerting uninstall hushwire'
+  until_true each has_two_members
+  { block 'Keep the silences' 1 | grep '^silence()' && echo 'silence import < silences.json'; } | run
+  until_true each has_migrated_silence
 }
 
 created=()

@@ -1,12 +1,20 @@
 #!/bin/sh
-# `helm test`: fails unless this site has one pod for each of its peer blocks, and each sees all members on the overlay.
+# `helm test`: fails unless the Services have their ports, this site has one pod for each of its peer blocks, and each pod
+# sees all members on the overlay.
 #
-# $SERVICE resolves to the pods. $MEMBERS is a list of NAME=ADDRESS.
+# $PORTS is a list of SERVICE:NUMBER/PROTOCOL. $SERVICE resolves to the pods. $MEMBERS is a list of NAME=ADDRESS.
 status=0
 fail() {
   echo "$*"
   status=1
 }
+
+# The kubelet sets a variable for each port of each Service, so this needs no access to the API server.
+for port in $PORTS; do
+  variable=$(echo "$port" | sed 's/:/_port_/' | tr 'a-z/-' 'A-Z__')
+  env | grep -q "^$variable=" || fail "the Service ${port%:*} lacks the port ${port#*:}: upgrade again," \
+    'with --force in Helm 3, or with --server-side=true in Helm 4'
+done
 
 pods=$(nslookup "$SERVICE" | sed -n 's/^Address: //p' | sort -u)
 count=$(echo "$pods" | wc -w)

@@ -6,6 +6,17 @@
     {{- $members = printf "%s=%s" .name $address | append $members }}
   {{- end }}
 {{- end }}
+{{- $ports := list }}
+{{- range $replica := include "hushwire.replicas" . | fromJsonArray }}
+  {{- range $protocol, $numbers := .ports }}
+    {{- range $numbers }}
+      {{- $ports = printf "%s-%s:%d/%s" $name $replica.name (int .) $protocol | append $ports }}
+    {{- end }}
+  {{- end }}
+  {{- with $.Values.service.apiPort }}
+    {{- $ports = printf "%s-%s:%d/TCP" $name $replica.name (add . $replica.index) | append $ports }}
+  {{- end }}
+{{- end }}
 # Lists the pods for the test. It is no hook, because `helm test --logs` of Helm 3 expects each hook to be a pod.
 apiVersion: v1
 kind: Service
@@ -32,11 +43,13 @@ metadata:
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
+  enableServiceLinks: true
   containers:
     - name: test
       image: {{ (.Values.test).image | default "busybox:1.37" | quote }}
       command: [sh, -c, {{ .Files.Get "files/test.sh" | quote }}]
       env:
+        - {name: PORTS, value: {{ join " " $ports | quote }}}
         - {name: SERVICE, value: {{ $name }}-pods}
         - {name: REPLICAS, value: {{ include "hushwire.replicas" . | fromJsonArray | len | quote }}}
         - {name: MEMBERS, value: {{ join " " $members | quote }}}
