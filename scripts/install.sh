@@ -86,6 +86,7 @@ collect_files() {
   while read -r file to; do
     [[ -z $file ]] || install -D -m 644 "$file" "$files/$to"
   done <<<"$FILES"
+  chmod 755 "$files/lib/hushwire/alertmanager-args"
   collect_pages "$files/share/doc/hushwire"
   sed -i "s#/usr/bin/hushwire#$prefix/bin/hushwire#; s#/usr/lib/hushwire#$prefix/lib/hushwire#" \
     "$units"/hushwire*.service "$units"/prometheus-alertmanager.service.d/*.conf "$files/lib/hushwire/alertmanager-args" \

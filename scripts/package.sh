@@ -2,14 +2,16 @@
 # Builds a package with the static program and the files of scripts/install.sh, and prints its path.
 set -euo pipefail
 
-readonly USAGE='usage: [ARCH=aarch64] scripts/package.sh [--rpm] [VERSION]
-  --rpm    for Fedora, Red Hat and SUSE instead of Debian
-  VERSION  default: that of Cargo.toml, and -1
-  ARCH     an architecture other than that of this machine'
-readonly SUMMARY="private overlay addresses for Alertmanager's gossip"
-readonly DESCRIPTION="hushwire gives each Prometheus Alertmanager a private overlay address, and carries the gossip of its
-cluster between machines encrypted and authenticated, by the protocol of WireGuard in userspace.
-Alertmanager keeps its stock flags: it listens on its overlay address."
+readonly USAGE='usage: [ARCH=aarch64] [MAINTAINER=...] scripts/package.sh [--rpm] [VERSION]
+  --rpm       for Fedora, Red Hat and SUSE instead of Debian
+  VERSION     default: that of Cargo.toml, and -1
+  ARCH        an architecture other than that of this machine
+  MAINTAINER  "NAME <EMAIL>", for a package that you give to others'
+readonly MAINTAINER=${MAINTAINER:-Local build <hushwire@example.org>}
+readonly SUMMARY="Private overlay addresses for Alertmanager's gossip"
+readonly DESCRIPTION="hushwire gives each Prometheus Alertmanager a private overlay address, and
+carries the gossip of its cluster between machines, encrypted and authenticated
+by WireGuard in userspace. Alertmanager needs no patch and no certificates."
 
 main() {
   local kind=deb
@@ -35,22 +37,30 @@ main() {
 }
 
 deb() {
-  local package
+  local package indented=${DESCRIPTION//$'\n'/$'\n '}
   package=target/packages/hushwire_${version}_$(debian_arch).deb
   programs dpkg-deb:dpkg
-  install -D -t "$tree/DEBIAN" config/debian/*
+  install -D -t "$tree/DEBIAN" config/debian/{postinst,prerm,postrm}
+  install -D -m 644 config/debian/lintian-overrides "$tree/usr/share/lintian/overrides/hushwire"
+  gzip --best --no-name >"$tree/usr/share/doc/hushwire/changelog.Debian.gz" <<END
+hushwire ($version) unstable; urgency=medium
+
+  * Release ${version%-*}.
+
+ -- $MAINTAINER  $(date --utc --rfc-email --date "@$SOURCE_DATE_EPOCH")
+END
   mv "$tree/usr/share/zsh/site-functions" "$tree/usr/share/zsh/vendor-completions"
   cat >"$tree/DEBIAN/control" <<END
 Package: hushwire
 Version: $version
 Architecture: $(debian_arch)
-Maintainer: The hushwire authors <hushwire@example.org>
+Maintainer: $MAINTAINER
 Section: net
 Priority: optional
 Suggests: prometheus-alertmanager, wireguard-tools
 Installed-Size: $(find "$tree/usr" -type f -printf '%s\n' | awk '{ bytes += $1 } END { print int(bytes / 1024) }')
 Description: $SUMMARY
-$(sed 's/^/ /' <<<"$DESCRIPTION")
+ $indented
 END
   dpkg-deb --build --root-owner-group "$tree" "$package" >/dev/null
   echo "$package"
@@ -71,6 +81,8 @@ Version: ${version%-*}
 Release: ${version##*-}
 Summary: $SUMMARY
 License: Apache-2.0
+Group: System/Monitoring
+Packager: ${MAINTAINER//%/%%}
 AutoReqProv: no
 %description
 $DESCRIPTION
@@ -87,6 +99,9 @@ $(script prerm)
 $(script postrm)
 %files
 $(cd "$tree" && find . ! -type d -printf '/%P\n' -o -path '*/hushwire*' -printf '%%dir /%P\n' | LC_ALL=C sort)
+%changelog
+* $(LC_ALL=C date --utc --date "@$SOURCE_DATE_EPOCH" '+%a %b %d %Y') ${MAINTAINER//%/%%} - $version
+- Release ${version%-*}.
 END
   # The first definitions say where files are, the next that the files are ready, and the last make builds equal.
   rpmbuild -bb --quiet --target "$ARCH-linux" --define "_topdir $work" --define "_rpmdir $PWD/target/packages" \
