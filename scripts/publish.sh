@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the release of this commit for amd64 and arm64, signs its checksums, and pushes it to an OCI registry.
+# Builds the release of this commit for amd64 and arm64, signs its RPMs and checksums, and pushes it to an OCI registry.
 #
 # oras does all pushes, so one login is enough. The image's tag is pushed last and marks the release as complete: an
 # interrupted run can be repeated, and a complete release is never replaced.
@@ -7,13 +7,14 @@ set -euo pipefail
 shopt -s inherit_errexit
 
 readonly USAGE='usage: scripts/publish.sh --key KEY [OPTION...] REGISTRY/PATH
-  --key KEY        the GnuPG key that signs SHA256SUMS: a fingerprint or an email address
+  --key KEY        the GnuPG key that signs the RPMs and SHA256SUMS: a fingerprint or an email
+                   address. Its user id is the maintainer of the packages, unless MAINTAINER is set
   --plain-http     for a registry without TLS
   --no-advisories  omits the check for known vulnerabilities, which needs GitHub
   --binaries DIR   packages DIR/hushwire.x86_64 and DIR/hushwire.aarch64 instead of compiling
 Log in first, with "docker login" or "oras login". Below REGISTRY/PATH, this pushes:
   hushwire:VERSION           the image
-  hushwire-chart:VERSION     the Helm chart, whose examples name that image
+  charts/hushwire:VERSION    the Helm chart, whose examples name that image
   hushwire-packages:VERSION  the files of target/packages, which is built anew'
 # The architectures, each with its e_machine in an ELF header.
 declare -rA ARCHITECTURES=([x86_64]=62 [aarch64]=183)
@@ -28,9 +29,10 @@ main() {
   work=$(mktemp -d)
   trap 'rm -r "$work"' EXIT
 
-  programs git:git gpg:gnupg jq:jq musl-gcc:musl-tools podman:podman rpmbuild:rpm
+  programs git:git gpg:gnupg jq:jq musl-gcc:musl-tools podman:podman rpmbuild:rpm rpmsign:rpm
   check_commit
   check_key
+  find_maintainer
   [[ -z $BINARIES ]] || check_binaries
   conda_program oras oras
   check_registry
@@ -43,7 +45,7 @@ main() {
     echo "building hushwire $VERSION for $ARCH"
     scripts/release.sh "${release_options[@]}" --image "$image" >/dev/null
   done
-  sign <target/packages/SHA256SUMS >target/packages/SHA256SUMS.asc
+  sign_release
   # The builds take minutes, in which a file may have been edited or the version published.
   check_commit
   check_unpublished
@@ -54,7 +56,7 @@ main() {
   cat <<END
 Published:
   $image
-  oci://$registry/hushwire-chart, version $VERSION
+  oci://$registry/charts/hushwire, version $VERSION
   $registry/hushwire-packages:$VERSION
 Users need your public key to verify the packages. Give it to them outside the registry:
   gpg --export ${key@Q} >hushwire.gpg
@@ -107,11 +109,33 @@ check_commit() {
 
 # Only a signature shows that the key is usable: not expired, and with its passphrase.
 check_key() {
-  sign </dev/null >/dev/null || fail "cannot sign with the key \"$key\"; \"gpg --list-secret-keys\" lists yours"
+  sign --status-file "$work/signed" </dev/null >/dev/null ||
+    fail "cannot sign with the key \"$key\"; \"gpg --list-secret-keys\" lists yours"
+  # Several keys can match an email address.
+  fingerprint=$(awk '$2 == "SIG_CREATED" { print $NF }' "$work/signed")
 }
 
+find_maintainer() {
+  local id
+  id=$(gpg --list-keys --with-colons "$fingerprint" | awk -F : '$1 == "uid" && !found++ { print $10 }')
+  # gpg escapes colons. An address without a name lends its first part.
+  id=$(printf %b "$id" | sed -E 's/^<?([^ <>@]+)(@[^ <>]+)>?$/\1 <\1\2>/')
+  export MAINTAINER=${MAINTAINER:-$id}
+  [[ $MAINTAINER =~ ^[^\<\>]+\ \<[^\ @]+@[^\ @]+\>$ ]] ||
+    fail "the packages need a maintainer, but \"$MAINTAINER\" is not \"NAME <EMAIL>\"; set MAINTAINER"
+}
+
+# rpm imports only an armored key. That copy is covered by the checksums, so users still need only one key from outside.
+sign_release() (
+  cd target/packages
+  rpmsign --addsign --key-id "$fingerprint" --define "__gpg $(command -v gpg)" ./*.rpm >/dev/null
+  gpg --armor --export "$fingerprint" >hushwire.asc
+  sha256sum -- hushwire* >SHA256SUMS
+  sign <SHA256SUMS >SHA256SUMS.asc
+)
+
 sign() {
-  gpg --local-user "$key" --armor --detach-sign
+  gpg --local-user "$key" --armor --detach-sign "$@"
 }
 
 check_binaries() {
@@ -127,7 +151,7 @@ check_binaries() {
 check_registry() {
   local repository error
   echo "hushwire $VERSION $EPOCHREALTIME" >"$work/probe"
-  for repository in "$registry"/hushwire{,-chart,-packages}; do
+  for repository in "$registry"/{hushwire,charts/hushwire,hushwire-packages}; do
     error=$(timeout 60 oras blob push "${oras_options[@]}" "$repository" "$work/probe" 2>&1 >/dev/null) ||
       fail "cannot push to $repository; check the address, and log in with \"oras login ${registry%%/*}\"" \
         "${error:-no response in 60 s}"
@@ -149,11 +173,11 @@ push_packages() {
     "$registry/hushwire-packages:$VERSION" -- * >/dev/null)
 }
 
-# The artifact is that of `helm push`, which would insist on the image's repository name or on a nested one.
+# The artifact is that of `helm push`. Helm, Kustomize and Argo CD require that the repository ends with the chart's name.
 push_chart() {
   jq --null-input --arg version "$VERSION" '{apiVersion: "v2", name: "hushwire", $version, appVersion: $version}' >"$work/chart.json"
   (cd target/packages && oras push "${oras_options[@]}" --config "$work/chart.json:$HELM.config.v1+json" \
-    "$registry/hushwire-chart:$VERSION" "hushwire-$VERSION.tgz:$HELM.chart.content.v1.tar+gzip" >/dev/null)
+    "$registry/charts/hushwire:$VERSION" "hushwire-$VERSION.tgz:$HELM.chart.content.v1.tar+gzip" >/dev/null)
 }
 
 push_image() {

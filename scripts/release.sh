@@ -30,7 +30,7 @@ main() {
   # shellcheck disable=SC2086
   cargo deny --config tests/deny.toml check licenses bans sources $advisories
 
-  rm -f target/packages/*{"$ARCH","$(debian_arch)"}* target/packages/SHA256SUMS.asc
+  rm -f target/packages/*{"$ARCH","$(debian_arch)"}* target/packages/*.asc
   scripts/package.sh
   scripts/package.sh --rpm
   # All files get the time of the last commit.

@@ -13,11 +13,13 @@ readonly USAGE='usage: [HUSHWIRE=STATIC_BINARY] tests/publish.sh [--install | --
 readonly HOST=192.0.2.1
 readonly REGISTRY=$HOST:5000/monitoring KEY=publisher@example.org
 readonly STEPS=(
-  bad_arguments_are_refused bad_key_is_refused dirty_tree_is_refused tag_of_another_version_is_refused
+  bad_arguments_are_refused bad_key_is_refused key_without_an_address_is_refused
+  dirty_tree_is_refused tag_of_another_version_is_refused
   binary_of_another_architecture_is_refused unreachable_registry_is_refused missing_login_is_refused
   interrupted_release_is_completed published_version_is_refused
-  image_runs image_has_both_architectures chart_renders_and_names_the_image
-  packages_are_signed tampered_files_are_rejected deb_installs rpms_and_tarballs_install
+  image_runs image_has_both_architectures chart_renders_and_names_the_image chart_is_a_dependency
+  image_of_the_kubernetes_page_runs packages_are_signed rpms_are_signed tampered_files_are_rejected
+  packages_name_the_publisher packages_follow_their_rules deb_installs rpms_and_tarballs_install
 )
 
 main() {
@@ -47,7 +49,7 @@ fail() {
 
 install_programs() {
   programs docker-registry:docker-registry gpg:gnupg gpgv:gpgv ip:iproute2 jq:jq musl-gcc:musl-tools openssl:openssl \
-    podman:podman rpmbuild:rpm runc:runc "qemu-$other:qemu-user" \
+    lintian:lintian podman:podman rpmbuild:rpm rpmlint:rpmlint runc:runc "qemu-$other:qemu-user" \
     "$other-linux-gnu-gcc:"{"gcc-${other/_/-}-linux-gnu","libc6-dev-$(ARCH=$other debian_arch)-cross"}
   conda_program actionlint actionlint
   conda_program helm kubernetes-helm
@@ -103,7 +105,7 @@ configure_clients() {
     SSL_CERT_FILE=$work/certificate HELM_{CACHE,CONFIG,DATA}_HOME="$work/helm" \
     CONTAINERS_CONF=$work/containers.conf CONTAINERS_STORAGE_CONF=$work/storage.conf
   # xz takes half a minute for the unoptimised binary.
-  export DPKG_DEB_COMPRESSOR_TYPE=none
+  export DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1
   mkdir --mode 700 gnupg docker
   # podman keeps locks and caches here.
   mkdir -p /var/lib/containers
@@ -121,7 +123,8 @@ events_logger = "none"
 tmp_dir = "/var/lib/containers/tmp"
 END
   printf '[storage]\ndriver = "vfs"\ngraphroot = "%s/storage"\nrunroot = "%s/run"\n' /var/lib/containers{,} >storage.conf
-  new_key $KEY
+  unset MAINTAINER
+  new_key "A Publisher <$KEY>"
   gpg --export $KEY >hushwire.gpg
 }
 
@@ -180,6 +183,15 @@ bad_arguments_are_refused() {
 bad_key_is_refused() {
   refused 'name the signing key' $REGISTRY
   refused 'cannot sign with the key "nobody@example.org"' --key nobody@example.org $REGISTRY
+}
+
+key_without_an_address_is_refused() {
+  new_key 'Release key: 2026'
+  refused '"Release key: 2026" is not "NAME <EMAIL>"; set MAINTAINER' --key 'Release key' $REGISTRY
+  # These two pass that check, and fail at a later one.
+  MAINTAINER="A Publisher <$KEY>" refused 'connection refused' --key 'Release key' $HOST:5001/monitoring
+  new_key bare@example.org
+  refused 'connection refused' --key bare@example.org $HOST:5001/monitoring
 }
 
 dirty_tree_is_refused() {
@@ -247,7 +259,7 @@ is_binary_for() {
 }
 
 chart_renders_and_names_the_image() {
-  local chart=("oci://$REGISTRY/hushwire-chart" --version "$VERSION") example
+  local chart=("oci://$REGISTRY/charts/hushwire" --version "$VERSION") example
   "binaries/hushwire.$ARCH" init-site main --address 172.29.94.10 hushwire-main-0:51820 hushwire-main-1:51820 >main.toml
   helm template hushwire "${chart[@]}" --kube-version 1.30.0 --set site=main --set-file peers.main=main.toml >rendered.yaml
   grep --quiet 'name: hushwire-main-1$' rendered.yaml || fail "the chart has no Service for a replica: $(<rendered.yaml)"
@@ -258,6 +270,32 @@ chart_renders_and_names_the_image() {
   # The launcher and the sidecar, in the stand-in for the community's chart.
   helm template tree/tests/kubernetes/charts/alertmanager --values hushwire/examples/alertmanager-chart.yaml >rendered.yaml
   equal "$(grep --count --fixed-strings "$REGISTRY/hushwire:$VERSION" rendered.yaml)" 2
+}
+
+chart_is_a_dependency() {
+  mkdir parent
+  cat >parent/Chart.yaml <<END
+apiVersion: v2
+name: parent
+version: 1.0.0
+dependencies: [{name: hushwire, version: $VERSION, repository: "oci://$REGISTRY/charts"}]
+END
+  helm dependency update parent >/dev/null
+  helm template parent parent --kube-version 1.30.0 --set hushwire.site=main --set-file hushwire.peers.main=main.toml >rendered.yaml
+  grep --quiet 'name: hushwire-main-1$' rendered.yaml || fail "the parent chart has no Service for a replica: $(<rendered.yaml)"
+}
+
+# podman stands in for Docker.
+image_of_the_kubernetes_page_runs() {
+  local commands
+  mkdir bin
+  ln -s "$(command -v podman)" bin/docker
+  commands=$(sed -n "/^image=/,/^PATH=/{s#registry.example.org/monitoring#$HOST:5000/own#;p}" tree/config/kubernetes/README.md)
+  (cd tree && ARCH=$(uname -m) BINARIES=$work/binaries PATH=$work/bin:$PATH bash -ec "$commands; hushwire --version") >built 2>&1 ||
+    fail "$(<built)"
+  equal "$(tail -n 1 built)" "hushwire $VERSION"
+  equal "$(podman run --quiet --rm --pull always --network none --no-healthcheck "$HOST:5000/own/hushwire:$VERSION" --version)" \
+    "hushwire $VERSION"
 }
 
 # page PROGRAM prints the line of the operations page that installs a release with this program.
@@ -274,12 +312,33 @@ verify() {
 }
 
 packages_are_signed() {
-  local files=("hushwire_$VERSION"-1_{amd64,arm64}.deb "hushwire-$VERSION.tgz"
+  local files=("hushwire_$VERSION"-1_{amd64,arm64}.deb "hushwire-$VERSION.tgz" hushwire.asc
     "hushwire-$VERSION"{-1.{x86_64,aarch64}.rpm,.{x86_64,aarch64}.tar.gz,-image.{x86_64,aarch64}.tar})
   page oras | bash >/dev/null
   mv "hushwire-$VERSION" download
   verify download >verified || fail "$(<verified)"
   equal "$(sed -n 's/: OK$//p' verified | sort)" "$(printf '%s\n' "${files[@]}" | sort)"
+}
+
+# Debian's rpm keeps its keys in the home directory.
+rpms_are_signed() (
+  export HOME=$work LC_ALL=C
+  cd download
+  if rpm --checksig ./*.rpm >/dev/null; then fail 'rpm accepts the packages without their key'; fi
+  rpm --import hushwire.asc
+  equal "$(rpm --checksig ./*.rpm | grep --count 'digests signatures OK$')" 2
+)
+
+packages_name_the_publisher() {
+  equal "$(dpkg-deb --field "download/hushwire_$VERSION-1_amd64.deb" Maintainer)" "A Publisher <$KEY>"
+  equal "$(HOME=$work rpm --query --queryformat '%{PACKAGER}' --package "download/hushwire-$VERSION-1.x86_64.rpm")" "A Publisher <$KEY>"
+}
+
+# Both programs fail on errors, and not on warnings.
+packages_follow_their_rules() {
+  lintian --fail-on error "download/hushwire_$VERSION-1_$(debian_arch).deb" >said 2>&1 || fail "$(<said)"
+  HOME=$work rpmlint --rpmlintrc tree/config/debian/hushwire.rpmlintrc "download/hushwire-$VERSION-1.$ARCH.rpm" >said 2>&1 ||
+    fail "$(<said)"
 }
 
 # rejected MESSAGE expects that the verification of ./tampered fails with this message.
