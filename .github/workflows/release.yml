@@ -22,7 +22,7 @@ jobs:
         with:
           persist-credentials: false
       # The script fetches oras with micromamba.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # The script runs as root, because it installs packages. So root needs the login and the key.
       - name: Log in, and import the signing key
         env:

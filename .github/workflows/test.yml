@@ -12,7 +12,8 @@ jobs:
     timeout-minutes: 60
     # The script installs Debian's packages, and the tests create namespaces and TUN devices.
     container:
-      image: rust:1-bookworm
+      # Each new clippy has new findings. scripts/test.sh reads this version.
+      image: rust:1.95-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
