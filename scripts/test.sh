@@ -10,7 +10,7 @@ readonly USAGE='usage: scripts/test.sh [--quick | --all | SUITE [FILTER...]]
   --all    also runs tests/netns, the migrations and simulations, the fuzz
            targets, the benchmark, and the tests with boringtun-cli, Docker,
            podman, systemd and Kubernetes; builds all packages, and checks
-           rustdoc, the Python code and the dependencies
+           rustdoc, the oldest Rust, the Python code and the dependencies
   SUITE    runs only this suite of tests/, or with "lib" the unit tests'
 # Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
 readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
@@ -32,6 +32,8 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
 # For --all.
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
+# The lints find all other shell scripts by themselves.
+readonly UNCHECKED_SCRIPTS=(scripts/demo.sh)
 
 # The test packages. They have a directory of their own, whose lock no test waits for.
 readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target/workspace)
@@ -112,6 +114,7 @@ lane_simulations() {
   part 'virtual time' virtual_time
   part 'lints of the test packages' lints_of_test_packages
   part 'other architectures' other_architectures
+  part 'oldest Rust' oldest_rust
   part 'build of the fuzz targets' scripts/fuzz.sh --build
   part 'build for publishing' tests/publish.sh --build
 }
@@ -155,6 +158,7 @@ use_idle_cpu_only() {
 }
 
 # part NAME COMMAND...: runs a command, and prints its output when it has ended. After a failure, no other part starts.
+# A command names what it omits in a line that begins with NOT RUN or NOT CHECKED, which the summary repeats.
 part() {
   local name=$1 start=$SECONDS log=$results/$BASHPID.log status=0
   [[ ! -e $results/failed ]] || exit 1
@@ -167,6 +171,7 @@ part() {
     exit 1
   fi
   printf '%5d s  %s\n' $((SECONDS - start)) "$name" >>"$results/times"
+  sed -n '/^NOT \(RUN\|CHECKED\)/p' "$log" >>"$results/not-run"
 }
 
 # Repeats the failures, because other lanes have printed their output since.
@@ -177,7 +182,8 @@ finish() {
 
 # Says which tests did not run, and which command runs them.
 omitted() {
-  [[ ! -e $results/not-run ]] || sort "$results/not-run"
+  sort --unique "$results/not-run" | fmt --split-only --width 78 | sed '/^NOT /!s/^/  /'
+  echo "Omitted, exempt from shellcheck: ${UNCHECKED_SCRIPTS[*]}"
   if [[ $mode == --quick ]]; then
     echo 'Omitted, scripts/test.sh runs them: tests with these words:'
     echo "  ${SLOW[*]}"
@@ -185,7 +191,12 @@ omitted() {
   if [[ $mode != --all ]]; then
     echo 'Omitted, scripts/test.sh --all runs them: tests/netns, migrations, virtual'
     echo '  time, boringtun-cli, containers, boot, mistakes, Kubernetes, fuzzing,'
-    echo '  benchmarks, Ansible, Python checks, packages, rustdoc, dependencies'
+    echo '  benchmarks, notifications, the newer Alertmanager, packages, publishing,'
+    echo '  workflows, Python checks, rustdoc and doctests, dependencies, the oldest'
+    echo '  Rust, other architectures, Ansible, lints of the test packages'
+  else
+    echo 'Omitted, too slow: scripts/release.sh --verify, and the long forms of'
+    echo '  scripts/{bench,fuzz,mistakes,notifications}.sh'
   fi
   echo 'Omitted, for a release: the long forms of scripts/ansible.sh,'
   echo '  scripts/boot.sh and scripts/unstable.sh'
@@ -211,15 +222,49 @@ format() {
 
 # --all-targets omits the suites with `test = false`, and overrides --test.
 lints() {
-  shellcheck --external-sources src/alertmanager/systemd/*.sh {scripts,tests}/publish.sh \
-    scripts/{ansible,boot,kubernetes,mistakes,notifications,test,lib/unpack-unstable}.sh \
-    tests/{boot,kubernetes}/*.sh config/kubernetes/chart/files/test.sh config/pod/podman/pod.sh || return 1
-  cargo clippy --locked --all-targets --quiet -- -D warnings && cargo clippy --locked --test '*' --quiet -- -D warnings
+  shell_scripts | xargs --delimiter '\n' shellcheck --external-sources &&
+    clippy --locked --all-targets && clippy --locked --test '*'
+}
+
+# Prints the files that are shell scripts by their name or their first line.
+shell_scripts() {
+  find . \( -name .git -o -name target -o -name node_modules \) -prune -o -type f -exec awk '
+    FILENAME ~ /\.sh$/ || /^#!.*[\/ ](ba|da)?sh( |$)/ { print substr(FILENAME, 3) } { nextfile }' {} + |
+    grep --invert-match --line-regexp --fixed-strings "${UNCHECKED_SCRIPTS[@]/#/--regexp=}"
+}
+
+# Each version of clippy has findings of its own. They fail the run in CI, and elsewhere only with the workflow's version.
+clippy() {
+  local pinned version
+  pinned=$(sed -n 's/.*image: rust:\([0-9.]*\).*/\1/p' .github/workflows/test.yml)
+  version=$(cargo clippy --version | sed 's/^clippy 0\.\(1\.[0-9]*\).*/\1/')
+  if [[ -n ${CI-} || $version == "$pinned" ]]; then
+    cargo clippy --quiet "$@" -- -D warnings
+  else
+    echo "NOT CHECKED: the lints of clippy $pinned, which CI denies. Those of your clippy $version are only warnings"
+    cargo clippy --quiet "$@" -- --cap-lints warn
+  fi
 }
 
 lints_of_test_packages() {
-  cargo clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets --quiet -- -D warnings &&
-    cargo clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples --quiet -- -D warnings
+  clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets &&
+    clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples
+}
+
+# Type-checks the program and its tests with the rust-version of Cargo.toml, from conda-forge. That compiler would bring a C
+# compiler of its own as a dependency.
+oldest_rust() {
+  local version prefix
+  version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+  prefix=$PWD/target/tools/conda/rust-$version
+  if [[ ! -x $prefix/bin/cargo ]]; then
+    command -v micromamba >/dev/null || { not_run micromamba "the check with Rust $version" && return; }
+    micromamba create --quiet --yes --no-deps --prefix "$prefix" --channel conda-forge \
+      {rust,"rust-std-$(uname -m)-unknown-linux-gnu"}="$version" || return 1
+  fi
+  local -x PATH=$prefix/bin:$PATH
+  rustc --version | grep --fixed-strings "rustc $version" &&
+    cargo check --locked --quiet --target-dir target/oldest --lib --bins --test '*'
 }
 
 # Type-checks the seccomp filter of each architecture, and the stub for all others. ring's C code need not be compiled.
@@ -346,9 +391,9 @@ has_tun() {
   ((EUID == 0)) || [[ -r /dev/net/tun && -w /dev/net/tun ]]
 }
 
-# not_run NEED TESTS: names tests that this user cannot run. `omitted` repeats them at the end.
+# not_run NEED TESTS: names tests that this user or machine cannot run.
 not_run() {
-  echo "NOT RUN, because it needs $1: $2" | tee --append "$results/not-run"
+  echo "NOT RUN, because it needs $1: $2"
 }
 
 # The script exits with 77, and says why, on a machine that cannot run the clusters.

@@ -684,7 +684,8 @@ fn check_reports_files_that_the_sandbox_of_the_service_hides() {
     let is_real_root = run("setpriv", &["--reuid=65519", "true"], b"").status.success();
     if !is_real_root {
         // The test harness captures the output of `eprintln!`.
-        writeln!(std::io::stderr(), "not tested without root: check reports a file mode").unwrap();
+        writeln!(std::io::stderr(), "\nNOT RUN, because it needs root: check of a file mode")
+            .unwrap();
     }
     for (place, setup, drop_in, code, expected) in [
         ("/mnt", "", "", 0, good),
