@@ -106,6 +106,31 @@ fn peer_that_comes_up_within_the_grace_period_is_joined_at_the_first_try() {
     });
 }
 
+/// Each would try again only after it has notified alone. The other member does not know it, and so does not join it.
+#[test]
+fn slow_start_with_a_slow_retry_joins_at_the_first_try() {
+    let slow_script = ["sh", "-c", "sleep 4; exec \"$@\"", "sh"];
+    let slow_prefix = ["flock", "--no-fork", "/run/lock"];
+    let cases: [(&[&str], &[&str], &[&str]); 3] = [
+        (&[], &slow_script, &[]),
+        (&["--no-timers"], &slow_prefix, &[]),
+        (&[], &slow_prefix, &["--cluster.reconnect-interval=1m"]),
+    ];
+    let owned = |words: &[&str]| Vec::from_iter(words.iter().map(|word| word.to_string()));
+    for (options, delay, flags) in cases {
+        let lab = Lab::new(2);
+        let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        let old = Alertmanager::start(lab.machine(2), &tunnels[1].alertmanager_flags()[..1]);
+        let silence = old.silence("made before");
+        assert!(tunnels[0].hushwire("wait", &["--peers", "1"]).status.success());
+        let _lock = lab.machine(1).start("flock", &["/run/lock", "sleep", "4"]);
+        let before = [tunnels[0].launcher(options), owned(delay)].concat();
+        let new =
+            Alertmanager::start_through(lab.machine(1), &before, CONFIGURATION, &owned(flags));
+        assert!(new.comment(&silence).is_some(), "{options:?} {delay:?} {flags:?}");
+    }
+}
+
 #[test]
 fn later_connection_survives_an_outage_and_a_restart_of_hushwire() {
     let lab = Lab::new(2);

@@ -81,7 +81,7 @@ impl Launcher {
             let _no_leave = checked.as_ref().ok().and_then(|it| self.turn_leave_off(it));
             if let (Ok(membership), true) = (&checked, is_live) {
                 // A table of an older version would pass the signal on to the gossip port.
-                if overlay::protects([membership.own.ip()]) {
+                if self.survives_reset() && overlay::protects([membership.own.ip()]) {
                     JoinSignal::Starting.send(membership.own);
                 }
                 return Err(command.exec());
@@ -122,6 +122,14 @@ impl Launcher {
         let renamed = name.map(|name| flags.renamed(name));
         let flags = renamed.as_ref().unwrap_or(flags);
         [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership))].concat()
+    }
+
+    /// Returns true if Alertmanager is known to repeat a join before it notifies.
+    ///
+    /// The table resets connections by a timer, and so also those of a slow start to healthy peers.
+    fn survives_reset(&self) -> bool {
+        let Invocation { flags, wrapper, .. } = &self.invocation;
+        self.adds_timers && wrapper.is_none() && timers::reconnects_at_once(flags)
     }
 
     /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager inherits it.

@@ -40,6 +40,12 @@ pub(crate) fn missing(given: &Flags) -> Vec<String> {
     .collect()
 }
 
+/// Returns true unless the operator has set a longer reconnect interval than ours.
+pub(crate) fn reconnects_at_once(given: &Flags) -> bool {
+    let name = "--cluster.reconnect-interval";
+    given.value(name).is_none() || given.duration(name).is_some_and(|set| set <= RECONNECT_INTERVAL)
+}
+
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;

@@ -2,6 +2,7 @@
 //!
 //! A running worker resets the unanswered connections of a join by itself. Without the interface, the table does so at
 //! once. For an interface that nobody reads, the launcher starts a timer in the table, which a live daemon cancels.
+//! That timer cannot tell a slow start from a dead daemon, so it is only for an Alertmanager that retries each second.
 //!
 //! ```text
 //! chain signal    { "starting" update @starting, @patient for 2.9 s; "watching" update @patient; drop }
