@@ -1,111 +1,26 @@
 //! The launcher's command: finds Alertmanager among its words, behind any prefix such as `env`, `nice` or `tini --`.
 //!
-//! Where Alertmanager is hidden in a shell line or a script, nobody can tell whether added flags reach it.
 //! `systemd/launch.sh` has the same search, for a machine without the binary.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use super::flags::{Flags, LISTEN};
-use crate::sys::file;
-
 /// The help for `--config.file` in every Alertmanager. It is stored in two parts, so that hushwire does not contain it.
 const HELP_TEXT: [&str; 2] = ["Alertmanager configuration", "file name."];
 
-/// A command that should start an Alertmanager.
-pub(crate) struct Invocation {
-    /// The words that the launcher leaves alone, from the program up to Alertmanager's binary.
-    pub(crate) prefix: Vec<OsString>,
-    pub(crate) flags: Flags,
-    /// Present if no word is Alertmanager's binary, or a script comes before it.
-    pub(crate) wrapper: Option<Wrapper>,
-}
-
-/// A program that stands between the launcher and Alertmanager, and may not pass on its arguments.
-#[derive(Default)]
-pub(crate) struct Wrapper {
-    /// True for a shell or a script. It may set a timer itself, and Alertmanager refuses a repeated flag.
-    pub(crate) is_script: bool,
-    /// The lines of its scripts and shell words, each with its place.
-    lines: Vec<(String, String)>,
-}
-
-impl Invocation {
-    /// Splits a command, which must not be empty. `search_path` is the value of `$PATH`.
-    pub(crate) fn parse(words: &[OsString], search_path: &OsStr) -> Self {
-        let files: Vec<_> = words.iter().map(|word| executable(word, search_path)).collect();
-        let candidates = || {
-            let files = files.iter().enumerate().filter(|(at, _)| may_be_binary(words, *at));
-            files.filter_map(|(at, file)| Some((at, file.as_deref()?))).filter(|(_, it)| is_elf(it))
-        };
-        let binary = candidates()
-            .find(|it| has_name(it.1))
-            .or_else(|| candidates().find(|it| has_help(it.1)));
-        let binary = binary.map(|(at, _)| at);
-        let scripts = read_scripts(&words[..binary.unwrap_or(words.len())], &files);
-        // In `sh -c '… "$@"' --`, the last word is the name of the shell.
-        let searched = &words[..words.len() - usize::from(scripts.is_none())];
-        let end = binary.or(searched.iter().rposition(|word| word == "--")).unwrap_or_default();
-        let wrapper = match scripts {
-            None => binary.is_none().then(Wrapper::default),
-            Some(lines) => Some(Wrapper { is_script: true, lines }),
-        };
-        let (prefix, flags) = words.split_at(end + 1);
-        Self { prefix: prefix.to_vec(), flags: Flags::parse(flags), wrapper }
-    }
-}
-
-impl Wrapper {
-    /// Returns true if it gives Alertmanager a listen address of its own, so that a second one would prevent the start.
-    pub(crate) fn sets_listen_address(&self) -> bool {
-        let text: String = self.lines.iter().map(|(_, line)| format!("{line}\n")).collect();
-        text.replace("\\\n", " ").lines().filter(|line| line.contains(LISTEN)).any(|line| {
-            // Elsewhere, a script may look for the flag among its arguments, or set it only on request.
-            let is_conditional = line.starts_with([' ', '\t'])
-                || ["||", "&&", ";", "*"].iter().any(|it| line.contains(it));
-            binary_in_line(line).is_some() || !is_conditional
-        })
-    }
-
-    /// Returns the change that puts `launcher`, a shell line, directly in front of Alertmanager.
-    pub(crate) fn advice(&self, launcher: &str) -> String {
-        let change = self.lines.iter().rev().find_map(|(place, line)| {
-            let line = line.trim();
-            let (before, command) = line.split_at(binary_in_line(line)?);
-            Some(format!("in {place}, replace `{line}` with `{before}{launcher} {command}`"))
-        });
-        let general = || format!("put `{launcher}` in front of Alertmanager's own binary");
-        format!("move the launcher into the wrapper: {}", change.unwrap_or_else(general))
-    }
-}
-
-/// Returns the lines of the scripts and shell words in a command, each with its place; `None` if it runs neither.
-fn read_scripts(words: &[OsString], files: &[Option<PathBuf>]) -> Option<Vec<(String, String)>> {
-    let shells = fs::read_to_string("/etc/shells").unwrap_or_default();
-    let shells: Vec<_> = shells.lines().chain(["/bin/sh"]).flat_map(fs::canonicalize).collect();
-    let is_shell = |path: &Path| path.canonicalize().is_ok_and(|real| shells.contains(&real));
-    let (mut lines, mut has_script) = (Vec::new(), false);
-    for (index, (word, file)) in words.iter().zip(files).enumerate() {
-        let path = file.as_deref().unwrap_or(Path::new(word));
-        // A file that is not executable is data, unless it is the program or follows a shell.
-        if path.is_file() && !is_elf(path) && (file.is_some() || index == 0 || has_script) {
-            let text = file::read(path, file::MAX_LEN).unwrap_or_default();
-            let place = |number| format!("{}, line {number}", path.display());
-            let text = String::from_utf8_lossy(&text);
-            lines.extend((1..).map(place).zip(text.lines().map(|line| line.to_owned())));
-            has_script = true;
-        } else if has_script && word.as_bytes().iter().any(u8::is_ascii_whitespace) {
-            let (text, place) = (word.to_string_lossy(), "the shell command");
-            lines.extend(text.lines().map(|line| (place.to_owned(), line.to_owned())));
-        }
-        has_script |= is_shell(path);
-    }
-    lines.retain(|(_, line)| !line.trim_start().starts_with('#'));
-    has_script.then_some(lines)
+/// Returns the position of Alertmanager's binary in a command. `search_path` is the value of `$PATH`.
+pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usize> {
+    let files: Vec<_> = words.iter().map(|word| executable(word, search_path)).collect();
+    let candidates = || {
+        let files = files.iter().enumerate().filter(|(at, _)| may_be_binary(words, *at));
+        files.filter_map(|(at, file)| Some((at, file.as_deref()?))).filter(|(_, file)| is_elf(file))
+    };
+    let named = candidates().find(|(_, file)| has_name(file));
+    named.or_else(|| candidates().find(|(_, file)| has_help(file))).map(|(at, _)| at)
 }
 
 /// Returns true if the words after this one are all flags, as Alertmanager takes no other argument.
@@ -139,7 +54,7 @@ fn has_name(path: &Path) -> bool {
 }
 
 /// Returns the file that a word would execute.
-fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
+pub(super) fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
     let is_executable = |path: &PathBuf| {
         path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
     };
@@ -150,7 +65,7 @@ fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
 }
 
 /// Returns true for a compiled program. A script has to be readable, so an unreadable file counts.
-fn is_elf(path: &Path) -> bool {
+pub(super) fn is_elf(path: &Path) -> bool {
     let mut start = [0; 4];
     File::open(path)
         .map_or(true, |mut file| file.read_exact(&mut start).is_ok() && start == *b"\x7fELF")
@@ -158,12 +73,17 @@ fn is_elf(path: &Path) -> bool {
 
 /// Returns true if a binary with another name is an Alertmanager. Grafana has its cluster code, but not its flags.
 fn has_help(path: &Path) -> bool {
+    contains(path, &HELP_TEXT.join(" "))
+}
+
+/// Returns true if a file of any size contains a text.
+pub(super) fn contains(path: &Path, text: &str) -> bool {
     const CHUNK_LEN: u64 = 1 << 16;
-    let (text, mut window) = (HELP_TEXT.join(" "), Vec::new());
-    let Ok(file) = File::open(path) else { return false };
+    let (text, mut window) = (text.as_bytes(), Vec::new());
+    let (Ok(file), Some(first)) = (File::open(path), text.first()) else { return false };
     while (&file).take(CHUNK_LEN).read_to_end(&mut window).is_ok_and(|count| count > 0) {
-        let mut starts = window.iter().enumerate().filter(|(_, byte)| **byte == b'A');
-        if starts.any(|(at, _)| window[at..].starts_with(text.as_bytes())) {
+        let mut starts = window.iter().enumerate().filter(|(_, byte)| *byte == first);
+        if starts.any(|(at, _)| window[at..].starts_with(text)) {
             return true;
         }
         window.drain(..window.len().saturating_sub(text.len()));

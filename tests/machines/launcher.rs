@@ -252,6 +252,11 @@ fn parent_passes_on_signals_sockets_and_the_exit_status() {
     let activated = ["-c", "LISTEN_PID=$$ exec \"$0\" \"$@\"", HUSHWIRE];
     machine.run("sh", &[&activated[..], &alone, &["[ $LISTEN_PID = $$ ]"]].concat());
 
+    // An image without a shell.
+    let hidden = ["-c", "mount --bind /dev/null /bin/sh; exec \"$@\"", "-", "bash"];
+    let words = [&hidden[..], &activated, &alone[..6], &["bash", "-c", "[ $LISTEN_PID = $$ ]"]];
+    machine.run("unshare", &[&["--mount", "bash"][..], &words.concat()].concat());
+
     let missing = machine.attempt(HUSHWIRE, &[&alone[..6], &["/no/alertmanager"]].concat());
     assert_eq!(missing.status.code(), Some(1));
     assert!(

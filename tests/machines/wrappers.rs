@@ -23,8 +23,11 @@ fn script(scratch: &Scratch, text: &str) -> String {
     path.display().to_string()
 }
 
+fn owned(words: &[&str]) -> Vec<String> {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}
+
 fn start<'lab>(tunnel: &Tunnel<'lab>, wrapper: &[&str], flags: &[&str]) -> Alertmanager<'lab> {
-    let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let before = [tunnel.launcher(&[]), owned(wrapper)].concat();
     Alertmanager::start_through(tunnel.machine(), &before, CONFIGURATION, &owned(flags))
 }
@@ -33,13 +36,17 @@ fn start<'lab>(tunnel: &Tunnel<'lab>, wrapper: &[&str], flags: &[&str]) -> Alert
 fn prefix_keeps_alertmanager_on_the_overlay() {
     let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    let script =
-        script(&scratch, "[ -z \"$L\" ] || set -- \"$@\" --cluster.listen-address=$L\nexec \"$@\"");
+    // Neither the web address nor the flags of its last start are a listen address of its own.
+    let script = script(
+        &scratch,
+        "cd \"${0%/*}\"\n{ cat /dev/null; echo --web.listen-address \"$@\"; } >>start.log\nexec \"$@\"",
+    );
     for prefix in [
         &["env", "GOGC=50", "nice", "-n", "5"][..],
         &["setpriv", "--no-new-privs", "--"],
         &["setpriv", "--no-new-privs", "--", "nice", "--"],
         &["sh", "-c", "exec \"$@\"", "--"],
+        &[&script],
         &[&script],
     ] {
         let mut alertmanager = start(&tunnels[0], prefix, &["--cluster.listen-address", ":9094"]);
@@ -49,6 +56,135 @@ fn prefix_keeps_alertmanager_on_the_overlay() {
         assert_eq!(log.contains("joins the overlay"), is_plain, "{log}");
         assert_eq!(log.contains("--cluster.probe-interval=6s"), is_plain, "{log}");
     }
+}
+
+/// Wrappers that give Alertmanager a listen address, each with the place that names it. `$ARGS` and the file `flags`
+/// have that flag, and the script `inner` adds it.
+const LISTENING: [(&str, &str); 10] = [
+    (
+        "[ -n \"$L\" ] || set -- \"$@\" --cluster.listen-address=127.0.0.1:9094\nexec \"$@\"",
+        "start, line 2",
+    ),
+    (
+        "if true; then\n  set -- \"$@\" --cluster.listen-address 127.0.0.1:9094\nfi\nexec \"$@\"",
+        "start, line 3",
+    ),
+    ("exec \"$@\" --cluster.'listen'-\"address\"=127.0.0.1:9094", "start, line 2"),
+    ("exec \"$@\" --cluster.listen-\\\naddress=127.0.0.1:9094", "start, line 2"),
+    ("name=listen-address\nexec \"$@\" --cluster.$name=127.0.0.1:9094", "start, line 2"),
+    ("exec \"$@\" ${ARGS:-}", "the variable ARGS"),
+    ("exec \"$@\" \"@${0%/*}/flags\"", "flags, line 1"),
+    ("exec \"$@\" $(cat \"$(dirname \"$0\")/flags\")", "flags, line 1"),
+    (". \"${0%/*}/inner\"", "inner, line 2"),
+    ("exec \"${0%/*}/inner\" \"$@\"", "inner, line 2"),
+];
+
+/// Both the launcher and the launch script of a detached unit would add a second one.
+#[test]
+fn wrapper_that_names_a_listen_address_anywhere_gets_no_flag() {
+    const FLAG: &str = "--cluster.listen-address=127.0.0.1:9094";
+    let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let (machine, directory) = (lab.machine(1), scratch.path());
+    fs::write(directory.join("flags"), FLAG).expect("cannot write a file");
+    let inner = script(&scratch, &format!("exec \"$@\" {FLAG}"));
+    fs::rename(inner, directory.join("inner")).expect("cannot rename a file");
+    let launch = directory.join("launch").display().to_string();
+    let text = fs::read_to_string(LAUNCH).expect("cannot read a file");
+    fs::write(&launch, text.replace("/etc/systemd/hushwire", "/run")).expect("cannot write a file");
+    machine.run("sh", &["-c", "echo mode=alone >/run/unit"]);
+
+    let check = |wrapper: &[&str], place: &str| {
+        let start = |launcher: &[String]| {
+            let before =
+                [&owned(&["env", &format!("ARGS={FLAG}")]), launcher, &owned(wrapper)].concat();
+            let mut alertmanager =
+                Alertmanager::start_through(machine, &before, CONFIGURATION, &[]);
+            assert_eq!(alertmanager.cluster().1, ["127.0.0.1:9094"], "{before:?}");
+            alertmanager.process().log()
+        };
+        let log = start(&tunnels[0].launcher(&[]));
+        assert!(log.contains(&format!("{place} names a listen address")), "{log}");
+        let log = start(&owned(&["sh", &launch, "unit"]));
+        assert!(log.contains("the cluster flags are unchanged"), "{log}");
+    };
+    for (text, place) in LISTENING {
+        check(&[&script(&scratch, text)], place);
+    }
+    check(&["bash", "-c", &format!("true; exec \"$@\" {FLAG}"), "-"], "the shell command");
+    let perl = directory.join("start.pl").display().to_string();
+    fs::write(&perl, format!("exec @ARGV, '{FLAG}';")).expect("cannot write a file");
+    check(&["perl", &perl], "start.pl, line 1");
+    check(&[&compiled(machine, &scratch, FLAG)], "compiled");
+}
+
+/// Builds a program that runs its arguments with one more.
+fn compiled(machine: &Machine, scratch: &Scratch, flag: &str) -> String {
+    let path = scratch.path().join("compiled").display().to_string();
+    let source = format!(
+        "#include <unistd.h>
+        int main(int count, char **given) {{
+            char *all[99] = {{0}};
+            for (int at = 1; at < count; at++) all[at - 1] = given[at];
+            all[count - 1] = \"{flag}\";
+            return execvp(all[0], all);
+        }}"
+    );
+    fs::write(format!("{path}.c"), source).expect("cannot write a file");
+    machine.run("cc", &["-o", &path, &format!("{path}.c")]);
+    path
+}
+
+#[test]
+fn wrapper_with_a_timer_of_its_own_starts_on_the_overlay() {
+    const FLAG: &str = "--cluster.probe-interval=3s";
+    let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let (code, perl) = (format!("exec @ARGV, '{FLAG}'"), scratch.path().join("start.pl"));
+    fs::write(&perl, &code).expect("cannot write a file");
+    let (compiled, perl) = (compiled(lab.machine(1), &scratch, FLAG), perl.display().to_string());
+    for wrapper in [&["perl", &perl][..], &["perl", "-e", &code], &["nice", &compiled]] {
+        assert_eq!(start(&tunnels[0], wrapper, &[]).cluster().1, ["10.99.0.1:9094"], "{wrapper:?}");
+    }
+}
+
+#[test]
+fn program_that_would_take_the_flags_as_its_own_gets_none() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let directory = scratch.path().display();
+    fs::write(format!("{directory}/am.yml"), CONFIGURATION).expect("cannot write a file");
+    let line = format!(
+        "exec prometheus-alertmanager --config.file={directory}/am.yml --storage.path={directory} \
+         --cluster.advertise-address=192.0.2.1:9094"
+    );
+    let words =
+        [tunnels[0].launcher(&[]), owned(&["flock", "-F", "/run/lock", "-c", &line])].concat();
+    let words: Vec<_> = words.iter().map(String::as_str).collect();
+    let process = lab.machine(1).start(HUSHWIRE, &words[1..]);
+    wait_for("its own port", seconds(20), || {
+        (gossip_address(lab.machine(1)) == "*:9094").then_some(())
+    });
+    assert!(process.log().contains("it takes no further flags"), "{}", process.log());
+}
+
+/// In Alpine, `nice` and `sh` are links to one binary. Red Hat's minimal images have files of one line instead.
+#[test]
+fn prefix_gets_the_timers_in_a_minimal_image() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("image"));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let directory = scratch.path().display().to_string();
+    let build =
+        "cd \"$0\"; cp /usr/bin/nice busybox; ln -s busybox nice; echo \"$0/busybox\" >shells
+        echo '#!/usr/bin/tini --' >link; chmod +x link; mount --bind shells /etc/shells";
+    lab.machine(1).run("sh", &["-ec", build, &directory]);
+    let (nice, link) = (format!("{directory}/nice"), format!("{directory}/link"));
+    let mut alertmanager = start(&tunnels[0], &[&nice], &[]);
+    let log = alertmanager.process().log();
+    assert!(log.contains("joins the overlay: set --cluster.probe-interval=6s"), "{log}");
+    let output =
+        tunnels[0].hushwire("exec", &["--dry-run", "--", &link, "prometheus-alertmanager"]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("--cluster.probe-interval=6s"));
 }
 
 #[test]

@@ -8,14 +8,15 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::wrapper::{Invocation, Wrapper};
 use super::{leave_opt_out, rehearsal, timers};
-use crate::alertmanager::command::{Invocation, Wrapper};
 use crate::alertmanager::flags::{self, Migration};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::alertmanager::observe::discover::{ADVICE_VARIABLE, MODE_VARIABLE, Process};
@@ -33,6 +34,8 @@ const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The time for Alertmanager to save its state before the restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+const SHELL: &str = "/bin/sh";
 
 /// The signals that stop Alertmanager.
 const STOPPING: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
@@ -76,14 +79,17 @@ impl Launcher {
                 command.args(&prefix[1..]).args(flags.with_addresses(&flags.addresses()));
                 return Err(command.env(MODE_VARIABLE, "listen").exec());
             }
-            let mut command = self.command(!is_live, &signals);
+            let stays = !is_live && self.can_restart();
+            let mut command = self.command(stays, &signals);
             self.prepare(&mut command, &checked);
             let _no_leave = checked.as_ref().ok().and_then(|it| self.turn_leave_off(it));
-            if let (Ok(membership), true) = (&checked, is_live) {
-                // A table of an older version would pass the signal on to the gossip port.
-                if self.survives_reset() && overlay::protects([membership.own.ip()]) {
-                    JoinSignal::Starting.send(membership.own);
-                }
+            // A table of an older version would pass the signal on to the gossip port.
+            if let (Ok(membership), true) = (&checked, is_live && self.survives_reset())
+                && overlay::protects([membership.own.ip()])
+            {
+                JoinSignal::Starting.send(membership.own);
+            }
+            if !stays {
                 return Err(command.exec());
             }
             let mut child = end_with_starter(&mut command).spawn()?;
@@ -124,6 +130,16 @@ impl Launcher {
         [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership))].concat()
     }
 
+    /// Returns true if the launcher can stay as the parent, and a restart would bring other flags.
+    fn can_restart(&self) -> bool {
+        self.objection().is_none() && (!self.is_socket_activated || Path::new(SHELL).is_file())
+    }
+
+    /// Returns why a wrapper must get no flag.
+    fn objection(&self) -> Option<String> {
+        self.invocation.wrapper.as_ref()?.objection()
+    }
+
     /// Returns true if Alertmanager is known to repeat a join before it notifies.
     ///
     /// The table resets connections by a timer, and so also those of a slow start to healthy peers.
@@ -141,11 +157,12 @@ impl Launcher {
     /// Returns the flags that the launcher sets: timers, then addresses.
     fn cluster_flags(&self, membership: Option<&Membership>) -> Vec<String> {
         let Invocation { flags, wrapper, .. } = &self.invocation;
-        if wrapper.as_ref().is_some_and(Wrapper::sets_listen_address) {
+        if self.objection().is_some() {
             return flags.addresses();
         }
         let Some(membership) = membership else { return flags::alone() };
-        let adds_timers = self.adds_timers && !wrapper.as_ref().is_some_and(|it| it.is_script);
+        let adds_timers =
+            self.adds_timers && !wrapper.as_ref().is_some_and(Wrapper::may_set_timers);
         let timers = if adds_timers { timers::missing(flags) } else { Vec::new() };
         let migrating = self.migration.map(|step| flags.migrating(step, membership));
         [timers, migrating.unwrap_or_else(|| membership.flags())].concat()
@@ -174,7 +191,7 @@ impl Launcher {
         let mut command = Command::new(self.program());
         if is_child && self.is_socket_activated {
             // Only the process that this variable names accepts the sockets.
-            command = Command::new("/bin/sh");
+            command = Command::new(SHELL);
             command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(self.program());
         }
         // Alertmanager handles a reload only after its join, and would die of an earlier one. A shell, though, cannot
@@ -235,6 +252,7 @@ impl Launcher {
     /// Gives a command the rewritten arguments, and logs what has changed.
     fn prepare(&self, command: &mut Command, checked: &Result<Membership, String>) {
         let (mode, news) = match (checked, self.migration) {
+            _ if self.objection().is_some() => ("unchanged", String::new()),
             (Ok(_), None) => ("overlay", "Alertmanager joins the overlay".to_owned()),
             (Ok(_), Some(step)) => (step.name(), step.describe().to_owned()),
             (Err(reason), _) => {
@@ -254,9 +272,9 @@ impl Launcher {
         let mut line = format!("{news}: set {}", shell_line(&set));
         if let Some(wrapper) = &self.invocation.wrapper {
             let advice = wrapper.advice(&self.own_line);
-            let outcome = match wrapper.sets_listen_address() {
-                true => "it sets the listen address itself, so no flag was added".to_owned(),
-                false => format!("it may not pass on {}", shell_line(&set)),
+            let outcome = match wrapper.objection() {
+                Some(objection) => format!("{objection}, so no flag was added"),
+                None => format!("it may not pass on {}", shell_line(&set)),
             };
             line = format!(
                 "gossip may be in plaintext, because a wrapper starts Alertmanager: {outcome}. To be safe, {advice}"

@@ -1,6 +1,7 @@
 //! Starts an Alertmanager with the overlay's flags. It runs with Alertmanager's user, and without a key.
 //!
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
+//! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
 //! - [`timers`]: the default flags that it adds
 //! - [`leave_opt_out`]: how it turns the leave message off
 //! - [`rehearsal`]: whether a restart would succeed
@@ -9,3 +10,4 @@ pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
 pub(crate) mod rehearsal;
 pub(crate) mod timers;
+pub(crate) mod wrapper;

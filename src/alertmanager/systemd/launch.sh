@@ -42,11 +42,15 @@ has_exec() {
   "$hushwire" exec --dry-run --config /dev/null -- true >/dev/null 2>&1
 }
 
+is_text() {
+  [ -f "$1" ] && [ -r "$1" ] && ! head -c 4 -- "$1" | grep -q ELF
+}
+
 # is_binary NAME|CONTENT WORD: succeeds if the word executes an Alertmanager. One with another name is known by its help.
 # The brackets keep hushwire, which embeds this file, from matching.
 is_binary() {
   binary=$(resolve "$2") && [ -f "$binary" ] && [ -x "$binary" ] || return 1
-  [ ! -r "$binary" ] || head -c 4 "$binary" | grep -q ELF || return 1
+  ! is_text "$binary" || return 1
   case $1:$binary in
     NAME:*alertmanager) ;;
     NAME:*) return 1 ;;
@@ -78,8 +82,6 @@ search() {
   test=$1 position=1
   shift
   until is_binary "$test" "$1" && { [ "$position" = 1 ] || is_invocation "$@"; }; do
-    # A script with a listen address of its own would get a second one.
-    ! grep -qsIF -e --cluster.listen-address -- "$(resolve "$1")" || return 1
     previous=$1 position=$((position + 1))
     shift
     [ $# -gt 0 ] || return 1
@@ -95,9 +97,69 @@ is_invocation() {
   esac
 }
 
-# find_alertmanager COMMAND...: finds the binary behind any prefix, as command.rs does.
+interpreter='(sh|ash|bash|dash|hush|ksh|mksh|zsh|csh|tcsh|fish|execlineb|python|perl|ruby|node|php|lua)[0-9.]*'
+
+# tokens: prints the paths and names in its input.
+tokens() {
+  tr -cs 'A-Za-z0-9_./@-' '\n' | sort -u
+}
+
+# included DIRECTORY TEXT: prints the variables that a text names, and the files that it includes or calls.
+included() (
+  set -f
+  code=$(printf '%s\n' "$2" | sed '/^[[:space:]]*#/d')
+  # shellcheck disable=SC2046 # a list of words
+  printenv -- PATH $(printf '%s\n' "$code" | tokens)
+  # A file that it writes may hold the flags of the last start.
+  code=$(printf '%s\n' "$code" | sed 's/>.*//')
+  {
+    for token in $(printf '%s\n' "$code" | tokens); do
+      [ ! -x "$1/${token##*/}" ] || printf '%s\n' "$1/${token##*/}"
+      found=$(resolve "$token") && [ -x "$found" ] && printf '%s\n' "$found"
+    done
+    for token in $(printf '%s\n' "$code" | grep -E "<|(^|[^$])@|(^|[^[:alnum:]_.@-])(\.|source|cat|$interpreter)( |\$)" | tokens); do
+      printf '%s\n' "${token#@}" "$1/${token##*[/@]}"
+    done
+  } | sort -u | while IFS= read -r file; do
+    ! is_text "$file" || grep -av '^[[:space:]]*#' -- "$file"
+  done
+)
+
+# wrapper_text COMMAND...: prints the text of a wrapper in front of $position, and nothing for a plain prefix.
+wrapper_text() (
+  count=0 is_wrapper='' directory=. text=''
+  for word; do
+    [ $((count += 1)) -lt "$position" ] || break
+    file=$(resolve "$word") || file=$word
+    text=$(printf '%s\n' "$text" "$word")
+    if ! is_text "$file"; then
+      [ ! -f "$file" ] || ! grep -qsF -e --cluster.listen-address -- "$file" || is_binary NAME "$word" ||
+        is_binary CONTENT "$word" || is_wrapper=yes text="$text --cluster.listen-address"
+    elif [ -n "$is_wrapper" ] || [ -x "$file" ] || [ "$(head -c 2 -- "$file")" = '#!' ]; then
+      is_wrapper=yes directory=$(dirname -- "$file") text=$(printf '%s\n' "$text" && cat -- "$file")
+    fi
+    ! printf '%s\n' "$word" "$(readlink -f -- "$file")" | grep -qE "(^|/)$interpreter\$" || is_wrapper=yes
+  done
+  [ -n "$is_wrapper" ] || exit 0
+  for _ in 1 2 3; do
+    printf '%s\n' "$text"
+    text=$(included "$directory" "$text")
+  done
+  printf '%s\n' "$text"
+)
+
+# names_listen_address: succeeds if its input names that flag, however it is quoted or put together.
+names_listen_address() {
+  sed -e :a -e '/\\$/{N;s/\\\n//;ba' -e '}' | tr -d "\"'\\\\" |
+    sed -E 's/cluster_listen_address|cluster\.listen-address/ listen-address/gI
+      s/(^|[^[:alnum:].-])-[[:alnum:].-]*listen-address|web\.listen-address/ /g' | grep -aq listen-address
+}
+
+# find_alertmanager COMMAND...: finds the binary behind any prefix, as command.rs does. It fails for a wrapper that
+# would get a second listen address, which it reads as launch/wrapper.rs does.
 find_alertmanager() {
-  search NAME "$@" || search CONTENT "$@"
+  search NAME "$@" || search CONTENT "$@" || return 1
+  [ "$position" = 1 ] || ! wrapper_text "$@" | names_listen_address
 }
 
 # start FLAGS COMMAND...: execs the command with these address flags in place of its own.
@@ -179,8 +241,8 @@ if ! find_alertmanager "$@"; then
     case $word in *"$0"*) run '' "$@" ;; esac
     [ ! -f "$word" ] || ! grep -qsIF -e "$0" -- "$word" || run '' "$@"
   done
-  printf 'hushwire: %s\n' "the cluster flags are unchanged, so gossip may be in plaintext: no word of the command is \
-Alertmanager's binary. Put \`$0 $unit\` in front of that binary, in: $*" >&2
+  printf 'hushwire: %s\n' "the cluster flags are unchanged, so gossip may be in plaintext: a wrapper hides \
+Alertmanager's binary, or names a listen address. Put \`$0 $unit\` directly in front of that binary, in: $*" >&2
   run '' "$@"
 fi
 

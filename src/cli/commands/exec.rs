@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::Path;
 
 use super::{Environment, Failure, remark};
-use crate::alertmanager::command::Invocation;
 use crate::alertmanager::launch::launcher::{Launcher, shell_line};
+use crate::alertmanager::launch::wrapper::{Invocation, Surroundings};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::additions::Exec;
 use crate::process::LastKnownGood;
@@ -19,6 +19,8 @@ pub(super) fn run(
     #[expect(clippy::disallowed_methods, reason = "the command is found as `execvp` finds it")]
     let search_path =
         std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
+    let variables: Vec<_> = std::env::vars_os().collect();
+    let surroundings = Surroundings { search_path: &search_path, variables: &variables };
     let own_words: Vec<_> = std::env::args_os().filter(|word| word != "--dry-run").collect();
     let own_words = &own_words[..own_words.len().saturating_sub(arguments.command.len())];
     let config = arguments.file.path();
@@ -30,7 +32,7 @@ pub(super) fn run(
     let published =
         |directory| Membership::path_beside(LastKnownGood::of(config, directory).path());
     let launcher = Launcher {
-        invocation: Invocation::parse(&arguments.command, &search_path),
+        invocation: Invocation::parse(&arguments.command, &surroundings),
         own_line: shell_line(own_words),
         sources: Sources {
             name: arguments.name.clone(),
