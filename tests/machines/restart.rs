@@ -8,7 +8,7 @@ use crate::doctor::{assert_says, diagnosed};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{random_text, seconds, wait_for};
+use crate::support::{Scratch, random_text, seconds, wait_for};
 
 fn launch<'lab>(tunnel: &Tunnel<'lab>) -> Alertmanager<'lab> {
     Alertmanager::start_through(
@@ -71,6 +71,56 @@ fn alertmanager_that_would_not_start_again_is_left_running() {
     alertmanager.wait_until_it_answers();
     assert_eq!(alertmanager.cluster().1, members(1, Family::V4));
     assert_eq!(alertmanager.comment(&id).as_deref(), Some("made alone"));
+}
+
+/// Lets the launcher try a copy while a template is broken, and again once it is fixed.
+fn rehearse_twice<'lab>(
+    tunnel: &mut Tunnel<'lab>,
+    configuration: &str,
+    flags: &[String],
+    while_broken: impl FnOnce(&Alertmanager<'_>),
+) -> Alertmanager<'lab> {
+    let configuration = format!("{CONFIGURATION}templates: [own.tmpl]\n{configuration}");
+    let launcher = tunnel.launcher(&["--wait=0"]);
+    let mut alertmanager =
+        Alertmanager::start_through(tunnel.machine(), &launcher, &configuration, flags);
+    let template = alertmanager.config_path().with_file_name("own.tmpl");
+    fs::write(&template, "{{ typo }}").expect("cannot write a file");
+    tunnel.restart();
+    wait_for_log(&mut alertmanager, "not restarted until it would start again");
+    assert!(alertmanager.process().log().contains("typo"));
+    while_broken(&alertmanager);
+    fs::remove_file(template).expect("cannot delete a file");
+    wait_for_log(&mut alertmanager, "joins the overlay");
+    alertmanager.wait_until_it_answers();
+    alertmanager
+}
+
+#[test]
+fn trial_start_does_not_touch_the_storage() {
+    let lab = Lab::new(1);
+    let (mut tunnel, _) = stopped(&lab);
+    rehearse_twice(&mut tunnel, "", &[], |alertmanager| {
+        let changed = |name| {
+            let file = fs::metadata(alertmanager.config_path().with_file_name(name));
+            file.and_then(|file| file.modified()).expect("it exists")
+        };
+        assert!(changed("data") <= changed("own.tmpl"));
+    });
+}
+
+#[test]
+#[ignore = "needs Alertmanager 0.33 or later: scripts/unstable.sh runs it"]
+fn trial_start_records_no_event() {
+    let (lab, scratch) = (Lab::new(1), Scratch::new("events"));
+    let (mut tunnel, _) = stopped(&lab);
+    let events = scratch.path().join("events");
+    let recorder = format!("event_recorder: {{file_outputs: [{{path: {}}}]}}", events.display());
+    let flags = ["--enable-feature=classic-mode,event-recorder".to_owned()];
+    let mut alertmanager = rehearse_twice(&mut tunnel, &recorder, &flags, |_| {});
+    alertmanager.process().terminate(seconds(20));
+    let events = fs::read_to_string(events).expect("cannot read a file");
+    assert_eq!(events.matches("alertmanagerStartupEvent").count(), 2, "{events}");
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Finds out whether a running Alertmanager could start again, before hushwire restarts it.
 //!
-//! Its files may have been broken since it read them. So a copy of the process is started, with spare ports on loopback,
-//! no peer and an empty storage directory. The copy receives no alert.
+//! Its files may have been broken since it read them. So a copy of the process is started, with spare ports on loopback.
+//! The copy must leave no trace: it has no peer, no storage and no event recorder, and gets no request that it could trace.
 
 use std::ffi::OsString;
-use std::fs;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -13,15 +12,17 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::alertmanager::flags::{Flags, LISTEN, WEB_LISTEN};
-use crate::alertmanager::observe::api;
 use crate::alertmanager::observe::discover::Process;
 use crate::sys::end_with_starter;
+use crate::sys::timed_stream::TimedStream;
 
 /// How often to poll the copy. A copy that has not failed by then counts as able to start.
 const MAX_POLLS: usize = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The name of the copy's storage directory, before the original's pid.
-const STORAGE: &str = ".hushwire-rehearsal-";
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A directory that every image has, without a snapshot, and in which not even root can create a file.
+const STORAGE: &str = "/proc/self/task";
+const FEATURES: &str = "--enable-feature";
 
 /// Returns Alertmanager's own error if it would not start, with or without a cluster.
 ///
@@ -35,30 +36,30 @@ pub(crate) fn obstacle(
     let process = process.find_alertmanager()?;
     let directory = process.locate(Path::new(""));
     let flags = arguments.map_or_else(|| process.flags(), |all| Flags::parse_in(all, &directory));
-    // The original's storage may be the only writable directory. Its default differs between distributions.
-    let parent = flags.value("--storage.path").unwrap_or_else(|| "/tmp".to_owned());
-    let storage = Path::new(&parent).join(format!("{STORAGE}{}", process.pid));
-    let (mut copy, web) = start_copy(process, &flags, &storage, has_cluster).ok()?;
+    let (mut copy, web) = start_copy(process, &flags, has_cluster).ok()?;
     let error = wait_for_failure(&mut copy, web);
     let _ = copy.kill().and_then(|()| copy.wait());
-    let _ = fs::remove_dir_all(process.locate(&storage));
-    // A sandbox may allow only the original's ports and directories.
-    error.filter(|error| !error.contains("bind: ") && !error.contains(STORAGE))
+    // A sandbox may allow only the original's ports.
+    error.filter(|error| !error.contains("bind: "))
 }
 
 fn start_copy(
     process: Process,
     flags: &Flags,
-    storage: &Path,
     has_cluster: bool,
 ) -> io::Result<(Child, SocketAddr)> {
     let web = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-    let replaced = ["--storage.path", WEB_LISTEN, "--web.systemd-socket"];
-    let changed = [
-        format!("--storage.path={}", storage.display()),
+    let replaced = ["--storage.path", WEB_LISTEN, "--web.systemd-socket", FEATURES];
+    let mut changed = vec![
+        format!("--storage.path={STORAGE}"),
         format!("{WEB_LISTEN}={web}"),
         format!("{LISTEN}={}", if has_cluster { "127.0.0.1:0" } else { "" }),
     ];
+    // The recorder reports each start to a file, a webhook or Kafka. Other features decide whether the file is valid.
+    changed.extend(flags.value(FEATURES).map(|features| {
+        let kept: Vec<_> = features.split(',').filter(|name| *name != "event-recorder").collect();
+        format!("{FEATURES}={}", kept.join(","))
+    }));
     let mut command = process.duplicate()?;
     command.args(flags.without(&replaced).with_addresses(&changed));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -71,18 +72,34 @@ fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
         if let Some(status) = copy.try_wait().ok()? {
             let mut log = Vec::new();
             copy.stderr.take()?.read_to_end(&mut log).ok()?;
-            return status.code().map(|_| first_error(&String::from_utf8_lossy(&log)));
+            let log = String::from_utf8_lossy(&log);
+            // A sandbox may hide `/proc`.
+            let lacks_storage = log.contains("create data directory");
+            return status.code().filter(|_| !lacks_storage).map(|_| first_error(&log));
         }
-        if api::answers(web) {
+        if is_serving(web) {
             break;
         }
     }
     None
 }
 
+/// Returns true if the HTTP server responds. Go answers this request itself, also without the TLS that it expects.
+fn is_serving(web: SocketAddr) -> bool {
+    let response = TimedStream::tcp(web, RESPONSE_TIMEOUT).and_then(|mut stream| {
+        stream.write_all(b"OPTIONS * HTTP/1.0\r\n\r\n")?;
+        stream.peek()
+    });
+    matches!(response, Ok(Some(_)))
+}
+
 fn first_error(log: &str) -> String {
-    let line = log.lines().find(|line| line.to_lowercase().contains("error"));
-    let line = line.or(log.lines().last()).unwrap_or("it exits at once");
+    // On its way out, the copy fails to write its snapshots.
+    let lines = || log.lines().filter(|line| !line.contains(STORAGE));
+    let line = lines().find(|line| line.to_lowercase().contains("error"));
+    // Alertmanager 0.25 logs a broken template without a level.
+    let line = line.or_else(|| lines().find(|line| line.contains(" err=")));
+    let line = line.or(lines().next_back()).unwrap_or("it exits at once");
     let start = line.find("msg=").unwrap_or_default();
     line[start..].replace(char::is_control, " ")
 }

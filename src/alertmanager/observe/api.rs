@@ -197,11 +197,6 @@ pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
     Err(failure)
 }
 
-/// Returns true if an Alertmanager's API answers on this address, if only to ask for TLS or a password.
-pub(crate) fn answers(listener: SocketAddr) -> bool {
-    ask(listener).map_or_else(|error| error.kind() == ErrorKind::PermissionDenied, |_| true)
-}
-
 fn ask(listener: SocketAddr) -> io::Result<Api> {
     let address = listeners::local(listener);
     let get = |path: &str| get(address, path, &STATUS, STATUS_TIMEOUT);
