@@ -152,6 +152,12 @@ fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diag
     Some(match cause {
         _ if cause.is_silence() => return None,
         Cause::ConnectionsUnanswered if accepts_connections(cluster, there, here) => return None,
+        // A machine without its interface answers nothing, and has a diagnosis of its own.
+        Cause::ConnectionsUnanswered
+            if there.report.as_ref().is_some_and(|report| !report.attached) =>
+        {
+            return None;
+        }
         Cause::NoEndpoint | Cause::PresharedKey => Diagnosis::mutual(cause, at, other),
         Cause::DisallowedSource if hashes.is_some_and(|(one, other)| one != other) => {
             let evidence = observation.message(here.label(), there.label());

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use crate::alertmanager::memberlist::{Alive, Member};
 use crate::alertmanager::observe::observed;
 use crate::health::cluster::Machine;
+use crate::tunnel::Trouble;
 
 /// Returns how the member lists differ.
 pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
@@ -46,16 +47,25 @@ pub(super) struct Pairs {
 
 /// Judges each pair of machines by the reports of both ends.
 pub(super) fn pairs(machines: &[&Machine]) -> Pairs {
+    let is_detached =
+        |machine: &Machine| machine.report.as_ref().is_some_and(|report| !report.attached);
     let mut pairs = Pairs::default();
     for (index, a) in machines.iter().enumerate() {
         for b in &machines[index + 1..] {
             let both = format!("{} and {}", a.label(), b.label());
             let views: Vec<_> = a.view_of(b).into_iter().chain(b.view_of(a)).collect();
             let is_down = views.iter().any(|view| view.down_for.is_some());
+            let has = |trouble| views.iter().any(|view| view.trouble == Some(trouble));
             if is_down || a.hears(b) == Some(false) || b.hears(a) == Some(false) {
                 pairs.broken.push(format!("the tunnel between {both} is down"));
-            } else if views.iter().filter_map(|view| view.trouble).any(|it| it.is_host_firewall()) {
+            } else if let Some(machine) = [a, b].into_iter().find(|machine| is_detached(machine)) {
+                let text = format!("the overlay interface is not up on {}", machine.label());
+                pairs.broken.extend((!pairs.broken.contains(&text)).then_some(text));
+            } else if has(Trouble::FirewallIn) || has(Trouble::FirewallOut) {
                 pairs.broken.push(format!("a host firewall drops gossip between {both}"));
+            } else if has(Trouble::FirewallThere) {
+                // Only the machine that drops them can tell a firewall from another cause.
+                pairs.broken.push(format!("gossip connections between {both} get no response"));
             } else if views.is_empty() {
                 pairs.unknown.push(both);
             }
@@ -70,7 +80,6 @@ mod tests {
     use super::*;
     use crate::health::cluster::Cluster;
     use crate::health::cluster::tests::{numbered, say};
-    use crate::tunnel::Trouble;
 
     #[test]
     fn restarted_member_must_replace_its_old_name_in_all_lists() {
@@ -98,6 +107,9 @@ mod tests {
         assert_eq!(judge(&cluster), Pairs::default());
         say(&mut cluster, 2, 3, Trouble::Silent);
         assert_eq!(judge(&cluster).broken, ["the tunnel between machine2 and machine3 is down"]);
+        say(&mut cluster, 2, 3, Trouble::FirewallThere);
+        let unanswered = ["gossip connections between machine2 and machine3 get no response"];
+        assert_eq!(judge(&cluster).broken, unanswered);
         say(&mut cluster, 2, 3, Trouble::FirewallIn);
         let firewall = ["a host firewall drops gossip between machine2 and machine3"];
         assert_eq!(judge(&cluster).broken, firewall);

@@ -31,7 +31,8 @@
 //!                                      iifgroup != 9094 accept
 //!                                      ip daddr { ours } jump gossip
 //!                                      counter name refused_in drop }
-//!   chain inward  { ip daddr { networks behind this machine } jump gossip; drop }
+//!   chain inward  { ip daddr { networks behind this machine } jump gossip; ip daddr { the same } drop
+//!                   tcp dport 9094 reject with tcp reset; drop }
 //!   chain outward { ip saddr { ours } drop; ip saddr { networks behind this machine } jump gossip; drop }
 //!   chain forward { hook forward;      iifgroup 9094 jump inward; oifgroup 9094 jump outward }
 //!   chain leave   { hook postrouting;  oifgroup != 9094 oif != "lo" jump exit
@@ -381,6 +382,11 @@ fn table(
     // `inward`: forwards from the tunnel only to the subnets behind this machine.
     table.chain("inward", None);
     table.rules_to(behind(), jump("gossip"));
+    table.rules_to(behind(), DROP);
+    // Docker forwards a published port from every address, also from ours. Silence would look like a host firewall.
+    for port in overlay.gossip_ports.iter().filter(|_| can_reject) {
+        table.reset(&[is(L4PROTO, &[TCP as u8]), is(DPORT, &port.to_be_bytes())].concat());
+    }
     table.rule(&[], DROP);
     // `outward`: forwards into the tunnel only from those subnets.
     table.chain("outward", None);
