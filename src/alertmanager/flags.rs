@@ -330,8 +330,12 @@ mod tests {
 
     #[test]
     fn first_migration_step_keeps_the_advertised_address() {
-        let membership =
-            Membership { own: "10.99.0.1:9094".parse().unwrap(), peers: Vec::new(), name: None };
+        let membership = Membership {
+            own: "10.99.0.1:9094".parse().unwrap(),
+            peers: Vec::new(),
+            name: None,
+            is_strict: false,
+        };
         for (given, advertised) in [
             ("", None),
             ("--cluster.listen-address=:9094", None),

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::strict::Strict;
 use crate::config::{self, Config};
 use crate::sys::{self, file};
 
@@ -22,6 +23,9 @@ pub(crate) struct Membership {
     pub(crate) peers: Vec<SocketAddr>,
     /// The name in this machine's `[[peer]]` block.
     pub(crate) name: Option<String>,
+    /// True if the configuration has `strict`, which rules out a migration.
+    #[serde(default, rename = "strict", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_strict: bool,
 }
 
 impl Membership {
@@ -34,7 +38,13 @@ impl Membership {
             own: with_port(config.own_address()?),
             peers,
             name: config.interface.machine.clone(),
+            is_strict: false,
         })
+    }
+
+    /// Adds `strict`, which a [`Config`] does not hold.
+    pub(crate) fn with_strict(self, strict: &Strict) -> Self {
+        Self { is_strict: *strict != Strict::Off, ..self }
     }
 
     /// Returns the path of the published file, given that of the last good configuration.
@@ -138,10 +148,13 @@ impl Sources {
 
     /// Finds this machine in the configuration: by the given name, else by its address, else by the host name.
     fn read_config(&self) -> Result<Membership, String> {
-        let all = config::read(&self.config)
-            .and_then(|text| config::parse_for_all(&text, &self.config))
+        let (all, additions) = config::read(&self.config)
+            .and_then(|text| config::parse_with_additions(&text, &self.config))
             .map_err(|errors| errors.to_string().lines().next().unwrap_or_default().to_owned())?;
-        let of_block = |block| Membership::of(&all.clone().for_block(Some(block)));
+        let of = |block| {
+            Some(Membership::of(&all.clone().for_block(block))?.with_strict(&additions.strict))
+        };
+        let of_block = |block| of(Some(block));
         let named = |name: &str| {
             let mut names = all.peers.iter().map(|peer| peer.name.as_deref());
             of_block(names.position(|it| it.is_some_and(|it| it.eq_ignore_ascii_case(name)))?)
@@ -156,7 +169,7 @@ impl Sources {
                 peer.allowed_ips.iter().any(|network| network.contains(&own.addr()))
             };
             let block = all.peers.iter().position(is_own);
-            if let Some(membership) = Membership::of(&all.clone().for_block(block)) {
+            if let Some(membership) = of(block) {
                 return Ok(membership);
             }
         }

@@ -322,6 +322,16 @@ impl<'a> LocalAlertmanager<'a> {
 
 /// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
 pub(super) fn check_launch() -> Option<Check> {
+    // The cause of a refusal may be that its container is not on the overlay's network.
+    let own = Process { pid: std::process::id() }.container();
+    let is_ours = |process: &Process| {
+        process.is_in_this_namespace() || process.container().is_some_and(|id| Some(id) != own)
+    };
+    if let Some((message, fix)) =
+        discover::alertmanagers().filter(is_ours).find_map(|process| process.refusal())
+    {
+        return Some(Check::diagnosed(Cause::Migration, message, fix));
+    }
     let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
     // Behind a wrapper, only the sockets tell what has become of the flags.
     let here = here.filter(|process| process.wrapper_advice().is_none());

@@ -27,6 +27,7 @@
 //! - [`names`]: host names as endpoints; [`endpoints`]: several of one machine
 //! - [`migration`]: an existing cluster moves to hushwire, while [`alerts`] fire; [`rolling`]: its Alertmanagers restart
 //! - [`switch`]: it moves with one restart for each member, and back
+//! - [`migration_guard`]: the launcher takes no step that would cut its member off
 //! - [`doctor`]: each cause that `hushwire doctor` can name
 //! - [`agreement`]: status, doctor and history name the same cause; [`evidence`]: no false verdicts
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot
@@ -78,6 +79,7 @@ mod lifecycle;
 mod load;
 mod metrics;
 mod migration;
+mod migration_guard;
 mod names;
 mod netns;
 mod networks;

@@ -15,11 +15,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::migration_guard::{self, Refusal};
 use super::wrapper::{Invocation, Wrapper};
 use super::{leave_opt_out, rehearsal, timers};
 use crate::alertmanager::flags::{self, Migration};
 use crate::alertmanager::membership::{Membership, Sources};
-use crate::alertmanager::observe::discover::{ADVICE_VARIABLE, MODE_VARIABLE, Process};
+use crate::alertmanager::observe::discover::{
+    ADVICE_VARIABLE, MODE_VARIABLE, Process, REFUSAL_VARIABLE,
+};
 use crate::overlay::{self, JoinSignal};
 use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
@@ -71,17 +74,28 @@ impl Launcher {
         loop {
             let checked = self.check();
             let is_live = checked.as_ref().is_ok_and(Membership::is_assigned);
-            // The cluster is still in plaintext. Leaving it would lose the silences of a pod without a volume.
-            if let (Err(reason), Some(Migration::Listen)) = (&checked, self.migration) {
-                log(&format!("migration step 1 without the overlay: flags unchanged ({reason})"));
+            let refusal = self.refusal(&checked).or_else(|| self.refusal_by_peers(&checked));
+            if let Some(Refusal { instead: None, .. }) = &refusal {
+                // Other members may go on to the last step, so the second one is taken as soon as it can be.
+                let stays = self.migration == Some(Migration::Advertise)
+                    && !self.has_overlay()
+                    && self.can_restart();
+                let mut command = self.command(stays, &signals);
                 let Invocation { prefix, flags, .. } = &self.invocation;
-                let mut command = self.command(false, &signals);
                 command.args(&prefix[1..]).args(flags.with_addresses(&flags.addresses()));
-                return Err(command.env(MODE_VARIABLE, "listen").exec());
+                self.report(command.env(MODE_VARIABLE, "unchanged"), refusal.as_ref());
+                if !stays {
+                    return Err(command.exec());
+                }
+                let mut child = end_with_starter(&mut command).spawn()?;
+                self.supervise(&mut child, None, &signals, || self.has_overlay())?;
+                continue;
             }
             let stays = !is_live && self.can_restart();
             let mut command = self.command(stays, &signals);
-            self.prepare(&mut command, &checked);
+            self.report(&mut command, refusal.as_ref());
+            let step = refusal.and_then(|refusal| refusal.instead).or(self.migration);
+            self.prepare(&mut command, &checked, step);
             let _no_leave = checked.as_ref().ok().and_then(|it| self.turn_leave_off(it));
             // A table of an older version would pass the signal on to the gossip port.
             if let (Ok(membership), true) = (&checked, is_live && self.survives_reset())
@@ -93,14 +107,24 @@ impl Launcher {
                 return Err(command.exec());
             }
             let mut child = end_with_starter(&mut command).spawn()?;
-            self.supervise(&mut child, checked.ok(), &signals)?;
+            self.supervise(&mut child, checked.ok(), &signals, || self.check_live().is_ok())?;
         }
     }
 
     /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the overlay now.
     pub(crate) fn dry_run(&self) -> (String, Vec<String>) {
         let membership = self.sources.find();
-        let words = [vec![self.program().to_owned()], self.arguments(membership.as_ref().ok())];
+        if let Some(refusal) = self.refusal(&membership) {
+            let Invocation { prefix, flags, .. } = &self.invocation;
+            let words = [prefix.clone(), flags.with_addresses(&flags.addresses())].concat();
+            let Refusal { cause, fix, .. } = refusal;
+            return (
+                shell_line(&words),
+                vec![format!("the flags would be unchanged, because {cause}: {fix}")],
+            );
+        }
+        let arguments = self.arguments(membership.as_ref().ok(), self.migration);
+        let words = [vec![self.program().to_owned()], arguments];
         // No bind here: the running Alertmanager has the port.
         let problem = match membership {
             Ok(membership) => (!membership.is_assigned()).then(|| unassigned(&membership)),
@@ -122,12 +146,44 @@ impl Launcher {
     }
 
     /// Returns the arguments of the program. Without a membership, Alertmanager runs alone.
-    fn arguments(&self, membership: Option<&Membership>) -> Vec<OsString> {
+    fn arguments(&self, membership: Option<&Membership>, step: Option<Migration>) -> Vec<OsString> {
         let Invocation { prefix, flags, .. } = &self.invocation;
         let name = membership.and_then(|it| it.name.as_ref()).filter(|_| self.replaces_peer_name);
         let renamed = name.map(|name| flags.renamed(name));
         let flags = renamed.as_ref().unwrap_or(flags);
-        [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership))].concat()
+        [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership, step))].concat()
+    }
+
+    /// Returns why the settings rule out the step of a migration. A wrapper that gets no flag has its own warning.
+    fn refusal(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
+        let step = self.migration.filter(|_| self.objection().is_none())?;
+        migration_guard::check_settings(step, &self.invocation, membership)
+    }
+
+    /// Returns why the other members are not ready for the second step.
+    fn refusal_by_peers(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
+        self.migration
+            .filter(|step| *step == Migration::Advertise && self.objection().is_none())?;
+        migration_guard::check_peers(&self.invocation.flags, membership.as_ref().ok()?)
+    }
+
+    /// Writes a refusal to the log, and to Alertmanager's environment for `doctor`.
+    fn report(&self, command: &mut Command, refusal: Option<&Refusal>) {
+        let (Some(step), Some(Refusal { cause, fix, instead })) = (self.migration, refusal) else {
+            command.env_remove(REFUSAL_VARIABLE);
+            return;
+        };
+        let outcome = if instead.is_some() { "stays at step 1" } else { "has its old flags" };
+        let message =
+            format!("Alertmanager {outcome} despite --migrate {}, because {cause}", step.name());
+        let fix = format!("{fix}. Then restart Alertmanager");
+        log(&format!("{message}: {fix}"));
+        command.env(REFUSAL_VARIABLE, format!("{message}\n{fix}"));
+    }
+
+    /// Returns true if an interface has the member's address.
+    fn has_overlay(&self) -> bool {
+        self.sources.find().is_ok_and(|membership| membership.is_assigned())
     }
 
     /// Returns true if the launcher can stay as the parent, and a restart would bring other flags.
@@ -155,7 +211,11 @@ impl Launcher {
     }
 
     /// Returns the flags that the launcher sets: timers, then addresses.
-    fn cluster_flags(&self, membership: Option<&Membership>) -> Vec<String> {
+    fn cluster_flags(
+        &self,
+        membership: Option<&Membership>,
+        step: Option<Migration>,
+    ) -> Vec<String> {
         let Invocation { flags, wrapper, .. } = &self.invocation;
         if self.objection().is_some() {
             return flags.addresses();
@@ -164,7 +224,7 @@ impl Launcher {
         let adds_timers =
             self.adds_timers && !wrapper.as_ref().is_some_and(Wrapper::may_set_timers);
         let timers = if adds_timers { timers::missing(flags) } else { Vec::new() };
-        let migrating = self.migration.map(|step| flags.migrating(step, membership));
+        let migrating = step.map(|step| flags.migrating(step, membership));
         [timers, migrating.unwrap_or_else(|| membership.flags())].concat()
     }
 
@@ -205,12 +265,13 @@ impl Launcher {
 
     /// Forwards signals to Alertmanager, and exits with it. Returns once it has been stopped for a restart.
     ///
-    /// `given` is the membership that it was started with; `None` if it runs alone.
+    /// `given` is the membership that it was started with; `None` if it runs without one. It is restarted once `is_ready`.
     fn supervise(
         &self,
         child: &mut Child,
         given: Option<Membership>,
         signals: &Blocked,
+        is_ready: impl Fn() -> bool,
     ) -> io::Result<()> {
         let (pid, process) = (Pid::from_child(child), Process { pid: child.id() });
         let (mut restarting_since, mut is_stopping) = (None::<Instant>, false);
@@ -229,7 +290,7 @@ impl Launcher {
                 (None, None) if given.as_ref().is_some_and(Membership::is_assigned) => {
                     interval = IDLE_INTERVAL
                 }
-                (None, None) if is_due && self.check_live().is_ok() => {
+                (None, None) if is_due && is_ready() => {
                     if let Some(error) = rehearsal::obstacle(process, None, true) {
                         if refused.is_none_or(|(_, logged)| logged != error) {
                             log(&format!(
@@ -250,8 +311,13 @@ impl Launcher {
     }
 
     /// Gives a command the rewritten arguments, and logs what has changed.
-    fn prepare(&self, command: &mut Command, checked: &Result<Membership, String>) {
-        let (mode, news) = match (checked, self.migration) {
+    fn prepare(
+        &self,
+        command: &mut Command,
+        checked: &Result<Membership, String>,
+        step: Option<Migration>,
+    ) {
+        let (mode, news) = match (checked, step) {
             _ if self.objection().is_some() => ("unchanged", String::new()),
             (Ok(_), None) => ("overlay", "Alertmanager joins the overlay".to_owned()),
             (Ok(_), Some(step)) => (step.name(), step.describe().to_owned()),
@@ -265,8 +331,8 @@ impl Launcher {
             }
         };
         let membership = checked.as_ref().ok();
-        command.args(self.arguments(membership)).env(MODE_VARIABLE, mode);
-        let set = self.cluster_flags(membership);
+        command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode);
+        let set = self.cluster_flags(membership, step);
         let mut removed = self.invocation.flags.addresses();
         removed.retain(|flag| !set.contains(flag));
         let mut line = format!("{news}: set {}", shell_line(&set));

@@ -4,10 +4,12 @@
 //! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
 //! - [`timers`]: the default flags that it adds
 //! - [`leave_opt_out`]: how it turns the leave message off
+//! - [`migration_guard`]: whether a step of `--migrate` would cut the member off
 //! - [`rehearsal`]: whether a restart would succeed
 
 pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
+mod migration_guard;
 pub(crate) mod rehearsal;
 pub(crate) mod timers;
 pub(crate) mod wrapper;

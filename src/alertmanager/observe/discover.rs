@@ -19,6 +19,8 @@ use crate::sys::namespace::Namespace;
 pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
 /// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
 pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
+/// The variable that tells `doctor` why a step of a migration was not taken, and in a second line the fix.
+pub(crate) const REFUSAL_VARIABLE: &str = "HUSHWIRE_EXEC_REFUSAL";
 
 /// A running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +148,13 @@ impl Process {
     /// Returns the line to change if the launcher has started it through a wrapper.
     pub(crate) fn wrapper_advice(&self) -> Option<String> {
         self.variable(ADVICE_VARIABLE).map(|advice| advice.replace(char::is_control, " "))
+    }
+
+    /// Returns why the launcher has not taken the step of a migration, and the fix.
+    pub(crate) fn refusal(&self) -> Option<(String, String)> {
+        let text = self.variable(REFUSAL_VARIABLE)?;
+        let (message, fix) = text.rsplit_once('\n')?;
+        Some((message.replace(char::is_control, " "), fix.replace(char::is_control, " ")))
     }
 
     /// Returns true if it is in the network namespace of the calling thread.

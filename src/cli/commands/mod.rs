@@ -109,7 +109,7 @@ pub fn run_line(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let added = line.added_command();
-    // The launcher reads only from its own Alertmanager, whose service may forbid the system calls of a sandbox.
+    // The launcher has only Alertmanager's privileges, and its service may forbid the system calls of a sandbox.
     if !matches!(added, Some(AddedCommand::Exec(_))) {
         decoder::enable(remark);
     }

@@ -537,7 +537,9 @@ impl Parent {
 
     /// Tells `hushwire exec` which member this machine is.
     fn publish_membership(&self) -> std::io::Result<()> {
-        let membership = self.active.as_ref().and_then(|it| Membership::of(it.config()));
+        let membership = self.active.as_ref().and_then(|active| {
+            Some(Membership::of(active.config())?.with_strict(active.loaded().strict()))
+        });
         let path = Membership::path_beside(self.source.last_known_good().path());
         // Without the file, the launcher reads the configuration. An outdated one would mislead it.
         let published = membership.map_or(Ok(()), |membership| membership.publish(&path));

@@ -1,0 +1,122 @@
+//! Refuses a step of `hushwire exec --migrate` that would cut the member off from its live cluster.
+//!
+//! `attach` can refuse and leave the old process running. The launcher must start one, so a refusal only selects its flags.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use super::wrapper::Invocation;
+use crate::alertmanager::flags::{ADVERTISE, Flags, Migration};
+use crate::alertmanager::memberlist::{self, Alive, Error, Member};
+use crate::alertmanager::membership::Membership;
+
+/// Long enough for the kernel to retransmit a SYN that the first handshake has delayed.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Why a step is not taken.
+pub(super) struct Refusal {
+    pub(super) cause: String,
+    pub(super) fix: String,
+    /// The step to take instead; `None` leaves Alertmanager its old flags.
+    pub(super) instead: Option<Migration>,
+}
+
+impl Refusal {
+    fn new(cause: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self { cause: cause.into(), fix: fix.into(), instead: None }
+    }
+}
+
+/// Checks a step against the flags and the configuration. `membership` may be the reason why there is none.
+pub(super) fn check_settings(
+    step: Migration,
+    invocation: &Invocation,
+    membership: &Result<Membership, String>,
+) -> Option<Refusal> {
+    let Invocation { flags, wrapper, .. } = invocation;
+    let no_overlay = |reason: &str| {
+        let fix = "start hushwire, and give a container its network and /var/lib/hushwire";
+        Some(Refusal::new(format!("the overlay is not up here ({reason})"), fix))
+    };
+    let membership = match membership {
+        Ok(membership) => membership,
+        Err(reason) => return no_overlay(reason),
+    };
+    let own = membership.own;
+    if let Some(port) = flags.gossip_port().filter(|port| *port != own.port()) {
+        return Some(Refusal::new(
+            format!("its cluster gossips on port {port}, and the overlay on {}", own.port()),
+            format!(
+                "on all machines, set `port = {port}` in [gossip], allow it in [filter], and reload"
+            ),
+        ));
+    }
+    if step == Migration::Advertise {
+        if let Some(place) = wrapper.as_ref().and_then(|wrapper| wrapper.place_of(ADVERTISE)) {
+            let fix = "move that flag from the wrapper to the launcher's command";
+            return Some(Refusal::new(format!("{place} names an advertise address"), fix));
+        }
+        if !membership.is_assigned() {
+            return no_overlay(&format!("no interface has {}", own.ip()));
+        }
+    }
+    // Once a peer advertises its overlay address, it is the old flags that `strict` would cut off.
+    let has_moved = || {
+        let running = running(&membership.peers, flags);
+        running.iter().any(|(peer, alive)| alive.iter().any(|(address, _)| address == peer))
+    };
+    (membership.is_strict && !(step == Migration::Advertise && has_moved())).then(|| {
+        let fix = "remove strict from the configuration on all machines, and reload";
+        Refusal::new("strict blocks the gossip of the old cluster", fix)
+    })
+}
+
+/// Checks that step 1 is done everywhere: each member that runs also answers on the overlay. This one must not run yet.
+pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refusal> {
+    let on_overlay = running(&membership.peers, flags);
+    let mut silent = membership.peers.clone();
+    silent.retain(|peer| on_overlay.iter().all(|(address, _)| address != peer));
+    if silent.is_empty() {
+        return None;
+    }
+    let old = running(&resolve(&flags.peers()), flags);
+    // The flags may name a member twice, or only some members. A member list has each once.
+    let listed = old.iter().chain(&on_overlay).flat_map(|(_, alive)| alive);
+    let listed = Vec::from_iter(BTreeSet::from_iter(listed.map(|(address, _)| *address)));
+    let count = if listed.is_empty() { old.len() } else { running(&listed, flags).len() };
+    let silent: Vec<_> = silent.iter().map(SocketAddr::to_string).collect();
+    (count > on_overlay.len()).then(|| Refusal {
+        cause: format!(
+            "a member answers at its old address, but nothing answers at {}",
+            silent.join(" or ")
+        ),
+        fix: "finish step 1 on all machines; a container needs the overlay's network for it"
+            .to_owned(),
+        instead: Some(Migration::Listen),
+    })
+}
+
+/// Returns the addresses at which a member answers, each with the members that it lists. With TLS, those are unknown.
+fn running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> {
+    let members: Vec<_> = addresses.iter().copied().map(Member::at).collect();
+    let responses = memberlist::fetch_members(&members, &flags.label(), QUERY_TIMEOUT);
+    let with_list = |(address, response): (&SocketAddr, _)| match response {
+        Ok(alive) => Some((*address, alive)),
+        Err(Error::Tls | Error::Truncated(_)) => Some((*address, Alive::new())),
+        // A proxy or a published port accepts connections without a member behind it.
+        Err(_) => None,
+    };
+    addresses.iter().zip(responses).filter_map(with_list).collect()
+}
+
+/// Returns the distinct addresses of `--cluster.peer` flags, in one address family for each name.
+fn resolve(peers: &[String]) -> Vec<SocketAddr> {
+    let mut all = BTreeSet::new();
+    for peer in peers {
+        let addresses: Vec<_> = peer.to_socket_addrs().into_iter().flatten().collect();
+        let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
+        all.extend(addresses.into_iter().filter(|address| address.is_ipv4() == has_ipv4));
+    }
+    Vec::from_iter(all)
+}

@@ -1,0 +1,188 @@
+//! `hushwire exec --migrate` takes no step that would cut the member off, and the log, `doctor` and `wait` say why.
+
+use hushwire::health::cluster::GossipPort;
+
+use crate::doctor::assert_says;
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::lab::{Family, Lab};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::{seconds, wait_for};
+
+const STEP_1: &[&str] = &["--migrate", "listen"];
+const STEP_2: &[&str] = &["--migrate", "advertise"];
+
+fn identities(count: usize) -> Vec<Identity> {
+    Identity::all(count, Family::V4, &[Family::V4])
+}
+
+/// A plaintext cluster of machine1 and machine2, each of which listens on its own address alone.
+struct Live<'lab> {
+    members: [Alertmanager<'lab>; 2],
+    port: u16,
+}
+
+impl<'lab> Live<'lab> {
+    fn start(lab: &'lab Lab, port: u16) -> Self {
+        let start = |number| Alertmanager::start(lab.machine(number), &old_flags(number, port));
+        Self { members: [start(1), start(2)], port }
+    }
+
+    /// Restarts a member through the launcher, and returns its log.
+    fn restart(&mut self, number: usize, launcher: &[String]) -> String {
+        let member = &mut self.members[number - 1];
+        member.restart_through(launcher, &old_flags(number, self.port));
+        member.process().log()
+    }
+
+    /// Waits until both list the old addresses, and silences pass in both directions.
+    #[track_caller]
+    fn assert_whole(&self) {
+        let addresses = [1, 2].map(|number| format!("192.0.2.{number}:{}", self.port));
+        for (from, to) in [(0, 1), (1, 0)] {
+            self.members[from].wait_for_members(&addresses, seconds(20));
+            self.members[to].wait_for_silence(&self.members[from].silence("a"), seconds(20));
+        }
+    }
+}
+
+fn old_flags(number: usize, port: u16) -> Vec<String> {
+    vec![
+        format!("--cluster.listen-address=192.0.2.{number}:{port}"),
+        format!("--cluster.peer=192.0.2.1:{port}"),
+        format!("--cluster.peer=192.0.2.2:{port}"),
+    ]
+}
+
+#[track_caller]
+fn assert_named(log: &str, tunnel: &Tunnel<'_>, words: &str) {
+    assert_says(log, words);
+    assert_says(&tunnel.said("doctor"), words);
+}
+
+#[test]
+fn cluster_on_another_port_keeps_its_flags() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 6783);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    for step in [STEP_1, STEP_2] {
+        let logs = [1, 2].map(|number| live.restart(number, &tunnels[number - 1].launcher(step)));
+        live.assert_whole();
+        assert_named(&logs[0], &tunnels[0], "set `port = 6783` in [gossip]");
+    }
+}
+
+#[test]
+fn second_step_waits_for_the_first_on_all_members_that_run() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 9094);
+    // The third machine is down, which is no reason to refuse.
+    let (identities, mut tunnels) = (identities(3), Vec::new());
+    for number in 1..=2 {
+        let file = shared_file(GOSSIP_ONLY, &identities);
+        tunnels.push(Tunnel::start(lab.machine(number), &identities[number - 1], &file));
+        tunnels[number - 1].wait_until_attached();
+    }
+    let log = live.restart(1, &tunnels[0].launcher(STEP_2));
+    live.assert_whole();
+    assert_named(&log, &tunnels[0], "nothing answers at 10.99.0.2:9094");
+
+    for (number, step) in [(2, STEP_1), (1, STEP_2), (2, STEP_2)] {
+        live.restart(number, &tunnels[number - 1].launcher(step));
+    }
+    live.members[0].wait_for_members(&members(2, Family::V4), seconds(60));
+}
+
+/// A container that is not on the overlay's network is in the same position.
+#[test]
+fn second_step_is_taken_once_the_overlay_is_up() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 9094);
+    let mut tunnels = Tunnel::start_all(&lab, &identities(2));
+    live.restart(2, &tunnels[1].launcher(STEP_1));
+    tunnels[0].terminate();
+    let log = live.restart(1, &tunnels[0].launcher(STEP_2));
+    live.assert_whole();
+    assert_named(&log, &tunnels[0], "the overlay is not up here");
+
+    tunnels[0].restart();
+    live.members[1]
+        .wait_for_members(&["10.99.0.1:9094", "192.0.2.2:9094"].map(String::from), seconds(60));
+}
+
+#[test]
+fn strict_is_named_unless_the_cluster_has_moved() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 9094);
+    // It covers another user, so the old flags still work.
+    let head = format!("{GOSSIP_ONLY}strict = \"nobody\"\n");
+    let tunnels = Tunnel::start_all_with(&lab, &head, &identities(2));
+    for step in [STEP_1, STEP_2] {
+        let log = live.restart(1, &tunnels[0].launcher(step));
+        live.assert_whole();
+        assert_named(&log, &tunnels[0], "strict blocks the gossip of the old cluster");
+    }
+    live.restart(2, &tunnels[1].launcher(&[]));
+    live.restart(1, &tunnels[0].launcher(STEP_2));
+    live.members[1].wait_for_members(&members(2, Family::V4), seconds(60));
+}
+
+#[test]
+fn wrapper_with_an_advertise_address_gets_no_second_one() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 9094);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    live.restart(2, &tunnels[1].launcher(STEP_1));
+    let wrapper = ["sh", "-c", "exec \"$@\" --cluster.advertise-address=192.0.2.1:9094", "sh"];
+    let log =
+        live.restart(1, &[&tunnels[0].launcher(STEP_2)[..], &wrapper.map(String::from)].concat());
+    live.assert_whole();
+    assert_named(&log, &tunnels[0], "the shell command names an advertise address");
+}
+
+/// With the network driver, a machine has no interface until its container has taken step 1.
+#[test]
+fn machine_without_its_interface_is_not_taken_for_a_firewall() {
+    let (lab, identities) = (Lab::new(2), identities(2));
+    let head = format!("[interface]\nnetns = \"/run/netns/missing\"\n{GOSSIP_ONLY}");
+    let _first = Tunnel::start(lab.machine(1), &identities[0], &shared_file(&head, &identities));
+    let mut second =
+        Tunnel::start(lab.machine(2), &identities[1], &shared_file(GOSSIP_ONLY, &identities));
+    second.wait_until_attached();
+    let _member =
+        Alertmanager::start_through(lab.machine(2), &second.launcher(&[]), CONFIGURATION, &[]);
+    assert!(second.hushwire("wait", &["--peers", "1"]).status.success());
+    assert_no_firewall(&second, "the overlay interface is not up on machine1");
+}
+
+/// Docker's rule for a published port also catches connections to the host's overlay address.
+#[test]
+fn published_port_is_not_taken_for_a_firewall() {
+    let lab = Lab::new(3);
+    let (host, container) = (lab.machine(1), lab.machine(3));
+    let published = "table ip docker { chain prerouting { type nat hook prerouting priority dstnat;
+        fib daddr type local tcp dport 9094 dnat to 192.0.2.3; }; }";
+    host.run("nft", &[published]);
+    host.sysctl("net/ipv4/ip_forward", "1");
+    let _old = Alertmanager::start(container, &old_flags(3, 9094)[..1]);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    let _new =
+        Alertmanager::start_through(lab.machine(2), &tunnels[1].launcher(&[]), CONFIGURATION, &[]);
+    wait_for("the result of the probes", seconds(60), || {
+        (tunnels[0].status().interface.gossip_port != GossipPort::Unknown).then_some(())
+    });
+    assert_no_firewall(&tunnels[1], "machine1: nothing listens on 10.99.0.1:9094");
+    assert_no_firewall(&tunnels[0], "machine1: nothing listens on 10.99.0.1:9094");
+}
+
+/// Checks that `wait --cluster` gives this reason, and that neither it nor `doctor` speaks of a host firewall.
+#[track_caller]
+fn assert_no_firewall(tunnel: &Tunnel<'_>, reason: &str) {
+    wait_for(reason, seconds(60), || {
+        let waited = tunnel.hushwire("wait", &["--cluster", "--timeout", "1"]).stderr;
+        let said =
+            String::from_utf8_lossy(&waited).split_whitespace().collect::<Vec<_>>().join(" ");
+        let both = format!("{said} {}", tunnel.said("doctor"));
+        assert!(!both.replace("firewall table", "").contains("firewall"), "{both}");
+        said.contains(reason).then_some(())
+    });
+}
