@@ -79,6 +79,8 @@
 //! | how it waits, runs alone, forwards signals and restarts | `alertmanager/launch/launcher.rs` |
 //! | its trial start before a restart | `alertmanager/launch/rehearsal.rs` |
 //! | how it finds Alertmanager behind a prefix or wrapper | `alertmanager/command.rs` |
+//! | which flags a wrapper gets | `alertmanager/launch/wrapper.rs` |
+//! | when `exec --migrate` refuses a step | `alertmanager/launch/migration_guard.rs` |
 //! | the restart and rollback of `attach` | `alertmanager/install/attach.rs` |
 //! | how `attach` checks the join | `alertmanager/install/started.rs` |
 //! | an attached unit's record | `alertmanager/systemd/record.rs` |
