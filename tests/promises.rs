@@ -6,8 +6,10 @@
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
+#[allow(clippy::unneeded_wildcard_pattern, reason = "each `field: _` proves that it is public")]
 #[path = "promises/api_of_0_3.rs"]
 mod api_of_0_3;
+#[allow(clippy::unneeded_wildcard_pattern, reason = "each `field: _` proves that it is public")]
 #[path = "promises/api_of_0_4.rs"]
 mod api_of_0_4;
 #[path = "promises/api_of_0_5.rs"]

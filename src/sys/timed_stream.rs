@@ -48,7 +48,7 @@ impl TimedStream {
         let mut byte = [0];
         let (length, _) =
             self.run(Timeout::Recv, |socket| net::recv(socket, &mut byte, RecvFlags::PEEK))?;
-        Ok(Some(u8::from_ne_bytes(byte)).filter(|_| length > 0))
+        Ok((length > 0).then_some(u8::from_ne_bytes(byte)))
     }
 
     /// Returns the socket, from which reads then wait forever, and the time that was left.
