@@ -2,11 +2,15 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
+readonly IMAGE_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager'
+
 docker_and_compose() {
   with_docker
   succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
   refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
-  succeeds sh -ec "$(awk 'found && /^```$/ {exit} found; /^## The host network/ {here = 1} here && /^```sh/ {found = 1}' config/docker/README.md)"
+  succeeds hushwire install-launcher /opt/hushwire
+  succeeds sh -ec "$(successor '--network host' "$IMAGE_FLAGS" | sed 's/--volumes-from alertmanager //; /network connect/d')"
+  succeeds sh -ec "$(block docker 'swap them' | tail -n 2)"
   is_member
   succeeds docker rm --force alertmanager fragile
   compose_up
@@ -56,16 +60,21 @@ with_compose_member() {
   compose_up
 }
 
-# Docker runs, and has Debian's binary in the layout and with the user of the official image.
 with_docker() {
   with_strict_tunnel
+  start_docker
+}
+
+# Docker runs, and has Debian's binary in the layout and with the user of the official image.
+start_docker() {
   succeeds systemctl enable --now docker
   succeeds sh -ec 'mkdir /root/stock && cd /root/stock
-    cp --parents --dereference --recursive $(ldd /usr/local/bin/am | grep -o "/lib[^ ]*") /usr/share/prometheus .
-    install -D /usr/local/bin/am bin/alertmanager
+    cp --parents --dereference --recursive $(ldd /usr/bin/prometheus-alertmanager | grep -o "/lib[^ ]*") /usr/share/prometheus .
+    install -D /usr/bin/prometheus-alertmanager bin/alertmanager
     install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
     install -d -o nobody alertmanager
-    tar --create . | docker import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" - prom/alertmanager'
+    tar --create . | docker import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
+      --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - prom/alertmanager'
 }
 
 compose_up() {

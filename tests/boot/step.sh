@@ -7,6 +7,8 @@
 #   hushwire up                               hushwire.service
 #   192.0.2.1/24, outside0 ------------------ 192.0.2.2/24, eth0                         underlay
 #
+# A step may add a second booted machine, 198.51.100.2 behind outside1. This host then routes between the two.
+#
 # scripts/boot.sh starts it as the first process of new PID, network and mount namespaces. So all its processes,
 # interfaces and mounts end with it. After each step, no packet with an overlay address was on the underlay.
 # shellcheck disable=SC2034,SC2016 # the steps use the variables; single quotes hold text for other programs
@@ -14,20 +16,24 @@ set -Eeuo pipefail
 
 (($$ == 1)) || { echo 'to run one step: scripts/boot.sh STEP' >&2; exit 2; }
 
+# The underlay's subnet of each booted machine, and its first process.
+readonly SUBNETS=([1]=192.0.2 [2]=198.51.100)
+leaders=()
+
 main() {
   local step=$1 file
-  lower=$2 run=$3 group=$4
-  hushwire=$run/hushwire work=$run/scratch tree=$run/scratch/tree reason=$run/$step.reason
+  lower=$2 run=$3 groups=$4
+  hushwire=$run/hushwire work=$run/scratch reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false
-  for file in checks fixtures attach containers package service; do
+  for file in checks fixtures attach containers package service switch; do
     # shellcheck source=/dev/null
     . "tests/boot/$file.sh"
   done
   trap 'remember_error "$?"' ERR
   trap explain EXIT
   prepare
-  boot
+  add_machine 1
   "$step"
   "$expects_plaintext" || no_plaintext
 }
@@ -57,12 +63,13 @@ explain() {
     "$hushwire" status
     ip -brief address
   fi
-  if [[ ${leader-} ]]; then
-    echo '-- the machine'
+  for machine in "${!leaders[@]}"; do
+    use_machine "$machine"
+    echo "-- machine $machine"
     on journalctl --no-pager --lines 60
     on hushwire status
     on ip -brief address
-  fi
+  done
   exit 1
 }
 
@@ -81,7 +88,7 @@ on() {
   nsenter --target "$leader" --mount --net --pid --uts --ipc --cgroup -- "$@"
 }
 
-# Mounts the machine's tree, and starts the receiver of notifications.
+# Mounts the scratch directory, and starts the receiver of notifications.
 prepare() {
   ip link set lo up
   # The peer exits once its namespace has had no interface for two seconds, and outside0 ends with each boot.
@@ -89,13 +96,7 @@ prepare() {
   mount -t tmpfs -o mode=755 run /run
   mkdir -m 700 /run/wireguard
   mount -t tmpfs -o mode=755 work "$work"
-  mkdir "$tree" "$work"/{upper,overlay,peer,docker,containers}
-  mount -t overlay -o "lowerdir=$lower,upperdir=$work/upper,workdir=$work/overlay,redirect_dir=on" tree "$tree"
-  cp "$run"/*.{deb,rpm} "$tree/root/"
-  # Without IPv6AcceptRA=no, Docker's start would wait 13 s for a router advertisement.
-  printf '%s\n' '[Match]' Name=eth0 '[Network]' Address=192.0.2.2/24 Gateway=192.0.2.1 IPv6AcceptRA=no \
-    >"$tree/etc/systemd/network/eth0.network"
-  systemctl --root="$tree" enable --quiet systemd-networkd nftables
+  mkdir "$work/peer"
   # udev gives this device the same mode.
   mknod -m 666 "$work/tun" c 10 200
 
@@ -114,7 +115,26 @@ prepare() {
 route: {receiver: here, group_wait: 0s, group_interval: 1s}
 receivers: [{name: here, webhook_configs: [{url: "http://192.0.2.1:9099"}]}]
 END
+}
+
+# use_machine NUMBER: makes the other functions act on this machine.
+use_machine() {
+  machine=$1 disk=$work/machine$1 tree=$work/machine$1/tree group=$groups-$1
+  link=outside$(($1 - 1)) subnet=${SUBNETS[$1]} leader=${leaders[$1]-}
+}
+
+# add_machine NUMBER: mounts a fresh tree, and boots it.
+add_machine() {
+  use_machine "$1"
+  mkdir -p "$tree" "$disk"/{upper,overlay,docker,containers}
+  mount -t overlay -o "lowerdir=$lower,upperdir=$disk/upper,workdir=$disk/overlay,redirect_dir=on" tree "$tree"
+  cp "$run"/*.{deb,rpm} "$tree/root/"
+  # Without IPv6AcceptRA=no, Docker's start would wait 13 s for a router advertisement.
+  printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=$subnet.2/24" "Gateway=$subnet.1" IPv6AcceptRA=no \
+    >"$tree/etc/systemd/network/eth0.network"
+  systemctl --root="$tree" enable --quiet systemd-networkd nftables
   cp "$work/alertmanager.yml" "$tree/etc/prometheus/alertmanager.yml"
+  boot
 }
 
 # Boots the tree, and sets up the underlay on this host.
@@ -125,16 +145,16 @@ boot() {
   # systemd-nspawn refuses these system calls: Landlock needs the first three, Docker the others.
   # The layers of containers cannot be on an overlayfs.
   SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 sh -c 'echo $$ >"$0/cgroup.procs" && exec "$@"' "$group" \
-    systemd-nspawn --quiet --directory="$tree" --machine="hushwire" --boot --register=no --keep-unit \
-    --network-veth-extra=outside0:eth0 --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --bind="$work/tun:/dev/net/tun" \
-    --bind="$work/docker:/var/lib/docker" --bind="$work/containers:/var/lib/containers" --console=pipe \
+    systemd-nspawn --quiet --directory="$tree" --machine="machine$machine" --boot --register=no --keep-unit \
+    --network-veth-extra="$link:eth0" --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --bind="$work/tun:/dev/net/tun" \
+    --bind="$disk/docker:/var/lib/docker" --bind="$disk/containers:/var/lib/containers" --console=pipe \
     --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self add_key keyctl bpf' \
     </dev/null >"$work/console" 2>&1 &
   nspawn=$!
-  until_true 60 ip link set outside0 up || fail "systemd-nspawn did not start the machine: $(<"$work/console")"
-  ip address add 192.0.2.1/24 dev outside0
+  until_true 60 ip link set "$link" up || fail "systemd-nspawn did not start the machine: $(<"$work/console")"
+  ip address add "$subnet.1/24" dev "$link"
   : >"$work/tcpdump"
-  tcpdump -n -l --immediate-mode -i outside0 net 10.99.0.0/24 or port 9094 >>"$work/clear" 2>"$work/tcpdump" &
+  tcpdump -n -l --immediate-mode -i "$link" net 10.99.0.0/24 or port 9094 >>"$work/clear" 2>"$work/tcpdump" &
   until_true 60 grep 'listening on' "$work/tcpdump" || fail "tcpdump does not start: $(<"$work/tcpdump")"
   # The first process of the machine is a child or grandchild of systemd-nspawn, with process id 1 in the machine.
   until_true 20 find_leader || fail 'no first process'
@@ -146,7 +166,7 @@ find_leader() {
   local pid
   for pid in $(descendants "$nspawn"); do
     if [[ $(awk '/^NSpid:/ {print $NF}' "/proc/$pid/status") == 1 ]]; then
-      leader=$pid
+      leader=$pid leaders[machine]=$pid
       return 0
     fi
   done
@@ -181,7 +201,7 @@ is_gone() {
 }
 
 is_unplugged() {
-  ! ip link show outside0
+  ! ip link show "$link"
 }
 
 main "$@"

@@ -1,0 +1,518 @@
+# Steps that type the quick start and the container pages on two machines, while Prometheus fires a new alert each 4 s.
+#
+# Alertmanager has its default timers. Each alert must be paged once, the silences must stay, and no plaintext may follow.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+
+readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2) PROJECT=/root/monitoring
+readonly ALERT_INTERVAL=4 MAX_ALERTS=400
+# Alertmanager's own default for the storage is not that of our recipes.
+readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
+
+# Debian's package has started each Alertmanager, alone and on all addresses.
+quick_start() {
+  is_live=false
+  with_two_machines
+  on_both install_package
+  # Without flags, Alertmanager needs a private address.
+  on_both succeeds ip address add 172.16.0.2/24 dev eth0
+  on_both succeeds systemctl enable --now "$DEBIAN"
+  on_both counts_members 1
+  prepare_switch prometheus
+  type_in_turn "$(block . 'Stop all Alertmanagers but one')"
+  attach_both
+  check_cluster
+  prints_no_warning
+}
+
+service_switch() {
+  with_live_services
+  prepare_switch prometheus
+  type_in_turn "$(block . 'Stop all Alertmanagers but one')"
+  turn_strict_on
+  attach_both
+  has_joined
+  check_cluster
+  prints_no_warning
+  nothing_is_lost
+}
+
+compose_switch() {
+  with_live_projects docker
+  on_both install_package
+  prepare_switch 65534
+  stop_second_container
+  turn_strict_on
+  on_both type_in "$(block docker '## The network driver')"
+  on_both change_project docker
+  has_joined
+  check_containers
+  prints_no_warning
+  nothing_is_lost
+  silences_survive_replacing_all "$(block docker 'Apply them')"
+}
+
+docker_switch() {
+  with_live_containers
+  on_both install_package
+  prepare_switch 65534
+  stop_second_container
+  turn_strict_on
+  on_both type_in "$(block docker '## The network driver')"
+  on_both replace_container
+  has_joined
+  check_containers
+  prints_no_warning
+  nothing_is_lost
+}
+
+sidecar_switch() {
+  local init
+  with_live_projects pod
+  on_both build_hushwire_image
+  init=$(block pod 'create the key')
+  use_machine 1 && type_in "$init"
+  use_machine 2 && type_in "$(sed 's/machine1/machine2/g; s/10.99.0.1/10.99.0.2/; s/--strict 65534/--block-only/' <<<"$init")"
+  share_file
+  type_line_by_line "$(block pod 'check the tunnels')"
+  on_both type_in 'docker rm --force hushwire-check'
+  stop_second_container
+  on_both type_in "$(block . 'turn `strict` on' | grep -v '^hushwire')"
+  on_both change_project pod
+  has_joined
+  doctor=$(block pod 'Run `doctor`')
+  check_containers
+  nothing_is_lost
+  silences_survive_replacing_all "$(block pod 'and at boot')"
+}
+
+compose_migration() {
+  local step number
+  with_live_projects docker
+  on_both install_package
+  prepare_switch 65534
+  on_both type_in "$(block docker '## The network driver')"
+  for step in listen advertise last; do
+    for number in 1 2; do
+      use_machine "$number"
+      migrate_project "$step"
+      on_both counts_members 2
+      use_machine "$number"
+      if [[ $step$number == listen1 ]]; then sleep 120; else type_in "$(block migration 'After each restart')"; fi
+    done
+  done
+  : >"$work/clear"
+  turn_strict_on
+  check_containers
+  nothing_is_lost
+}
+
+# migrate_project STEP: until the last step, the gossip port stays published.
+migrate_project() {
+  local entrypoint
+  [[ $1 != last ]] || { change_project docker && return; }
+  entrypoint=$(block migration "put the step's option" | sed "s/listen/$1/")
+  project docker '[-+ ]' | sed "s#entrypoint: .*/opt/hushwire.*#$entrypoint#" >"$tree$PROJECT/docker-compose.yml"
+  type_in "$(block docker 'Apply them')"
+}
+
+# The pages
+
+# block FOLDER TEXT: prints the first code block after this text, with each command on one line. The README is in ".".
+block() {
+  local page=config/$1/README.md
+  [[ $1 != . ]] || page=README.md
+  awk -v text="$2" 'inside && /^```/ {exit} inside {print} index($0, text) {found = 1} found && /^```/ {inside = 1}
+    END {exit !inside}' "$page" | sed ':join; /\\$/{N; s/\\\n *//; b join}' || fail "$page has no block after: $2"
+}
+
+# type_in COMMANDS: runs them on the current machine, and keeps their output. A new cluster omits the marked lines.
+type_in() {
+  local commands
+  commands=$(sed "s/machine1.example.org/${HOSTS[1]}/g; s/machine2.example.org/${HOSTS[2]}/g
+    s/prometheus.example.org/$prometheus/; s/docker compose exec/& -T/; s/docker compose/docker-compose/" <<<"$1")
+  "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
+  succeeds bash -eo pipefail -c "cd $PROJECT; $commands" </dev/null
+  printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$work/said")" | tee --append "$work/transcript"
+}
+
+# type_in_turn BLOCK: runs each command on the machine of its prompt.
+type_in_turn() {
+  local prompt command
+  while read -r prompt command; do
+    [[ $prompt == machine[12]'#' ]] || continue
+    use_machine "${prompt//[^12]/}"
+    type_in "$command"
+  done <<<"$1"
+}
+
+type_line_by_line() {
+  local command
+  while read -r command; do on_both type_in "$command"; done <<<"$1"
+}
+
+on_both() {
+  local number
+  for number in 1 2; do
+    use_machine "$number"
+    "$@"
+  done
+}
+
+# prepare_switch USER: steps 1 to 3 of the quick start.
+prepare_switch() {
+  local start
+  type_in_turn "$(block . 'Create a key on each machine' | sed "s/--strict prometheus/--strict $1/")"
+  # Beside a live cluster, `init --strict` is right to warn.
+  ! "$is_live" || : >"$work/transcript"
+  share_file
+  start=$(block . 'Start hushwire')
+  on_both type_in "$(head -n 1 <<<"$start")"
+  ! "$is_live" || on_both only_alertmanager_fails "$(tail -n 1 <<<"$start")"
+}
+
+# Step 2, with this host as the workstation.
+share_file() {
+  local commands
+  commands=$(block . 'Put both outputs into one file')
+  "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
+  (cd "$work" && sh -ec 'ssh() { host=${1#root@}; shift; (cd "${host%%.*}/tree/root" && "$@"); }
+    scp() { host=${2#root@}; cp "$1" "${host%%.*}/tree${2#*:}"; }
+    '"$commands")
+}
+
+only_alertmanager_fails() {
+  on sh -c "$1" >"$work/said" 2>&1 || true
+  cat "$work/said"
+  said '✓ up'
+  ! sed '/^Alertmanager/,/^$/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
+}
+
+# Step 4 for containers.
+stop_second_container() {
+  local name
+  type_in_turn "$(block . 'Stop all Alertmanagers but one' | grep -v systemctl)"
+  use_machine 2
+  name=$(alertmanager_container)
+  type_in "$(block docker 'stop the other members' | sed "s/alertmanager/$name/")"
+}
+
+turn_strict_on() {
+  on_both type_in "$(block . 'turn `strict` on')"
+}
+
+# Step 5 for services.
+attach_both() {
+  local commands
+  commands=$(block . 'the remaining one, then the others')
+  type_in_turn "$(grep ^machine1 <<<"$commands")"
+  forget_plaintext
+  type_in_turn "$(grep ^machine2 <<<"$commands")"
+}
+
+# change_project FOLDER: applies the changes of that page to the reader's file.
+change_project() {
+  project "$1" '[+ ]' >"$tree$PROJECT/docker-compose.yml"
+  case $1 in
+    docker) type_in "$(block docker 'Apply them')" ;;
+    pod) type_in "$(block pod 'and at boot')" ;;
+  esac
+  forget_plaintext
+}
+
+replace_container() {
+  type_in "$(successor "$(reader_options)" "$READER_FLAGS $(old_cluster_flags)")"
+  type_in "$(block docker 'swap them')"
+  forget_plaintext
+}
+
+# successor OPTIONS FLAGS: prints the page's commands that create the new container.
+successor() {
+  block docker '## An existing container' | sed "s#OPTIONS#$1#; s#IMAGE#prom/alertmanager#; s#FLAGS#$2#"
+}
+
+# The reader's cluster
+
+with_two_machines() {
+  local number
+  : "${is_live:=true}" "${prometheus:=127.0.0.1}"
+  doctor='hushwire doctor' rule_files=()
+  echo 1 >/proc/sys/net/ipv4/ip_forward
+  add_machine 2
+  for number in 1 2; do
+    use_machine "$number"
+    mkdir "$tree$PROJECT"
+    printf '%s\n' 'route: {receiver: pager, group_by: [alertname], group_wait: 1s}' \
+      'receivers: [{name: pager, webhook_configs: [{url: "http://192.0.2.1:9099"}]}]' >"$tree/etc/prometheus/alertmanager.yml"
+  done
+}
+
+install_package() {
+  succeeds dpkg --install /root/new.deb
+}
+
+old_cluster_flags() {
+  echo "--cluster.advertise-address=${HOSTS[machine]}:9094 --cluster.peer=${HOSTS[3 - machine]}:9094"
+}
+
+# One Prometheus on this host sends to both services.
+with_live_services() {
+  prometheus=192.0.2.1
+  with_two_machines
+  on_both install_package
+  on_both start_service
+  prometheus_files "$work" "${HOSTS[1]}" "${HOSTS[2]}"
+  prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" >"$work/prometheus.log" 2>&1 &
+  cluster_is_live
+}
+
+start_service() {
+  echo "ARGS='$(old_cluster_flags)'" >"$tree$DEFAULTS"
+  succeeds systemctl enable --now "$DEBIAN"
+}
+
+# with_live_projects FOLDER: each machine has a Compose project, as that page's diff shows it before the change.
+with_live_projects() {
+  with_two_machines
+  on_both make_images
+  on_both start_project "$1"
+  cluster_is_live
+  on_both remember_ports
+}
+
+# The neighbours are in a Compose project, and Alertmanager joins its network.
+with_live_containers() {
+  with_two_machines
+  on_both make_images
+  on_both start_container
+  cluster_is_live
+  on_both remember_ports
+}
+
+make_images() {
+  start_docker
+  sed 's/192.0.2.1/receiver/' "$tree/etc/prometheus/alertmanager.yml" >"$tree$PROJECT/alertmanager.yml"
+  install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
+  ln -s busybox "$tree/root/neighbour/bin/wget"
+  # shellcheck disable=SC2046 # a list of files
+  cp --parents --dereference $(ldd "$(command -v prometheus)" | grep -o '/lib[^ ]*') "$tree/root/neighbour"
+  succeeds sh -c 'tar --create --directory /root/neighbour . | docker import - neighbour'
+}
+
+build_hushwire_image() {
+  install -D -t "$tree/root/context" "$hushwire" config/docker/Dockerfile
+  touch "$tree/root/context/copyright"
+  succeeds docker build --tag hushwire /root/context
+}
+
+start_project() {
+  prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
+  project "$1" '[- ]' >"$tree$PROJECT/docker-compose.yml"
+  succeeds docker-compose --file "$PROJECT/docker-compose.yml" up --detach
+}
+
+start_container() {
+  prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
+  { echo services: && neighbours; } >"$tree$PROJECT/docker-compose.yml"
+  succeeds docker-compose --file "$PROJECT/docker-compose.yml" up --detach
+  succeeds sh -c "docker run --detach --name alertmanager $(reader_options) --publish 9094:9094 --publish 9094:9094/udp \
+    prom/alertmanager $READER_FLAGS $(old_cluster_flags)"
+}
+
+reader_options() {
+  echo "--network monitoring_default --restart always --publish 127.0.0.1:9093:9093 --publish ${HOSTS[machine]}:9093:9093" \
+    "--volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml"
+}
+
+# project FOLDER MARKS: prints a Compose file: the lines of that page's diff with these marks, and the reader's own lines.
+project() {
+  local line flags heading='## A Compose project' sidecar=config/pod/alertmanager-owns.yml
+  [[ $1 != pod ]] || heading='## The sidecar'
+  flags="$READER_FLAGS $(old_cluster_flags)"
+  while IFS= read -r line; do
+    echo "$line"
+    case $line in
+      services:)
+        neighbours
+        [[ $1$2 != 'pod[+ ]' ]] || sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' "$sidecar"
+        ;;
+      '  alertmanager:') printf '    %s\n' 'image: prom/alertmanager' 'restart: always' "command: $flags" ;;
+      '    ports:') printf '      - %s:9093:9093\n' 127.0.0.1 "${HOSTS[machine]}" ;;
+      '    volumes:') echo '      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml' ;;
+      networks:) echo '  default: {}' ;;
+    esac
+  done < <(block "$1" "$heading" | sed -n "s/^$2//p")
+  [[ $1$2 != 'pod[+ ]' ]] || echo 'volumes: {launcher: {}, hushwire: {}}'
+}
+
+# The receiver has a service name, and passes each request on to this host.
+neighbours() {
+  cat <<'END'
+  prometheus:
+    image: neighbour
+    command: /bin/prometheus --config.file=/monitoring/prometheus.yml --storage.tsdb.path=/data
+    ports: ["127.0.0.1:9090:9090"]
+    volumes: [".:/monitoring:ro"]
+  receiver:
+    image: neighbour
+    command: /bin/busybox nc -ll -p 9099 -e /bin/busybox nc 192.0.2.1 9099
+END
+}
+
+# prometheus_files DIRECTORY HOST HOST: Prometheus sends to both hosts, and resends at its default interval.
+prometheus_files() {
+  cat >"$1/prometheus.yml" <<END
+global: {evaluation_interval: 4s}
+alerting: {alertmanagers: [{static_configs: [{targets: ["$2:9093", "$3:9093"]}]}]}
+rule_files: [rules.yml]
+END
+  echo 'groups: []' >"$1/rules.yml"
+  rule_files+=("$1/rules.yml")
+}
+
+# Waits for the plaintext cluster, adds a silence, and starts the alerts.
+cluster_is_live() {
+  local number file
+  on_both counts_members 2
+  on_both until_true 60 is_settled
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
+  on_both gets_silence earlier
+  first_alert=$((EPOCHSECONDS + 5))
+  for file in "${rule_files[@]}"; do
+    {
+      echo 'groups: [{name: test, rules: ['
+      for ((number = 0; number < MAX_ALERTS; number++)); do
+        echo "{alert: fired$number, expr: vector(time()) > $((first_alert + number * ALERT_INTERVAL))},"
+      done
+      echo ']}]'
+    } >"$file"
+  done
+  # This PID namespace has only the processes of this step.
+  # shellcheck disable=SC2046 # a list of process ids
+  kill -HUP $(pidof prometheus)
+  until_true 90 grep --word-regexp fired1 "$work/alerts" || fail 'the plaintext cluster does not page'
+  [[ -s $work/clear ]] || fail 'the capture does not see the plaintext cluster'
+}
+
+# The checks
+
+api() {
+  on curl --silent --fail --max-time 5 "127.0.0.1:9093$1"
+}
+
+is_settled() {
+  api /api/v2/status | grep '"status":"ready"'
+}
+
+has_members() {
+  api /metrics | grep --line-regexp "alertmanager_cluster_members $1"
+}
+
+counts_members() {
+  until_true 90 has_members "$1" || fail "machine$machine does not count $1 members"
+}
+
+keeps_silence() {
+  api /api/v2/silences | grep "\"comment\":\"$1\""
+}
+
+gets_silence() {
+  until_true 60 keeps_silence "$1" || fail "machine$machine lacks the silence \"$1\""
+}
+
+alertmanager_container() {
+  on docker ps --filter name=alertmanager --format '{{.Names}}'
+}
+
+# Prints the published ports of Alertmanager's API, with their bind addresses.
+published_api() {
+  on docker port "$(alertmanager_container)" 9093 | sort
+}
+
+remember_ports() {
+  published_api >"$disk/ports"
+  [[ -s $disk/ports ]] || fail 'the API is not published'
+}
+
+# Once machine1 has restarted, no packet at all may use the gossip port.
+forget_plaintext() {
+  ((machine == 2)) || : >"$work/clear"
+}
+
+has_joined() {
+  type_in_turn "$(block . 'Check each before the next')"
+  said 'alertmanager_cluster_members 2'
+}
+
+# Step 6. A reader types `doctor` at once, and must see no failure.
+check_cluster() {
+  local commands
+  commands=$(block . 'Check the cluster')
+  ! "$is_live" || grep '^prometheus# ' <<<"$commands" | sed "s/^prometheus# /busybox /; s/machine1.example.org/${HOSTS[1]}/" |
+    sh -e || fail 'Prometheus does not reach machine1'
+  type_in_turn "$(grep -v 'hushwire doctor' <<<"$commands")"
+  on_both type_in "$doctor"
+  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
+}
+
+check_containers() {
+  check_cluster
+  on_both type_in "$(block docker "check from Prometheus's container")"
+  on_both keeps_ports
+}
+
+keeps_ports() {
+  published_api | diff "$disk/ports" - || fail "machine$machine publishes other ports"
+}
+
+prints_no_warning() {
+  ! grep -A 3 -E '^ *(✗|!) |[Ww]arning|WARN' "$work/transcript" >"$work/said" || fail "a warning: $(<"$work/said")"
+  on_both logs_no_warning
+}
+
+logs_no_warning() {
+  on journalctl --unit hushwire --priority warning --quiet --output cat >"$work/said"
+  [[ ! -s $work/said ]] || fail "machine$machine has logged: $(<"$work/said")"
+}
+
+# Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.
+nothing_is_lost() {
+  local last=$(((EPOCHSECONDS - first_alert) / ALERT_INTERVAL)) twice
+  ((last < MAX_ALERTS)) || fail 'the alerts have ended too early'
+  until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
+  sleep 75
+  twice=$(pages | uniq --repeated | xargs)
+  [[ -z $twice ]] || fail "paged twice: $twice"
+  on_both gets_silence earlier
+  no_plaintext
+  echo "each of $(pages | wc -l) alerts was paged once"
+}
+
+pages() {
+  grep --only-matching '"groupLabels":{"alertname":"[^"]*' "$work/alerts" | cut -d '"' -f 6 | sort
+}
+
+unpaged() {
+  seq --format 'fired%.0f' 0 "$1" | sort | comm -23 - <(pages)
+}
+
+are_paged() {
+  [[ -z $(unpaged "$1") ]]
+}
+
+# silences_survive_replacing_all COMMANDS: both machines get a changed Compose file at the same moment.
+silences_survive_replacing_all() {
+  local number replacements=()
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment unsaved alertname=none
+  on_both gets_silence unsaved
+  for number in 1 2; do
+    use_machine "$number"
+    sed -i 's/^    command: --config.file/    labels: [changed]\n&/' "$tree$PROJECT/docker-compose.yml"
+    type_in "$1" &
+    replacements+=($!)
+  done
+  for number in "${replacements[@]}"; do wait "$number"; done
+  on_both counts_members 2
+  [[ $(on docker ps --quiet --filter label=changed) ]] || fail 'the container was not replaced'
+  on_both gets_silence unsaved
+}
