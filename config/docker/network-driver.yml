@@ -20,6 +20,8 @@ services:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
     volumes:
+      # Silences and sent notifications. Without this line, docker-compose 1 loses them when it replaces the container.
+      - /alertmanager
       - /opt/hushwire:/opt/hushwire:ro
       - /var/lib/hushwire:/var/lib/hushwire:ro
 

@@ -185,7 +185,7 @@ only_alertmanager_fails() {
   on sh -c "$1" >"$work/said" 2>&1 || true
   cat "$work/said"
   said '✓ up'
-  ! sed '/^Alertmanager/,/^$/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
+  ! sed '/^Alertmanager/,/^$/d; /no Alertmanager listens/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
 }
 
 # Step 4 for containers.

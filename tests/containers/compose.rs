@@ -182,16 +182,15 @@ fn page_upgrades_and_repairs_the_sidecar() {
 #[test]
 fn silences_survive_the_replacement_of_a_file_without_a_data_volume() {
     let lab = Lab::new(2);
-    let file = ISOLATED.replace(r#", "data:/alertmanager""#, "");
-    let old_file = file.replace("stop_grace_period: 30s", "");
-    assert!(file != ISOLATED && old_file != file);
+    let old_file = ISOLATED.replace(r#", "data:/alertmanager""#, "");
+    assert_ne!(old_file, ISOLATED);
     let (mut host, member) = Host::prepare(&lab, &old_file);
     // Without a peer, the silence can come only from the volume.
     drop(member);
     host.follow(RECREATE);
     add_silence(lab.machine(1));
     let before = host.container("alertmanager");
-    host.operator.write("compose.yml", &file);
+    host.operator.write("compose.yml", &ISOLATED.replace("data:/alertmanager", "/alertmanager"));
     host.follow(RECREATE);
     assert_ne!(host.container("alertmanager"), before);
     assert_has_silence(lab.machine(1));
