@@ -447,11 +447,11 @@ has_joined() {
 # Step 6. A reader types `doctor` at once, and must see no failure.
 check_cluster() {
   local commands
-  commands=$(block . 'Check the cluster')
+  on_both type_in "$doctor"
+  commands=$(block . 'must still reach each member')
   ! "$is_live" || grep '^prometheus# ' <<<"$commands" | sed "s/^prometheus# /busybox /; s/machine1.example.org/${HOSTS[1]}/" |
     sh -e || fail 'Prometheus does not reach machine1'
-  type_in_turn "$(grep -v 'hushwire doctor' <<<"$commands")"
-  on_both type_in "$doctor"
+  type_in_turn "$commands"
   until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
 }
 
@@ -470,9 +470,11 @@ prints_no_warning() {
   on_both logs_no_warning
 }
 
+# Until its switch, a live cluster does have an open port.
 logs_no_warning() {
-  on journalctl --unit hushwire --priority warning --quiet --output cat >"$work/said"
-  [[ ! -s $work/said ]] || fail "machine$machine has logged: $(<"$work/said")"
+  on journalctl --unit hushwire --quiet --output cat >"$work/said"
+  ! "$is_live" || sed -i '/gossip port is open outside the overlay/d' "$work/said"
+  ! grep -E 'WARN|ERROR' "$work/said" >"$work/warnings" || fail "machine$machine has logged: $(<"$work/warnings")"
 }
 
 # Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.

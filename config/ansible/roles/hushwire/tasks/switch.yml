@@ -1,5 +1,5 @@
 ---
-# A published gossip port looks like a firewall to doctor, and the network driver bypasses the host's firewall.
+# The network driver bypasses the host's firewall.
 - name: Check the host firewalls, and the path of large datagrams
   ansible.builtin.command: hushwire doctor --json
   register: _hushwire_doctor
