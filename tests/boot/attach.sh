@@ -387,3 +387,22 @@ old_members() {
   succeeds hushwire attach restored
   listens 10.99.0.2:9094
 }
+
+# strict does not reach a container on a bridge, so only asking its Alertmanager shows the cluster.
+live_container() {
+  local old
+  with_docker
+  prometheus-alertmanager --config.file="$work/alertmanager.yml" --storage.path="$work/peer/former" \
+    --web.listen-address=127.0.0.1:9193 --cluster.listen-address=192.0.2.1:9095 >/dev/null 2>&1 &
+  old=$!
+  expects_plaintext=true
+  succeeds docker run --detach --publish 9094:9094 --publish 9094:9094/udp prom/alertmanager \
+    --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager \
+    --cluster.advertise-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9095
+  until_true 60 has_two_members || fail 'the cluster does not form'
+  succeeds hushwire check
+  said 'in a container, outside the overlay, in a live cluster with 192.0.2.1:9095'
+  refuses 'stop Alertmanager on all machines but one' hushwire doctor
+  kill "$old"
+  until_true 60 on sh -c '! hushwire check 2>&1 | grep warning' || fail 'the last member counts as a cluster'
+}
