@@ -685,7 +685,7 @@ fn check_reports_files_that_the_sandbox_of_the_service_hides() {
     if !is_real_root {
         // The test harness captures the output of `eprintln!`.
         writeln!(std::io::stderr(), "\nNOT RUN, because it needs root: check of a file mode")
-            .unwrap();
+            .expect("cannot write to standard error");
     }
     for (place, setup, drop_in, code, expected) in [
         ("/mnt", "", "", 0, good),
