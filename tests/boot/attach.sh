@@ -346,6 +346,12 @@ former_cluster() {
   succeeds hushwire attach own --migrate listen
   listens '*:9094'
   refuses 'it runs with --migrate listen' hushwire doctor
+  # The launcher refuses this step, whatever `attach` was told.
+  enable_strict
+  refuses 'strict blocks' hushwire attach own --migrate listen --no-timers --force
+  said 'rolled back'
+  sed -i '/^strict/d' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
   succeeds hushwire attach own --force
   listens 10.99.0.2:9094
 }

@@ -160,6 +160,10 @@ fn restart_and_verify(
     }
     service.restart()?;
     let started = wait_for_start(name)?;
+    let process = Service::load(name)?.process().and_then(Process::find_alertmanager);
+    if let Some((message, fix)) = process.and_then(|process| process.refusal()) {
+        return Err(io::Error::other(format!("{name}: {message}; {fix}")));
+    }
     let gossip = started.gossip;
     let is_wildcard = gossip.is_some_and(|address| address.ip().is_unspecified());
     match (mode, gossip) {
