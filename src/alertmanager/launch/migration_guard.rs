@@ -52,14 +52,15 @@ pub(super) fn check_settings(
             ),
         ));
     }
-    if step == Migration::Advertise {
-        if let Some(place) = wrapper.as_ref().and_then(|wrapper| wrapper.place_of(ADVERTISE)) {
-            let fix = "move that flag from the wrapper to the launcher's command";
-            return Some(Refusal::new(format!("{place} names an advertise address"), fix));
-        }
-        if !membership.is_assigned() {
-            return no_overlay(&format!("no interface has {}", own.ip()));
-        }
+    // Step 1 advertises a specific listen address too.
+    if flags.migrating(step, membership).iter().any(|flag| flag.starts_with(ADVERTISE))
+        && let Some(place) = wrapper.as_ref().and_then(|wrapper| wrapper.place_of(ADVERTISE))
+    {
+        let fix = "move that flag from the wrapper to the launcher's command";
+        return Some(Refusal::new(format!("{place} names an advertise address"), fix));
+    }
+    if step == Migration::Advertise && !membership.is_assigned() {
+        return no_overlay(&format!("no interface has {}", own.ip()));
     }
     // Once a peer advertises its overlay address, it is the old flags that `strict` would cut off.
     let has_moved = || {
