@@ -70,8 +70,8 @@ download_additions() {
   [[ ! $WORK/debs/complete -nt $TREE ]] || return 0
   rm -rf "$WORK/debs"
   mkdir -p "$WORK/debs/partial"
-  apt-get update --quiet=2
-  apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
+  flock scripts/lib/apt-install.sh apt-get update --quiet=2
+  flock scripts/lib/apt-install.sh apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
     -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
     -o Dir::Cache::pkgcache= openssh-server python3-apt
   touch "$WORK/debs/complete"

@@ -5,6 +5,10 @@ set -euo pipefail
 
 readonly POLICY=/usr/sbin/policy-rc.d
 
+# Lanes of the tests may install at the same time, and apt does not wait for its locks.
+exec 9<"${BASH_SOURCE[0]}"
+flock 9
+
 if [[ ! -e $POLICY ]]; then
   trap 'rm -f "$POLICY"' EXIT
   printf '#!/bin/sh\nexit 101\n' >"$POLICY"
@@ -16,4 +20,4 @@ apt-get update --quiet=2
 if [[ " $* " == *' docker.io '* ]] && apt-cache show docker-cli >/dev/null 2>&1; then
   set -- "$@" docker-cli
 fi
-apt-get install --quiet=2 --yes --no-install-recommends "$@" >/dev/null
+apt-get install --quiet=2 --yes --no-install-recommends "$@" >/dev/null 9<&-

@@ -295,7 +295,7 @@ make_images() {
   install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
   ln -s busybox "$tree/root/neighbour/bin/wget"
   # shellcheck disable=SC2046 # a list of files
-  cp --parents --dereference $(ldd "$(command -v prometheus)" | grep -o '/lib[^ ]*') "$tree/root/neighbour"
+  cp --parents --dereference $(ldd "$tree"/root/neighbour/bin/* 2>/dev/null | grep -o '/lib[^ ]*' | sort -u) "$tree/root/neighbour"
   succeeds sh -c 'tar --create --directory /root/neighbour . | docker import - neighbour'
 }
 
