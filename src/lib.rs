@@ -167,8 +167,8 @@
 //! | `doctor`: a peer's pings and loss | `doctor/peers.rs` |
 //! | `doctor`: a peer's endpoints | `doctor/endpoints.rs` |
 //! | `doctor`: the likely cause of its silence | `doctor/likely.rs` |
-//! | `doctor`: Alertmanager's port | `doctor/alertmanager.rs` |
-//! | `doctor`: a missing member | `doctor/missing_members.rs` |
+//! | `doctor`: Alertmanager's port, flags and member list | `doctor/alertmanager.rs` |
+//! | `doctor`: why a member is missing | `doctor/missing_members.rs` |
 //! | `doctor`: a member outside the overlay | `doctor/stray.rs` |
 //! | `doctor`: routes, receivers and labels that page twice | `doctor/paging.rs` |
 //! | `doctor`: cluster timers | `doctor/timers.rs` |

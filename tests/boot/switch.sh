@@ -440,7 +440,7 @@ forget_plaintext() {
 }
 
 has_joined() {
-  type_in_turn "$(block . 'Check each before the next')"
+  type_in_turn "$(block . 'Check each of the others')"
   said 'alertmanager_cluster_members 2'
 }
 
@@ -457,7 +457,7 @@ check_cluster() {
 
 check_containers() {
   check_cluster
-  on_both type_in "$(block docker "check from Prometheus's container")"
+  on_both type_in "$(block docker "from Prometheus's container")"
   on_both keeps_ports
 }
 
