@@ -114,7 +114,10 @@ impl Local {
         let sockets = Sockets::list_all().tcp;
         let uid = sockets.iter().find(|socket| socket.address == gossip).map(|socket| socket.uid);
         let has_tls = observed.flags.as_ref().is_some_and(Flags::has_tls);
-        let others = if has_tls && observed.api.is_err() {
+        let others = if strict::is_outdated(gossip) && !gossip.ip().is_loopback() {
+            // The overlay was renumbered. It still lists its peers, and cannot reach them.
+            Vec::new()
+        } else if has_tls && observed.api.is_err() {
             // Only the kernel can tell. With TLS, members keep their connections open.
             let clients = sockets::clients(gossip.port()).into_iter();
             clients.filter(|ip| !config.is_in_overlay(*ip)).map(|ip| ip.to_string()).collect()
