@@ -510,7 +510,7 @@ sidecar_killed() {
 }
 
 has_no_gossip_port() {
-  k exec "$1" --container alertmanager -- netstat -lntu >ports && grep :9093 ports && ! grep :9094 ports
+  k exec "$1" --container alertmanager -- netstat -lntu >listeners && grep :9093 listeners && ! grep :9094 listeners
 }
 
 has_not_restarted() {
