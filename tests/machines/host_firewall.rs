@@ -35,6 +35,9 @@ fn gossip_passes_firewalld_with_the_zone_of_the_package() {
         .flat_map(|number| {
             let machine = lab.machine(number);
             with_own_etc(machine);
+            // Hide the zone of a package that is installed on the host.
+            shell(machine, "cp -r /usr/lib/firewalld/zones /run && rm -f /run/zones/hushwire.xml");
+            shell(machine, "mount --bind /run/zones /usr/lib/firewalld/zones");
             shell(machine, "mkdir -p /run/dbus");
             let bus = machine.start("dbus-daemon", &["--system", "--nofork", "--nopidfile"]);
             wait_for("the system bus", seconds(20), || {
