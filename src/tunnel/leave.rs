@@ -170,14 +170,18 @@ impl LocalMember {
         nodes: u64,
         mut reader: Reader<impl BufRead>,
     ) -> io::Result<()> {
+        let mut awaits_successor = self.closed_since.is_some();
         for _ in 0..nodes.min(MAX_NODES) {
             let node = Node::read(&mut reader)?;
             if node.address != own {
                 continue;
             }
             self.closed_since = None;
-            if nodes == 1 {
-                // A member always lists itself, so this is its name. A new process knows no other member yet.
+            // A member always lists itself. A new process knows no other member yet, unless gossip has reached it
+            // before its join. Then its name is the first new one since the port was closed.
+            let is_new = node.is_alive() && !self.names.contains_key(&node.name);
+            if nodes == 1 || awaits_successor && is_new {
+                awaits_successor = false;
                 self.replace(now, &node.name);
             }
             if !node.is_alive() {
@@ -338,6 +342,16 @@ mod tests {
         assert!(local.close(REPEAT_PERIOD).is_empty());
         assert!(local.0.is_leave_due(local.1, Some(local.1 - SECOND)), "a peer has returned");
         assert_eq!(local.leaves(), [memberlist::leave(b"lab", b"a", 4)]);
+    }
+
+    #[test]
+    fn successor_that_already_knows_other_members_replaces_a_dead_name() {
+        let mut local = Local::new();
+        local.send(1, &state(&[(b'a', 1, 1)]));
+        assert!(!local.close(SECOND).is_empty());
+        let members = state(&[(b'b', 2, 1), (b'a', 1, 1), (b'c', 1, 1), (b'd', 1, 1)]);
+        assert_eq!(local.send(2, &members), SegmentVerdict::Replaced);
+        assert_eq!(local.leaves(), [memberlist::leave(b"", b"a", 1)]);
     }
 
     #[test]
