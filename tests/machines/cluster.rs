@@ -187,10 +187,12 @@ fn underlay_carries_only_encrypted_gossip() {
         let expected = [UDP, ICMP, IGMP, ICMPV6, HOP_BY_HOP].contains(protocol);
         assert!(expected, "{source} sent IP protocol {protocol} unencrypted");
     }
-    let inside = overlay.packets.iter().filter(|(source, ..)| source.is_ipv4()).count();
+    // hushwire's own probes for a host firewall pass the interface too, and never leave the machine.
+    let inside = overlay.datagrams.iter().filter(|datagram| datagram.source_port == 9094).count();
+    assert!(inside >= 3, "only {inside} gossip datagrams");
     let is_data = |datagram: &&Datagram| Message::of(&datagram.payload) == Message::Data;
     let data = underlay.datagrams.iter().filter(is_data).count();
-    println!("{inside} packets in the overlay, {data} transport data messages on the underlay");
+    println!("{inside} datagrams in the overlay, {data} transport data messages on the underlay");
     let echoes = 2;
     assert!(data >= inside + echoes, "packets left outside of the tunnel");
     for datagram in &underlay.datagrams {
