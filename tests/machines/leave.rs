@@ -92,6 +92,8 @@ fn old_name_leaves_before_the_successor_joins() {
     wait_for_names(&lab, 3);
     let mut failed = Vec::new();
     for _ in 0..3 {
+        // Let the gossip about the last join end. A successor that hears it first cannot be told from its predecessor.
+        std::thread::sleep(seconds(2));
         tunnels[0].process().signal(Signal::SIGSTOP);
         all[0].process().kill();
         all[0] = launch(&tunnels[0], &[], &[]);
