@@ -8,7 +8,7 @@ use std::path::Path;
 ///
 /// An entry that ends in `::` allows a whole module. Before you add one, check what its code reads.
 const PARENT_MAY_USE: &str = "
-    process::parent:: process::channel:: process::clock:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
+    process::parent:: process::channel:: process::clock:: process::timer:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
     process::notifications:: process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
     config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
     config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::Site config::netns:: config::strict::

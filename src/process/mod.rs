@@ -12,6 +12,7 @@ mod notifications;
 mod orphaned_netns;
 mod parent;
 pub mod resolver;
+mod timer;
 pub(crate) mod unit;
 mod worker;
 

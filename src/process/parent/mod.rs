@@ -64,6 +64,7 @@ use crate::overlay::{self, NetnsTarget, Overlay};
 use crate::process::channel::{FromWorker, ToWorker};
 use crate::process::error::Error;
 use crate::process::orphaned_netns::NetnsWatcher;
+use crate::process::timer::Timer;
 use crate::process::{Signals, block_on};
 use crate::sys::tun::Tun;
 use crate::sys::{inherit, sandbox};
@@ -229,7 +230,7 @@ impl Parent {
         let mut tables = Tables::watch();
         // The worker watches too, but a sidecar that waits for a fix has none.
         let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
-        let mut exit_at = None;
+        let (timer, mut exit_at) = (Timer::new()?, None);
         self.start()?;
         loop {
             // Publish before the next event, so that a status request sees all earlier ones.
@@ -269,7 +270,7 @@ impl Parent {
                 () = tables.change() => self.check().await?,
                 () = self.events.next(), if rests_until.is_some() => self.has_news = true,
                 () = Child::timeout(worker), if rests_until.is_some() => self.has_news = true,
-                () = sleep_until(next_check) => self.check().await?,
+                () = timer.sleep_until(next_check) => self.check().await?,
             }
         }
         self.service.stopping();

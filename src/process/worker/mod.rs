@@ -9,7 +9,6 @@ mod query;
 pub(super) mod report;
 mod servers;
 mod settings;
-mod ticker;
 mod underlay;
 
 use std::fs::File;
@@ -38,6 +37,7 @@ use crate::process::clock::{Clock, monotonic, unix_time};
 use crate::process::error::Error;
 use crate::process::notifications::Notifications;
 use crate::process::orphaned_netns::NetnsWatcher;
+use crate::process::timer::Timer;
 use crate::process::{Signals, block_on, new_device};
 use crate::sys::locked;
 use crate::sys::netlink::ChangeMonitor;
@@ -50,7 +50,6 @@ use monitor::Monitor;
 use report::Reading;
 use servers::{Incoming, Servers};
 use settings::Settings;
-use ticker::Ticker;
 use underlay::{EndpointCache, Underlay, read_memfd};
 
 /// The shortest interval of heartbeats, whatever the service manager asks for.
@@ -203,8 +202,8 @@ impl Worker {
         self.underlay.update_mtu(&self.config).await;
         let wanted = self.heartbeat.unwrap_or(Duration::MAX);
         let period = wanted.clamp(MIN_HEARTBEAT_INTERVAL, packets::COMMAND_INTERVAL);
-        let start = |period| Ticker::start(period).map_err(|error| Error::Start("a timer", error));
-        let (heartbeat, probe) = (start(period)?, start(egress_probe::INTERVAL)?);
+        let heartbeat = Timer::periodic(period)?;
+        let probe = Timer::periodic(egress_probe::INTERVAL)?;
         let mut reported = String::new();
         loop {
             let line =
