@@ -144,6 +144,11 @@ impl Reconciler {
         &self.corrected
     }
 
+    /// Returns true if the last [`Reconciler::apply`] reached what is declared now.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_settled && self.own_firewall.is_settled()
+    }
+
     /// Brings the machine to the declared state, as far as currently possible. The call is idempotent.
     pub fn apply(&mut self) -> State {
         self.corrected.clear();

@@ -67,7 +67,7 @@ fn they_also_sleep_while_a_firewall_refuses_the_tcp_standby() {
     wait_for_few_wakeups(&tunnels[0]);
 }
 
-/// A long timer of tokio wakes its thread up to three times. Polling twice a second exceeds both limits.
+/// The parent checks twice in a window. Polling twice a second exceeds both limits.
 #[track_caller]
 fn wait_for_few_wakeups(tunnel: &Tunnel<'_>) {
     const WINDOW: Duration = seconds(10);
@@ -78,7 +78,21 @@ fn wait_for_few_wakeups(tunnel: &Tunnel<'_>) {
         sleep(WINDOW);
         let [parent, worker] = [0, 1].map(|index| wakeups(processes[index]) - before[index]);
         println!("wakeups in {WINDOW:?}: parent {parent}, main thread of the worker {worker}");
-        (parent <= 10 && worker <= 30).then_some(())
+        (parent <= 4 && worker <= 30).then_some(())
+    });
+}
+
+#[test]
+fn changes_without_an_event_are_corrected_at_rest() {
+    const SETTING: &str = "/proc/sys/net/ipv4/conf/hush0/disable_xfrm";
+    let lab = Lab::new(2);
+    let (tunnels, _alertmanagers) = cluster(&lab);
+    let machine = lab.machine(1);
+    wait_for_rest(tunnels[0].processes()[0]);
+    machine.run("sh", &["-c", &format!("echo 0 >{SETTING} && rm /run/state/*.member")]);
+    wait_for("the setting and the file", seconds(120), || {
+        let has_file = machine.run("ls", &["/run/state"]).contains(".member");
+        (has_file && machine.run("cat", &[SETTING]).trim() == "1").then_some(())
     });
 }
 

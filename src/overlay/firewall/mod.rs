@@ -149,6 +149,7 @@ impl Firewall {
         let is_intact = match nftables::listing(kernel, &self.table) {
             // Other programs are changing their tables continuously. The next call retries.
             Err(error) if was_there && error.kind() == io::ErrorKind::Interrupted => {
+                self.generation = None;
                 return Ok(false);
             }
             // A table that was deleted cannot be listed.
@@ -167,6 +168,11 @@ impl Firewall {
             self.generation = None;
         }
         Ok(was_there && !is_intact)
+    }
+
+    /// Returns true if the table was intact after the last correction, and its rules are still the declared ones.
+    pub(super) fn is_settled(&self) -> bool {
+        self.installed.is_some() && self.generation.is_some()
     }
 
     fn install(&mut self, kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {

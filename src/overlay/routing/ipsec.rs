@@ -91,7 +91,7 @@ pub fn correct(overlay: &Overlay) -> io::Result<()> {
     let own = overlay.addresses.iter().map(|own| own.addr()).filter(IpAddr::is_ipv6);
     let own = own.flat_map(|own| [IN, OUT].map(|direction| Policy::new(own, direction, group)));
     let own: Vec<_> = own.collect();
-    // Each check calls this.
+    // Each reconciliation calls this.
     if own.is_empty() { Ok(()) } else { replace(group, own) }
 }
 

@@ -13,8 +13,8 @@ use super::alertmanager_exit::ExitWatch;
 use super::alertmanager_watch::MemberWatch;
 use super::child::Child;
 use super::config_source::ConfigSource;
-use super::conflicts::{Conflicts, describe_misrouted};
-use super::declared::{foreign_addresses, usable_routes};
+use super::conflicts::{Conflicts, RouteConflicts, describe_misrouted};
+use super::declared::usable_routes;
 use super::exposure::{Exposure, NamespaceSockets};
 use super::loaded_config::LoadedConfig;
 use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
@@ -66,6 +66,8 @@ pub(super) struct Active {
     /// Why this configuration could not be saved as the last good one.
     unsaved: Option<String>,
     conflicts: Conflicts,
+    /// Cached until the next reconciliation.
+    route_conflicts: Option<RouteConflicts>,
     member: MemberWatch,
     exit: ExitWatch,
     exposure: Exposure,
@@ -86,6 +88,7 @@ impl Active {
             refusal: None,
             unsaved: None,
             conflicts: Conflicts::default(),
+            route_conflicts: None,
             member: MemberWatch::default(),
             exit: ExitWatch::default(),
             exposure: Exposure::default(),
@@ -211,6 +214,7 @@ impl Active {
             self.conflicts.on_host_change();
         }
         let pass = self.overlay.reconcile(service, self.worker.as_ref());
+        self.route_conflicts = None;
         if pass.has_come_up {
             self.conflicts.invalidate();
         }
@@ -305,14 +309,10 @@ impl Active {
     pub(super) fn scan_conflicts(&mut self, unblocked: &[Warning]) {
         let (Generation { config, sockets, .. }, reconciler) =
             (&self.current, self.overlay.reconciler());
-        let name = &config.interface.name;
-        let foreign = foreign_addresses(self.config(), reconciler.tun(), |_, _| true);
-        let overlaps =
-            foreign.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other));
-        let mut found: Vec<_> = overlaps.chain(unblocked.iter().cloned()).collect();
-        let misrouted =
-            if self.overlay.status().is_up { reconciler.misrouted() } else { Vec::new() };
-        found.extend(describe_misrouted(&misrouted, name));
+        let find = || RouteConflicts::find(config, &self.overlay);
+        let RouteConflicts { overlaps, misrouted } = self.route_conflicts.get_or_insert_with(find);
+        let mut found = [overlaps, unblocked].concat();
+        found.extend(describe_misrouted(misrouted, &config.interface.name));
         found.extend(sockets.problems());
         if self.lacks_socket_list && config.interface.has_alertmanager {
             found.push(Warning::no_socket_list());
@@ -321,7 +321,7 @@ impl Active {
         let has_refused = has_strays && *self.current.loaded.strict() != Strict::Off;
         let stray = has_strays.then(|| Outside::StrayMember.into());
         found.extend(self.exposure.warning(has_refused).or(stray));
-        self.conflicts.update(found, &misrouted);
+        self.conflicts.update(found, misrouted);
     }
 
     pub(super) fn set_summary(&mut self, summary: String) {

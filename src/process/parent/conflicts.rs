@@ -9,6 +9,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::declared::foreign_addresses;
+use super::managed_overlay::ManagedOverlay;
+use crate::config::Config;
 use crate::health::warning::Warning;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
@@ -69,6 +72,23 @@ impl Conflicts {
 
     pub(super) fn misrouted(&self) -> &[IpAddr] {
         &self.misrouted
+    }
+}
+
+/// The conflicts with the addresses and routes of other interfaces.
+pub(super) struct RouteConflicts {
+    pub(super) overlaps: Vec<Warning>,
+    pub(super) misrouted: Vec<(IpAddr, String)>,
+}
+
+impl RouteConflicts {
+    pub(super) fn find(config: &Config, overlay: &ManagedOverlay) -> Self {
+        let reconciler = overlay.reconciler();
+        let foreign = foreign_addresses(config, reconciler.tun(), |_, _| true);
+        let overlaps =
+            foreign.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other));
+        let misrouted = if overlay.status().is_up { reconciler.misrouted() } else { Vec::new() };
+        Self { overlaps: overlaps.collect(), misrouted }
     }
 }
 

@@ -38,18 +38,27 @@ impl Events {
     }
 
     /// Subscribes to the rest, and discards old notifications. Call this before a check, so that none is missed.
-    pub(super) fn renew<'a>(&mut self, config: &Config, files: impl Iterator<Item = &'a Path>) {
+    ///
+    /// Returns true if an IPsec policy may have changed.
+    pub(super) fn renew<'a>(
+        &mut self,
+        config: &Config,
+        files: impl Iterator<Item = &'a Path>,
+    ) -> bool {
         let port = config.gossip_port();
         if self.exits.as_ref().is_none_or(|(watched, _)| *watched != port) {
             let closed = netlink::closed_udp_sockets(port);
             self.exits = Some((port, Notifications::new("the gossip port", closed)));
         }
+        let mut has_ipsec_changed = self.ipsec.as_ref().is_some_and(Notifications::take);
         if self.ipsec.is_none() && config.interface.address.iter().any(|it| it.addr().is_ipv6()) {
             self.ipsec = overlay::ipsec_changes().map(|it| Notifications::new("IPsec", it));
+            has_ipsec_changed = self.ipsec.is_some();
         }
         let exits = self.exits.iter().map(|(_, exits)| exits);
-        exits.chain(&self.ipsec).chain([&self.files]).for_each(|it| _ = it.take());
+        exits.chain([&self.files]).for_each(|it| _ = it.take());
         self.lacks_watches = files.filter(|file| self.watch(file) == Err(Errno::NOSPC)).count() > 0;
+        has_ipsec_changed
     }
 
     /// Watches a file, and the directory in which another one may replace it.

@@ -10,8 +10,9 @@
 //! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`] through [`Startup`] to
 //! [`Active`]. The parent never reads a key, or any input from a peer or the control socket.
 //!
-//! One check compares everything with what is declared. It runs twice a second while something is wrong or under way.
-//! Otherwise the parent rests, and checks only after one of its [`Events`] or a status request, and every 5 s.
+//! A check compares the host with what is declared. It runs twice a second while something is wrong or under way.
+//! Otherwise the parent rests, and checks only after one of its [`Events`] or a status request, and every 5 s. Most of
+//! those periodic checks read only what has no event, such as Alertmanager's listeners, and skip the overlay.
 
 mod active;
 mod alertmanager_exit;
@@ -85,6 +86,8 @@ use tables::Tables;
 
 /// Interval between checks of the overlay and the workers, unless the parent rests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The time after which a check reconciles the overlay without an event. Some settings of the interface have none.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which an invalid file is read again, and failed writes are retried.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for a replaced worker to send its last responses. It carries packets until then.
@@ -196,6 +199,9 @@ struct Parent {
     /// The earliest time of the next check.
     next_check: Instant,
     next_repair: Instant,
+    last_reconcile: Instant,
+    /// True if the file of the membership was found or made correct since then.
+    is_membership_published: bool,
     status: ParentStatus,
 }
 
@@ -221,6 +227,8 @@ impl Parent {
             last_check: Instant::now(),
             next_check: Instant::now(),
             next_repair: Instant::now() + REPAIR_INTERVAL,
+            last_reconcile: Instant::now(),
+            is_membership_published: false,
             status: ParentStatus { pid: std::process::id(), ..ParentStatus::default() },
         })
     }
@@ -267,7 +275,10 @@ impl Parent {
                 Some(name) = async { Some(netns.as_mut()?.orphaned().await) } => {
                     return Err(Error::Stranded(name));
                 }
-                () = tables.change() => self.check().await?,
+                () = tables.change() => {
+                    self.has_news = true;
+                    self.check().await?;
+                }
                 () = self.events.next(), if rests_until.is_some() => self.has_news = true,
                 () = Child::timeout(worker), if rests_until.is_some() => self.has_news = true,
                 () = timer.sleep_until(next_check) => self.check().await?,
@@ -537,13 +548,14 @@ impl Parent {
     }
 
     /// Tells `hushwire exec` which member this machine is.
-    fn publish_membership(&self) -> std::io::Result<()> {
+    fn publish_membership(&mut self) -> std::io::Result<()> {
         let membership = self.active.as_ref().and_then(|active| {
             Some(Membership::of(active.config())?.with_strict(active.loaded().strict()))
         });
         let path = Membership::path_beside(self.source.last_known_good().path());
         // Without the file, the launcher reads the configuration. An outdated one would mislead it.
         let published = membership.map_or(Ok(()), |membership| membership.publish(&path));
+        self.is_membership_published = published.is_ok();
         published.inspect_err(|_| drop(std::fs::remove_file(&path)))
     }
 
@@ -554,9 +566,18 @@ impl Parent {
         active.route_removed(self.blocked.routed());
         let pass = active.reconcile(blocked, &self.service);
         self.status.corrections += pass.corrections;
+        (self.last_reconcile, self.is_membership_published) = (Instant::now(), false);
         self.next_check = Instant::now() + active.overlay().status().poll_interval;
         self.report();
         pass.error
+    }
+
+    /// Returns true if the overlay may differ from its declaration, although there was no event.
+    fn is_reconcile_due(&mut self) -> bool {
+        let Some(active) = &mut self.active else { return false };
+        active.route_removed(self.blocked.routed());
+        self.last_reconcile.elapsed() >= RECONCILE_INTERVAL
+            || !active.overlay().reconciler().is_settled()
     }
 
     /// Reports to the service manager, and saves a configuration that has proved to work.
@@ -572,16 +593,21 @@ impl Parent {
     async fn check(&mut self) -> Result<(), Error> {
         let elapsed = std::mem::replace(&mut self.last_check, Instant::now()).elapsed();
         self.next_check = Instant::now() + CHECK_INTERVAL;
+        let mut is_quiet = self.rests_until().is_some();
         self.has_news = false;
         if let Some(active) = &self.active {
-            self.events
-                .renew(active.config(), active.sockets().files().chain(self.source.watched()));
+            let files = active.sockets().files().chain(self.source.watched());
+            is_quiet &= !self.events.renew(active.config(), files);
         }
         self.resolvers.reap();
         let netns = self.active.as_ref().and_then(|it| it.config().interface.netns.as_ref());
         self.container_watcher.watch(netns);
         self.active.iter_mut().for_each(Active::poll_alertmanager);
-        self.reconcile();
+        if is_quiet && !self.is_reconcile_due() {
+            self.report();
+        } else {
+            self.reconcile();
+        }
         if self.startup.tick(elapsed) {
             self.on_startup_exit().await?;
         }
@@ -629,8 +655,10 @@ impl Parent {
             // The next call tries again.
             let _ = self.spawn(loaded, true);
         }
-        // Its first failure was logged.
-        let _ = self.publish_membership();
+        if !self.is_membership_published {
+            // Its first failure was logged.
+            let _ = self.publish_membership();
+        }
     }
 
     /// Handles the exit of the active worker. The next one starts at once.
