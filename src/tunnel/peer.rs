@@ -110,8 +110,8 @@ impl Peer {
             if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
             self.resend.push(cx.now, packet.to_vec());
-            self.report_early(cx);
         }
+        self.report_early(cx);
         if is_sent {
             return;
         }
