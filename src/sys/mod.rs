@@ -85,10 +85,24 @@ pub(crate) fn set_option(
     name: libc::c_int,
     value: libc::c_int,
 ) -> std::io::Result<()> {
-    let length = size_of::<libc::c_int>() as libc::socklen_t;
-    // SAFETY: the kernel reads `length` bytes of an int, which lives through the call.
+    set_option_bytes(socket, level, name, &value.to_ne_bytes())
+}
+
+/// Makes a socket send and receive only through one interface.
+pub(crate) fn bind_to_interface(socket: BorrowedFd<'_>, name: &str) -> std::io::Result<()> {
+    set_option_bytes(socket, libc::SOL_SOCKET, libc::SO_BINDTODEVICE, name.as_bytes())
+}
+
+fn set_option_bytes(
+    socket: BorrowedFd<'_>,
+    level: libc::c_int,
+    name: libc::c_int,
+    value: &[u8],
+) -> std::io::Result<()> {
+    let length = value.len() as libc::socklen_t;
+    // SAFETY: the kernel reads at most `length` bytes of the value, which lives through the call.
     checked(unsafe {
-        libc::setsockopt(socket.as_raw_fd(), level, name, (&raw const value).cast(), length)
+        libc::setsockopt(socket.as_raw_fd(), level, name, value.as_ptr().cast(), length)
     })
     .map(|_| ())
 }
