@@ -299,11 +299,11 @@ impl PacketLoop {
             }
             self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
             self.seal_bulk(now);
+            self.sentry.iter_mut().for_each(|sentry| sentry.look(now, &mut self.device));
             // `receive` has written its packets. Commands and the device itself may have queued others.
             self.write(now);
             self.send(now);
             self.buffers.free_if_idle(now);
-            self.sentry.iter_mut().for_each(|sentry| sentry.look(now, &mut self.device));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Lets the worker's main thread and the parent sleep while all is well.
 //!
-//! The packet loop wakes up for packets and keepalives anyway. On those occasions, it feeds the parent's watchdog and looks
-//! at the health of the peers. It wakes the main thread only if that has something to do.
+//! The packet loop wakes up for packets and keepalives anyway. On those occasions, it feeds the parent's watchdog, looks
+//! at the health of the peers and repeats the ingress probe. It wakes the main thread only if that has something to do.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -22,8 +22,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct Alarms {
     /// The device is not calm, or has just become so.
     pub(crate) health: Notify,
-    /// The device is calm, and needs its next ingress probe.
-    pub(crate) probe: Notify,
     /// The local Alertmanager has begun a connection to a peer.
     pub(crate) dialed: Notify,
 }
@@ -71,8 +69,8 @@ impl Sentry {
         let was_calm = std::mem::replace(&mut self.is_calm, device.is_calm(now));
         if !(was_calm && self.is_calm) {
             self.alarms.health.notify_one();
-        } else if device.is_probe_due(now) {
-            self.alarms.probe.notify_one();
+        } else {
+            device.probe_ingress_again(now);
         }
     }
 

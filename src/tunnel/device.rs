@@ -984,18 +984,19 @@ impl Device {
         }
     }
 
-    /// Returns true if [`Device::probe_ingress`] would send the next probes.
-    pub(crate) fn is_probe_due(&self, now: Instant) -> bool {
-        self.probes.is_ingress_due(now)
-    }
-
     /// Sends ingress probes to the local gossip port, if they are due.
     ///
     /// `can_respond` gets the overlay addresses of a peer and of this host. It returns false if a response cannot come
     /// through the interface, whatever a firewall does.
     pub fn probe_ingress(&mut self, now: Instant, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
+        self.probes.set_can_respond(can_respond);
+        self.probe_ingress_again(now);
+    }
+
+    /// Like [`Device::probe_ingress`], with the last results of its `can_respond`.
+    pub(crate) fn probe_ingress_again(&mut self, now: Instant) {
         if let Some(port) = self.gossip_port() {
-            self.probes.poll_ingress(now, port, can_respond, &mut self.rng, &mut self.packets);
+            self.probes.poll_ingress(now, port, &mut self.rng, &mut self.packets);
         }
     }
 

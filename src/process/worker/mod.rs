@@ -226,10 +226,6 @@ impl Worker {
                     self.poll().await.map_err(|_| Error::PacketLoop)?;
                     self.checkpoint().await.map_err(|_| Error::PacketLoop)?;
                 }
-                () = self.alarms.probe.notified() => {
-                    let poll = self.monitor.poll(&self.config, &self.state, &self.clock);
-                    poll.await.map_err(|_| Error::PacketLoop)?;
-                }
                 () = self.alarms.dialed.notified() => {
                     if !self.state.has_member {
                         self.parent.notify(&FromWorker::Dialed);

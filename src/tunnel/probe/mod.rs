@@ -42,6 +42,8 @@ struct PeerProbes {
     lost_egress: u32,
     /// True if there is no gossip with this peer.
     is_ignored: bool,
+    /// True if no response to an ingress probe can come through the interface, whatever a firewall does.
+    is_blind: bool,
 }
 
 impl Probes {
@@ -116,38 +118,37 @@ impl Probes {
 
     // The ingress probe.
 
+    /// Records for which overlay addresses of a peer and of this host a response can come.
+    pub(super) fn set_can_respond(&mut self, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
+        for peer in self.peers.values_mut() {
+            peer.is_blind =
+                peer.ingress.members().is_some_and(|(peer, own)| !can_respond(peer, own));
+        }
+    }
+
     /// Injects the next round of probes into `tun`, if it is due.
     pub(super) fn poll_ingress(
         &mut self,
         now: Instant,
         port: u16,
-        can_respond: impl Fn(IpAddr, IpAddr) -> bool,
         rng: &mut fastrand::Rng,
         tun: &mut Joiner,
     ) {
-        let is_blind = |peer: &PeerProbes| {
-            peer.ingress.members().is_some_and(|(peer, own)| !can_respond(peer, own))
-        };
-        for peer in self.peers.values_mut().filter(|peer| is_blind(peer)) {
+        for peer in self.peers.values_mut().filter(|peer| peer.is_blind) {
             // What was lost is no evidence of a firewall.
             peer.ingress.reset();
             peer.syns.reset_incoming();
         }
-        if !self.is_ingress_due(now) {
+        if !self.round.is_over(now, self.is_undecided()) {
             return;
         }
         let was_reliable = self.round.is_reliable();
         self.round = Round::begin(now, rng);
-        for peer in self.peers.values_mut().filter(|peer| !is_blind(peer)) {
+        for peer in self.peers.values_mut().filter(|peer| !peer.is_blind) {
             if let Some(syn) = peer.ingress.next_syn(&self.round, port, was_reliable) {
                 tun.inject(&syn);
             }
         }
-    }
-
-    /// Returns true if the next round is due.
-    pub(super) fn is_ingress_due(&self, now: Instant) -> bool {
-        self.round.is_over(now, self.is_undecided())
     }
 
     /// Returns true if the next ingress probe helps to decide whether there is a firewall, or a listener.
