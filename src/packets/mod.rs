@@ -35,7 +35,7 @@ use self::bulk::{Bulk, Packet};
 use self::connections::Connections;
 use self::sentry::Sentry;
 pub(crate) use self::sentry::{Alarms, COMMAND_INTERVAL};
-use self::timer::Timer;
+use self::timer::{QUIET_SLACK, Timer};
 use crate::net::datagram::Stream;
 use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
@@ -284,19 +284,23 @@ impl PacketLoop {
             let wall = SystemTime::now();
             now = Instant::now();
             self.device.handle_clock(now, wall);
-            self.device.handle_timeout(now);
+            // Within the slack, packets come first: one of them may replace an acknowledgement.
+            if self.device.next_timeout().is_some_and(|due| due + QUIET_SLACK <= now) {
+                self.device.handle_timeout(now);
+            }
             let is_alone = ready.len() == 1;
             for event in ready.drain(..) {
                 match event.data.u64() {
                     _ if self.is_ended => {}
                     TUN => self.read(now, is_alone),
                     COMMANDS => self.run_commands(now),
-                    // The device has handled it.
+                    // The device handles it below.
                     TIMER => {}
                     number @ connections::FIRST_NUMBER.. => self.receive_tcp(now, number),
                     socket => self.receive(now, socket as usize, is_alone),
                 }
             }
+            self.device.handle_timeout(now);
             self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
             self.seal_bulk(now);
             self.sentry.iter_mut().for_each(|sentry| sentry.look(now, &mut self.device));

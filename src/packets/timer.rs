@@ -14,7 +14,7 @@ use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerF
 const QUIET_ROUNDS: u32 = 8;
 const QUIET_WINDOW: Duration = Duration::from_millis(100);
 /// How late a quiet loop runs its timers. The next gossip is due at the same time as an acknowledgement, and replaces it.
-const QUIET_SLACK: Duration = Duration::from_millis(2);
+pub(super) const QUIET_SLACK: Duration = Duration::from_millis(2);
 
 /// A descriptor that is readable from a certain time on.
 pub(super) struct Timer {
