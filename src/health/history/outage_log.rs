@@ -76,12 +76,13 @@ impl OutageLog {
 
     /// Starts and ends outages. Must be called at least every [`HEARTBEAT_INTERVAL`].
     pub(crate) fn record(&self, sample: &Sample) {
-        if let Some(entries) = lock(&self.entries).as_mut() {
+        let is_dirty = lock(&self.entries).as_mut().is_some_and(|entries| {
             entries.record(sample);
-            if !entries.dirty.is_empty() {
-                // If the channel is full, the writer wakes up anyway.
-                let _ = self.wake_writer.try_send(());
-            }
+            !entries.dirty.is_empty()
+        });
+        if is_dirty {
+            // The lock is free for the writer now. If the channel is full, it wakes up anyway.
+            let _ = self.wake_writer.try_send(());
         }
     }
 
