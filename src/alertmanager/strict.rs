@@ -78,8 +78,10 @@ impl Confinement {
     /// Returns a gossip port of a named user that the rules miss, because it is not the configured one.
     pub(crate) fn other_port(&self, config: &Config) -> Option<SocketAddr> {
         let all = outside_overlays(&Sockets::list_all(), config);
+        // hushwire may run as the same user, and its own port has both protocols too.
+        let known = [config.gossip_port(), config.interface.listen_port];
         let is_missed = |socket: &&Socket| {
-            self.named.0.contains(&socket.uid) && socket.address.port() != config.gossip_port()
+            self.named.0.contains(&socket.uid) && !known.contains(&socket.address.port())
         };
         all.iter().find(is_missed).map(|socket| socket.address)
     }

@@ -399,6 +399,19 @@ fn second_cluster_of_another_user_or_on_another_port_keeps_working() {
     }
 }
 
+#[test]
+fn port_of_the_tunnel_is_no_gossip_port_of_the_same_user() {
+    let lab = Lab::new(2);
+    let identities =
+        [1, 2].map(|number| Identity::new(number, Family::V4, &[Family::V4]).with_tcp());
+    let head = format!("{GOSSIP_ONLY}strict = \"root\"");
+    let mut tunnels = Tunnel::start_all_with(&lab, &head, &identities);
+    let (log, _) = wait_for("the peer", seconds(60), || {
+        Some(tunnels[0].process().log()).filter(|log| log.contains("peer up"))
+    });
+    assert!(!log.contains("gossip port open"), "{log}");
+}
+
 /// hushwire has never seen the second cluster beside the member, as after an upgrade during maintenance.
 #[test]
 fn second_cluster_keeps_working_while_the_member_is_stopped() {
