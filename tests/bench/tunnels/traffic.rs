@@ -167,7 +167,8 @@ impl Members {
             let own = address(own).to_string();
             (machine.udp(&own).expect("cannot bind"), machine.listen(&own).expect("cannot bind"))
         });
-        thread::sleep(millis(1500));
+        // The veth pair gets its IPv6 addresses after 2 s, and hushwire scans for conflicts 2 s after such a change.
+        thread::sleep(millis(5000));
         Self(sockets)
     }
 
