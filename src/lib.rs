@@ -139,7 +139,7 @@
 //! | the sandbox: capabilities | `sys/sandbox.rs` |
 //! | the sandbox: system calls | `sys/sandbox/seccomp.rs` |
 //! | the sandbox: files | `sys/sandbox/files.rs` |
-//! | reloads and the check interval | `process/parent/mod.rs` |
+//! | reloads, and the intervals of checks | `process/parent/mod.rs` |
 //! | a worker's start timeout and restart rate | `process/parent/startup.rs` |
 //! | messages between parent and worker | `process/channel.rs` |
 //! | messages to systemd: readiness, status, watchdog | `process/parent/service.rs` |

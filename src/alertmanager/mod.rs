@@ -11,7 +11,7 @@
 //! - [`convergence`]: whether the next member may restart
 //! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that this would cut
 //!
-//! What they share:
+//! Shared modules:
 //!
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
 //! - [`command`]: finds Alertmanager among the words of a command; [`words`] splits a line into them

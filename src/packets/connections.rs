@@ -109,7 +109,7 @@ impl Connections {
         Ok(Sent::AsAsked)
     }
 
-    /// Writes what waits for a connection, and gives the device what has arrived on it.
+    /// Flushes a connection's queue, and passes its received datagrams to the device.
     pub(super) fn serve(
         &mut self,
         now: Instant,

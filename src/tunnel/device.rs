@@ -77,7 +77,7 @@ pub struct Device {
     segment: Vec<u8>,
 }
 
-/// What a packet from the TUN means to Alertmanager's cluster.
+/// The role of a packet from the TUN in Alertmanager's cluster.
 struct Role {
     /// True for a gossip datagram, which is kept for a resend.
     is_gossip: bool,

@@ -271,7 +271,7 @@ fn names_receiver(packet: &[u8]) -> bool {
     let Some(headers) = Headers::of(packet) else { return false };
     let (_, message) = memberlist::split_label(headers.payload(packet));
     let mut is_named = false;
-    // What cannot be parsed is not memberlist's, or is a fragment.
+    // A parse error means another protocol, or a fragment.
     let _ = memberlist::read_alive(message, |node| {
         is_named |= node.address.ip() == headers.destination;
     });

@@ -1,6 +1,6 @@
 //! Tells a wrapper from a plain prefix, and finds the flags that the launcher must not repeat behind it.
 //!
-//! Nobody can tell what a script will do, and Alertmanager refuses a repeated flag. So a flag counts as set wherever the
+//! A script's behaviour cannot be predicted, and Alertmanager refuses a repeated flag. So a flag counts as set wherever the
 //! text names it, and a script gets no timers. `systemd/launch.sh` reads the same text, for a machine without the binary.
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ const INTERPRETERS: &str =
 const MAX_FILES: usize = 64;
 const MAX_FILE_LEN: u64 = 16 << 20;
 
-/// What the launcher's command runs in.
+/// The kind of wrapper around the launcher's command.
 pub(crate) struct Surroundings<'a> {
     /// The value of `$PATH`.
     pub(crate) search_path: &'a OsStr,
