@@ -21,7 +21,7 @@ const INTERPRETERS: &str =
 const MAX_FILES: usize = 64;
 const MAX_FILE_LEN: u64 = 16 << 20;
 
-/// The kind of wrapper around the launcher's command.
+/// The environment in which the launcher's command runs.
 pub(crate) struct Surroundings<'a> {
     /// The value of `$PATH`.
     pub(crate) search_path: &'a OsStr,
