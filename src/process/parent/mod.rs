@@ -573,9 +573,8 @@ impl Parent {
     }
 
     /// Returns true if the overlay may differ from its declaration, although there was no event.
-    fn is_reconcile_due(&mut self) -> bool {
-        let Some(active) = &mut self.active else { return false };
-        active.route_removed(self.blocked.routed());
+    fn is_reconcile_due(&self) -> bool {
+        let Some(active) = &self.active else { return false };
         self.last_reconcile.elapsed() >= RECONCILE_INTERVAL
             || !active.overlay().reconciler().is_settled()
     }
@@ -602,7 +601,10 @@ impl Parent {
         self.resolvers.reap();
         let netns = self.active.as_ref().and_then(|it| it.config().interface.netns.as_ref());
         self.container_watcher.watch(netns);
-        self.active.iter_mut().for_each(Active::poll_alertmanager);
+        if let Some(active) = &mut self.active {
+            active.poll_alertmanager();
+            active.route_removed(self.blocked.routed());
+        }
         if is_quiet && !self.is_reconcile_due() {
             self.report();
         } else {
