@@ -161,6 +161,7 @@
 //! | the outbound one | `packets/egress_probe.rs` |
 //! | what the outage log records | `health/history/outage_log.rs` |
 //! | the queries between machines | `process/worker/query.rs` |
+//! | `doctor`: the wait for a tunnel or Alertmanager that is starting | `doctor/settle.rs` |
 //! | `doctor`: this machine, its files and clock | `doctor/host.rs` |
 //! | `doctor`: kernel drop counters | `doctor/kernel.rs` |
 //! | `doctor`: ports in use | `doctor/conflicts.rs` |

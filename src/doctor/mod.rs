@@ -38,7 +38,7 @@ pub use finding::{Finding, Outcome};
 pub use host::missing_forwarding;
 pub(crate) use netns::OverlayNetns;
 pub use pod::Pod;
-pub(crate) use settle::{Running, fetch_settled};
+pub(crate) use settle::{Running, allow_for_join, fetch_settled};
 
 // Paths of version 0.3.
 #[doc(hidden)]

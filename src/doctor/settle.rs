@@ -1,8 +1,11 @@
-//! Waits for tunnels that are changing their state, so that the checks do not take a start for a failure.
+//! Waits for tunnels and Alertmanagers that are starting, so that the checks do not take a start for a failure.
 
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::facts::Facts;
+use super::finding::Check;
+use crate::cause::Cause;
 use crate::control::uapi::{ClientError, fetch_cluster_state, fetch_state};
 use crate::health::cluster::Cluster;
 use crate::health::state::{ClusterState, DaemonState, Fallback};
@@ -13,6 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: f64 = 6.0;
 /// Ends the wait if the clock is set back meanwhile.
 const MAX_POLLS: usize = 24;
+/// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its start before that.
+const JOIN_TIME: Duration = Duration::from_secs(2);
 
 /// The state of the running hushwire.
 pub(crate) struct Running {
@@ -52,4 +57,48 @@ fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
         peer.is_connecting(status.time) || status.fallback(peer) == Some(Fallback::Connecting)
     };
     is_current && cluster.is_none_or(Cluster::is_settled) && !status.peers.iter().any(is_connecting)
+}
+
+/// Runs the checks, and once more after a wait if a starting Alertmanager would explain all failures.
+///
+/// # Errors
+/// Those of `examine`.
+pub(crate) fn allow_for_join<E>(
+    examine: impl Fn() -> Result<(Facts, Vec<Check>), E>,
+) -> Result<(Facts, Vec<Check>), E> {
+    let first = examine()?;
+    if !may_be_joining(&first.1) {
+        return Ok(first);
+    }
+    sleep(JOIN_TIME);
+    let second = examine()?;
+    // A firewall that limits new connections may reject those of the second pass.
+    Ok(if failures(&second.1).count() < failures(&first.1).count() { second } else { first })
+}
+
+fn may_be_joining(checks: &[Check]) -> bool {
+    let is_transient = |it: &Check| {
+        matches!(it.cause, Some(Cause::NoAlertmanager | Cause::MissingMember | Cause::NotAPeer))
+    };
+    failures(checks).next().is_some() && failures(checks).all(is_transient)
+}
+
+fn failures(checks: &[Check]) -> impl Iterator<Item = &Check> {
+    checks.iter().filter(|it| it.is_failure())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failures_that_a_start_explains_cause_a_wait() {
+        let waits = |causes: &[Cause]| {
+            let failures = causes.iter().map(|cause| Check::failed_here(*cause, ""));
+            may_be_joining(&Vec::from_iter(failures.chain([Check::passed("up")])))
+        };
+        assert!(waits(&[Cause::NoAlertmanager, Cause::MissingMember, Cause::NotAPeer]));
+        assert!(!waits(&[Cause::NoAlertmanager, Cause::OpenPort]));
+        assert!(!waits(&[]));
+    }
 }

@@ -5,6 +5,7 @@
 use std::process::Output;
 
 use hushwire::tunnel::{PresharedKey, PrivateKey, Trouble};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::names::{self, Hosts};
@@ -178,6 +179,46 @@ fn healthy_cluster_gets_the_output_of_the_quick_start() {
     wait_for("the output", seconds(60), || {
         let said = diagnosed(&tunnels[0], "healthy", &[]);
         parts.clone().all(|part| said.contains(part)).then_some(())
+    });
+}
+
+#[test]
+fn alertmanager_that_is_starting_is_no_failure() {
+    let lab = Lab::new(2);
+    let (tunnels, mut alertmanagers) = healthy(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let config = tunnels[0].config_path().display().to_string();
+    let flags = tunnels[1].alertmanager_flags();
+    let pings = || {
+        let said = lab.machine(2).run("nstat", &["--ignore", "--noupdate", "-z", "IcmpInEchos"]);
+        said.split_whitespace().nth(2).and_then(|it| it.parse::<u32>().ok()).expect("a counter")
+    };
+    // A busy machine can spoil an attempt. With a single pass of the checks, none succeeds.
+    wait_for("a doctor that passes", seconds(90), || {
+        alertmanagers.truncate(1);
+        diagnosed(&tunnels[0], "no Alertmanager", &["machine2: Gossip port"]);
+        let before = pings();
+        let mut doctor = lab.machine(1).start(HUSHWIRE, &["doctor", "--config", &config]);
+        // It tries the port beside its first of 20 pings.
+        let (has_ended, _) = wait_for("its first pass", seconds(60), || {
+            let has_ended = doctor.ended().is_some();
+            (has_ended || pings() >= before + 20).then_some(has_ended)
+        });
+        if has_ended {
+            return None;
+        }
+        // Stopped, it cannot begin the second pass before a slow Alertmanager has joined.
+        doctor.signal(Signal::SIGSTOP);
+        alertmanagers.push(alertmanager(
+            &lab,
+            2,
+            &Vec::from_iter(flags.iter().map(String::as_str)),
+        ));
+        all_healthy(&tunnels);
+        doctor.signal(Signal::SIGCONT);
+        let (status, _) = wait_for("its end", seconds(60), || doctor.ended());
+        let said = doctor.log();
+        println!("{said}");
+        (status.success() && said.contains("has every healthy peer: machine2")).then_some(())
     });
 }
 

@@ -11,7 +11,8 @@ use crate::cli;
 use crate::config::{self, AllKeys};
 use crate::control::uapi::ClientError;
 use crate::doctor::{
-    Facts, Finding, Outcome, Pod, Running, drift, fetch_settled, find_conflicts, run_checks,
+    Facts, Finding, Outcome, Pod, Running, allow_for_join, drift, fetch_settled, find_conflicts,
+    run_checks,
 };
 use crate::process::LastKnownGood;
 use crate::process::unit::sandbox;
@@ -26,8 +27,11 @@ pub(super) fn run(
     if !arguments.at.is_empty() {
         return history::run(arguments, out);
     }
-    let (facts, running, keys) = collect(arguments, environment)?;
-    let mut checks = run_checks(&facts, running.as_ref(), keys.as_ref(), pod.is_some());
+    let (facts, mut checks) = allow_for_join(|| {
+        let (facts, running, keys) = collect(arguments, environment)?;
+        let checks = run_checks(&facts, running.as_ref(), keys.as_ref(), pod.is_some());
+        Ok::<_, Failure>((facts, checks))
+    })?;
     if let Some(pod) = pod {
         pod.adapt(&facts, &mut checks);
     }
