@@ -40,52 +40,69 @@
 //!
 //! | Commands | file |
 //! |---|---|
-//! | a command's options and help text, and the log level | `cli/mod.rs` |
+//! | a command's options and help text | `cli/mod.rs` |
 //! | the same for `exec`, `attach`, `detach` and `init-site`, and any new command or option | `cli/additions.rs` |
-//! | what `hushwire NAME` does and prints, such as `init`, `check`, `status` or `wait` | `cli/commands/NAME.rs` |
+//! | what a command such as `init`, `check`, `status` or `wait` does and prints, and its timeout | `cli/commands/NAME.rs` |
+//! | the same for `genkey`, `pubkey` and `genpsk` | `cli/commands/keys.rs` |
+//! | the same for `attach` and `detach` | `cli/commands/attach.rs` |
+//! | the same for `exec` and `install-launcher` | `cli/commands/exec.rs` |
+//! | the mode of a new key file | `cli/commands/keyfile.rs` |
+//! | the hint for a mistyped command | `cli/mistyped.rs` |
 //! | the matrix of `status` | `cli/render/matrix.rs` |
-//! | the report of `doctor --at` | `cli/render/outages.rs` |
-//! | a field of `status --json` | `health/status.rs` |
-//! | the value of such a field | `process/worker/report.rs` |
-//! | the conditions of `wait --cluster` | `alertmanager/convergence/mod.rs` |
-//! | its wait for settling and for resent alerts | `alertmanager/convergence/warmup.rs` |
-//! | exit codes | `main.rs` |
-//! | the log's format | `sys/log.rs` |
+//! | the time window of `doctor --at` | `cli/commands/history.rs` |
+//! | the text of its report | `cli/render/outages.rs` |
+//! | a new field of `status --json` | `cli/commands/status.rs` |
+//! | the existing fields, in the public `Status` | `health/status.rs` |
+//! | the values of those fields | `process/worker/report.rs` |
+//! | the conditions of `wait --cluster`, and the time to settle | `alertmanager/convergence/mod.rs` |
+//! | its comparison of silences and notifications | `alertmanager/convergence/replication.rs` |
+//! | whether a member has settled, and has its alerts again | `alertmanager/convergence/warmup.rs` |
+//! | the numbers of exit codes, the log level, and the format of log lines | `main.rs` |
+//! | writing the log without blocking | `sys/log.rs` |
 //! | the time formats of `--at` | `text/time.rs` |
 //! | line wrapping | `text/wrap.rs` |
 //!
 //! | Configuration | file |
 //! |---|---|
-//! | a key or default outside `[[peer]]`, such as the ports, `mtu` or `resend` | `config/parser.rs` |
+//! | a new key or a default outside `[[peer]]`, such as a port | `config/parser.rs` |
 //! | the types of the parsed configuration | `config/mod.rs` |
 //! | a key of `[[peer]]`, or a check across blocks | `config/blocks.rs` |
 //! | the syntax of `endpoint`, and how many there may be | `config/endpoint.rs` |
-//! | the syntax and limits of names, addresses, durations and `allow` rules | `config/values.rs` |
+//! | the syntax and limits of values: names, addresses, `allow` rules, and durations such as `resend` | `config/values.rs` |
 //! | the values of `strict` | `config/strict.rs` |
-//! | the values of `network` | `config/network.rs` |
+//! | the largest `network`, and the one that hushwire suggests | `config/network.rs` |
 //! | the values of `netns` | `config/netns.rs` |
+//! | the values of `preshared_key_file` | `config/preshared.rs` |
+//! | the keys of a Kubernetes site's `hushwire-site.toml` | `config/site.rs` |
 //! | where key files are | `config/keyfile.rs` |
-//! | reading them and checking their mode | `config/loader.rs` |
-//! | the layout of errors | `config/error.rs` |
+//! | reading the file and the keys: the size limit, and the check of a key file's mode | `config/loader.rs` |
+//! | the layout of errors, and how many are shown | `config/error.rs` |
 //! | hints for invalid TOML | `config/syntax.rs` |
+//! | unknown keys and sections, and the types of values, such as true and false | `config/section.rs` |
+//! | tolerating what editors and web pages add, such as curly quotes | `config/text.rs` |
 //! | the last good copy | `process/parent/state_dir/last_known_good.rs` |
+//! | when `up` uses that copy | `process/parent/config_source.rs` |
+//! | noticing a file that was changed and not reloaded | `doctor/drift.rs` |
 //! | `up --watch` | `process/parent/watch.rs` |
+//! | the commented example | `../config/hushwire.toml` |
 //!
 //! | Alertmanager | file |
 //! |---|---|
 //! | a flag that the launcher adds by default, such as a cluster timer | `alertmanager/launch/timers.rs` |
 //! | which flags it replaces, also in a migration | `alertmanager/flags.rs` |
-//! | the addresses that it passes, and where it finds them | `alertmanager/membership.rs` |
-//! | how it waits, runs alone, forwards signals and restarts | `alertmanager/launch/launcher.rs` |
+//! | the addresses that it passes, and the `.member` file that has them | `alertmanager/membership.rs` |
+//! | how it waits, runs alone, passes flags, forwards signals and restarts | `alertmanager/launch/launcher.rs` |
 //! | its trial start before a restart | `alertmanager/launch/rehearsal.rs` |
 //! | how it finds Alertmanager behind a prefix or wrapper | `alertmanager/command.rs` |
-//! | which flags a wrapper gets | `alertmanager/launch/wrapper.rs` |
-//! | when `exec --migrate` refuses a step | `alertmanager/launch/migration_guard.rs` |
-//! | the restart and rollback of `attach` | `alertmanager/install/attach.rs` |
-//! | how `attach` checks the join | `alertmanager/install/started.rs` |
+//! | what counts as a wrapper, and which flags it may set itself | `alertmanager/launch/wrapper.rs` |
+//! | when `exec --migrate` refuses a step, and how long it asks the members | `alertmanager/launch/migration_guard.rs` |
+//! | the restart by `attach`, its wait for the API, and its rollback | `alertmanager/install/attach.rs` |
+//! | its wait for the peers to join | `alertmanager/install/started.rs` |
+//! | reading Alertmanager's unit | `alertmanager/systemd/mod.rs` |
 //! | an attached unit's record | `alertmanager/systemd/record.rs` |
 //! | an attached unit's drop-in | `alertmanager/systemd/generator.sh` |
 //! | an attached unit's start, also without the binary | `alertmanager/systemd/launch.sh` |
+//! | when Debian's unit gets flags without `attach` | `alertmanager/install/debian.rs` |
 //! | detecting a live cluster, of which `init`, `check` and `attach` warn | `alertmanager/live_cluster.rs` |
 //! | what an uninstall refuses or restarts | `alertmanager/install/uninstall.rs` |
 //! | requests to Alertmanager's API | `alertmanager/observe/api.rs` |
@@ -100,22 +117,25 @@
 //!
 //! | Tunnel and underlay | file |
 //! |---|---|
-//! | keepalives, handshake retries, rekeying, and when a peer is silent | `tunnel/timers.rs` |
+//! | keepalives, handshake retries, rekeying, and the timeouts for a silent or down peer | `tunnel/timers.rs` |
 //! | failover and failback between endpoints, and when TCP replaces UDP | `tunnel/path.rs` |
-//! | the TCP fallback: dialing, connect timeout, limits for strangers | `process/worker/underlay/tcp_transport.rs` |
-//! | the TCP fallback: delays between attempts (backoff) | `process/worker/underlay/backoff.rs` |
+//! | noticing a step of the clock, as after a suspend | `tunnel/clock.rs` |
+//! | the TCP fallback: dialing, connect timeout, limits per source address | `process/worker/underlay/tcp_transport.rs` |
+//! | the TCP fallback: the longest delays between attempts (backoff) | `process/worker/underlay/backoff.rs` |
 //! | the TCP fallback: the first handshake of a connection, and its timeout | `packets/tcp_transport.rs` |
 //! | the TCP fallback: open connections, and their limit per peer | `packets/connections.rs` |
 //! | the TCP fallback: framing, read timeout and queue | `packets/framed.rs` |
 //! | when and how often DNS names are resolved again (backoff) | `process/worker/underlay/dns.rs` |
 //! | one lookup, by `getent` | `process/resolver/mod.rs` |
-//! | one lookup by our own DNS client, and its timeout | `process/resolver/dns.rs` |
+//! | one lookup by our own DNS client, as in the image, and its timeout | `process/resolver/dns.rs` |
 //! | the automatic MTU | `process/worker/underlay/mod.rs` |
 //! | source port rotation behind NAT | `process/worker/underlay/source_port.rs` |
 //! | the buffer of lost gossip | `tunnel/resend.rs` |
 //! | keeping it across a restart | `process/worker/handover.rs` |
-//! | handling of one peer's messages | `tunnel/peer.rs` |
+//! | handling of one peer's messages, and its queue before a session | `tunnel/peer.rs` |
 //! | handshakes and encryption, with boringtun | `tunnel/sessions.rs` |
+//! | the types of keys, and their base64 and hex forms | `tunnel/keys.rs` |
+//! | a peer's two keys during a rotation | `tunnel/keyring.rs` |
 //! | cookies under load | `tunnel/handshake_limiter.rs` |
 //! | a reason for dropped packets | `tunnel/drops.rs` |
 //! | the packet loop | `packets/mod.rs` |
@@ -129,85 +149,156 @@
 //! | firewall: the table, its hooks, and what stays off other interfaces | `overlay/firewall/mod.rs` |
 //! | firewall: what `[filter]` allows through the tunnel | `overlay/firewall/allowed.rs` |
 //! | firewall: the rules of `strict` | `overlay/firewall/strict.rs` |
-//! | firewall: the users of `strict` | `alertmanager/strict.rs` |
+//! | firewall: which Unix users `strict` applies to | `alertmanager/strict.rs` |
 //! | firewall: other outgoing gossip | `overlay/firewall/egress.rs` |
-//! | the interface's settings, addresses and routes | `overlay/interface.rs` |
-//! | comparing them with the configuration, and repairing them | `overlay/reconciler.rs` |
+//! | firewall: installing and removing the table without the daemon | `overlay/firewall/tables.rs` |
+//! | firewall: what it blocks at boot | `cli/commands/firewall.rs` |
+//! | firewall: noticing that another program has flushed it | `process/parent/tables.rs` |
+//! | the interface's settings, addresses and routes, and their repair | `overlay/interface.rs` |
+//! | creating and moving the interface, and the order of repairs | `overlay/reconciler.rs` |
 //! | the routing rule that precedes other VPNs | `overlay/routing/policy_rules.rs` |
 //! | the bypass of IPsec policies | `overlay/routing/ipsec.rs` |
-//! | blocking the addresses of removed machines | `process/parent/state_dir/removed.rs` |
-//! | the sandbox: capabilities | `sys/sandbox.rs` |
+//! | the list of removed machines' addresses | `process/parent/state_dir/removed.rs` |
+//! | blocking them, and `network`, outside the tunnel | `process/parent/blocked_prefixes.rs` |
+//! | the sandbox: dropping capabilities | `sys/sandbox.rs` |
 //! | the sandbox: system calls | `sys/sandbox/seccomp.rs` |
-//! | the sandbox: files | `sys/sandbox/files.rs` |
-//! | reloads, and the intervals of checks | `process/parent/mod.rs` |
+//! | the sandbox: Landlock rules for files | `sys/sandbox/files.rs` |
+//! | the sandbox: the resolver's hidden files and allowed sockets | `cli/commands/resolve.rs` |
+//! | the parent's capabilities, reloads and stop, and how often it compares the overlay | `process/parent/mod.rs` |
+//! | the events that wake the parent, such as a changed route | `process/parent/events.rs` |
+//! | conflicts with other programs' routes, and the interval of checks at rest | `process/parent/conflicts.rs` |
 //! | a worker's start timeout and restart rate | `process/parent/startup.rs` |
+//! | replacing an unresponsive worker | `process/parent/active.rs` |
+//! | opening the UDP, metrics and control sockets, and the warnings for a port in use | `process/parent/sockets.rs` |
+//! | the same for the ports of the TCP fallback | `process/parent/tcp_ports.rs` |
 //! | messages between parent and worker | `process/channel.rs` |
 //! | messages to systemd: readiness, status, watchdog | `process/parent/service.rs` |
-//! | Docker's network driver | `container/driver/handler/mod.rs` |
-//! | finding a container for `netns` | `container/engine/mod.rs` |
-//! | requests on the control socket | `control/uapi/request/mod.rs` |
+//! | the errors with which `up` exits, and their exit codes | `process/error.rs` |
+//! | the errors of interface, routes and firewall | `overlay/error.rs` |
+//! | the advice in a system container, such as LXC | `sys/platform.rs` |
+//! | a bare device, which has no file, and which `wg` configures | `process/bare.rs` |
+//!
+//! | Containers | file |
+//! |---|---|
+//! | what the network driver responds to Docker | `container/driver/handler/mod.rs` |
+//! | listing and removing the driver's networks, and starting containers that failed without it | `container/driver/client.rs` |
+//! | requests to the engine API and their timeout, to find the container of `netns` | `container/engine/mod.rs` |
+//! | a sidecar that notices the exit of its namespace's container | `process/orphaned_netns.rs` |
+//!
+//! | Control socket | file |
+//! |---|---|
+//! | its directory | `control/uapi/directory.rs` |
+//! | its file and mode | `control/uapi/file.rs` |
+//! | parsing a request | `control/uapi/request/mod.rs` |
+//! | the replies that `wg` reads | `control/uapi/reply.rs` |
 //! | the effect of `wg set` | `process/worker/settings.rs` |
-//! | a bare device | `process/bare.rs` |
+//! | the server's deadlines and size limits | `control/uapi/socket.rs` |
+//! | the number of clients, also of the other servers | `control/listener.rs` |
+//! | the deadlines and errors of `status`, `wait` and `reload` | `control/uapi/client.rs` |
 //!
 //! | Diagnosis | file |
 //! |---|---|
 //! | a metric | `control/metrics/families.rs` |
 //! | the HTTP server and its health endpoints | `control/metrics/mod.rs` |
-//! | a cause of failure, with its message and fix | `cause.rs` |
-//! | a warning of `status` and the log | `health/warning.rs` |
-//! | when a peer counts as down | `tunnel/health.rs` |
+//! | a cause of failure, with the message and fix that `status` and `doctor` print | `cause.rs` |
+//! | the kinds of warnings in `status`, and the texts about an Alertmanager outside the overlay | `health/warning.rs` |
+//! | noticing an Alertmanager outside the overlay | `process/parent/exposure.rs` |
+//! | the log lines about peers: up, down or unknown | `process/worker/monitor.rs` |
+//! | the log lines about the overlay: up, down or corrected | `process/parent/managed_overlay.rs` |
+//! | the evidence by which a peer counts as down | `tunnel/health.rs` |
 //! | which machine is blamed | `health/correlate.rs` |
 //! | the inbound probe for a host firewall | `tunnel/probe/ingress.rs` |
-//! | the outbound one | `packets/egress_probe.rs` |
+//! | sending the outbound one | `packets/egress_probe.rs` |
+//! | the verdict of both probes | `tunnel/probe/mod.rs` |
 //! | what the outage log records | `health/history/outage_log.rs` |
-//! | the queries between machines | `process/worker/query.rs` |
-//! | `doctor`: the wait for a tunnel or Alertmanager that is starting | `doctor/settle.rs` |
-//! | `doctor`: this machine, its files and clock | `doctor/host.rs` |
-//! | `doctor`: kernel drop counters | `doctor/kernel.rs` |
-//! | `doctor`: ports in use | `doctor/conflicts.rs` |
-//! | `doctor`: a peer's pings and loss | `doctor/peers.rs` |
-//! | `doctor`: a peer's endpoints | `doctor/endpoints.rs` |
-//! | `doctor`: the likely cause of its silence | `doctor/likely.rs` |
-//! | `doctor`: Alertmanager's port, flags and member list | `doctor/alertmanager.rs` |
-//! | `doctor`: why a member is missing | `doctor/missing_members.rs` |
-//! | `doctor`: a member outside the overlay | `doctor/stray.rs` |
-//! | `doctor`: routes, receivers and labels that page twice | `doctor/paging.rs` |
-//! | `doctor`: cluster timers | `doctor/timers.rs` |
-//! | `doctor`: round trips that are too long | `doctor/latency.rs` |
-//! | `doctor`: the advice for ufw, firewalld and nftables | `doctor/host_firewall.rs` |
-//! | `doctor`: the advice for a pod | `doctor/pod.rs` |
+//! | its file, and the size limit | `health/history/slots.rs` |
+//! | joining the logs of all machines, for `doctor --at` | `health/history/report.rs` |
+//! | querying all machines: timeouts and relays | `process/worker/query.rs` |
+//! | what a machine reports to such a query | `health/wire.rs` |
+//! | which queries it responds to or forwards | `tunnel/query/mod.rs` |
+//!
+//! | `doctor` | file |
+//! |---|---|
+//! | which checks run, and their order | `doctor/mod.rs` |
+//! | a check's result, and its existing fields in `--json` | `doctor/finding.rs` |
+//! | the report's layout, and a new field of `--json` | `cli/commands/doctor.rs` |
+//! | the wait for a tunnel or Alertmanager that is starting | `doctor/settle.rs` |
+//! | the checks of this machine: its files and clock | `doctor/host.rs` |
+//! | reading kernel drop counters; the advice is in the table of causes | `doctor/kernel.rs` |
+//! | ports in use | `doctor/conflicts.rs` |
+//! | the verdict on a peer: loss, packet size, and a connection to its gossip port | `doctor/peers.rs` |
+//! | the number, size and timeout of pings | `doctor/ping.rs` |
+//! | a peer's endpoints: resolving them and connecting to them | `doctor/endpoints.rs` |
+//! | the likely cause of its silence | `doctor/likely.rs` |
+//! | Alertmanager's port, flags and member list | `doctor/alertmanager.rs` |
+//! | a member that is missing, stale or unknown | `doctor/missing_members.rs` |
+//! | a member outside the overlay | `doctor/stray.rs` |
+//! | routes, receivers and labels that page twice | `doctor/paging.rs` |
+//! | the notes on default cluster timers, and on push/pull traffic | `doctor/timers.rs` |
+//! | round trips that exceed the probe timeout | `doctor/latency.rs` |
+//! | the advice for ufw, firewalld and nftables | `doctor/host_firewall.rs` |
+//! | telling a redirect of the gossip port from a firewall | `doctor/redirect.rs` |
+//! | the advice for a pod, also in a service mesh | `doctor/pod.rs` |
+//! | further gossip ports, such as Grafana's | `doctor/other_ports.rs` |
 //!
 //! | Deployment | file |
 //! |---|---|
 //! | hushwire's unit and its hardening | `../config/systemd/hushwire.service` |
 //! | its root hooks before a start and after a stop | `process/unit/hooks.rs` |
 //! | the files that its sandbox hides, of which `check` warns | `process/unit/sandbox.rs` |
-//! | the firewall at boot | `../config/systemd/hushwire-firewall.service` |
+//! | the unit that installs the firewall at boot | `../config/systemd/hushwire-firewall.service` |
+//! | the unit that starts failed containers | `../config/systemd/hushwire-containers.service` |
+//! | the socket of Docker's driver | `../config/systemd/hushwire-docker.socket` |
+//! | the drop-in for Debian's Alertmanager | `../config/systemd/prometheus-alertmanager.service.d/zz-hushwire.conf` |
+//! | kernel settings | `../config/systemd/sysctl.conf` |
+//! | the system user | `../config/systemd/sysusers.conf` |
 //! | `postinst`, `prerm` and `postrm`, for deb and rpm | `../config/debian/` |
 //! | the decisions that they ask the binary for | `cli/commands/package.rs` |
-//! | installed files | `../scripts/install.sh` |
+//! | installed files, and the tarball's installer | `../scripts/install.sh` |
 //! | package metadata | `../scripts/package.sh` |
-//! | the image | `../scripts/image.sh` |
+//! | the static build, and the image | `../scripts/image.sh` |
+//! | the image's entrypoint, health check and contents | `../config/docker/Dockerfile` |
+//! | the files of a release | `../scripts/release.sh` |
+//! | signing and pushing them | `../scripts/publish.sh` |
 //! | a Prometheus alert | `../config/prometheus/alerts.yml` |
 //! | the Grafana dashboard (the chart has copies of both) | `../config/prometheus/dashboard.json` |
-//! | a value of the chart, which runs no pod | `../config/kubernetes/chart/values.yaml` |
+//! | a value of the chart, which runs no sidecar itself | `../config/kubernetes/chart/values.yaml` |
 //! | the chart's schema | `../config/kubernetes/chart/values.schema.json` |
-//! | the chart's Services, ConfigMap, NetworkPolicy and monitors, one file each | `../config/kubernetes/chart/templates/` |
+//! | the chart's Services | `../config/kubernetes/chart/templates/services.yaml` |
+//! | its ConfigMap, with `hushwire-site.toml` | `../config/kubernetes/chart/templates/configmap.yaml` |
+//! | its `hushwire.toml` | `../config/kubernetes/chart/templates/_helpers.tpl` |
+//! | its NetworkPolicy | `../config/kubernetes/chart/templates/networkpolicy.yaml` |
+//! | its PodMonitor, alerts and dashboard | `../config/kubernetes/chart/templates/monitoring.yaml` |
+//! | what `helm install` prints | `../config/kubernetes/chart/templates/NOTES.txt` |
+//! | the pod of `helm test` | `../config/kubernetes/chart/templates/test.yaml` |
+//! | what that test checks | `../config/kubernetes/chart/files/test.sh` |
 //! | a pod's settings (resources, probes, privileges), with kube-prometheus-stack | `../config/kubernetes/kube-prometheus-stack.yaml` |
 //! | the same with the Prometheus operator | `../config/kubernetes/prometheus-operator.yaml` |
 //! | the same for the `alertmanager` chart | `../config/kubernetes/alertmanager-chart.yaml` |
 //! | the same for a plain StatefulSet | `../config/pod/kubernetes/alertmanager.yaml` |
-//! | Compose on the host network | `../config/docker/launcher.yml` |
+//! | Compose on the host network, with hushwire on the host | `../config/docker/launcher.yml` |
 //! | Compose with the driver | `../config/docker/network-driver.yml` |
-//! | Compose with a sidecar | `../config/pod/compose.yml` |
-//! | podman | `../config/pod/podman/` |
-//! | Ansible: the role's steps, with `install.yml`, `configure.yml`, `attach.yml` and `switch.yml` | `../config/ansible/roles/hushwire/tasks/` |
+//! | Compose with a sidecar, both on the host network | `../config/pod/compose.yml` |
+//! | Compose with a sidecar in Alertmanager's namespace | `../config/pod/alertmanager-owns.yml` |
+//! | podman: hushwire's Quadlet unit, beside Alertmanager's and the pod's | `../config/pod/podman/hushwire.container` |
+//! | podman without Quadlet | `../config/pod/podman/pod.sh` |
+//! | Ansible: the order of steps, and the keys | `../config/ansible/roles/hushwire/tasks/main.yml` |
+//! | Ansible: installing the package | `../config/ansible/roles/hushwire/tasks/install.yml` |
+//! | Ansible: checking and writing the file | `../config/ansible/roles/hushwire/tasks/configure.yml` |
+//! | Ansible: waiting for the tunnels, and choosing the first member | `../config/ansible/roles/hushwire/tasks/prepare.yml` |
+//! | Ansible: the switch of a live cluster | `../config/ansible/roles/hushwire/tasks/switch.yml` |
+//! | Ansible: attaching a member, and waiting for its join | `../config/ansible/roles/hushwire/tasks/attach.yml` |
+//! | Ansible: observing and moving a service or container | `../config/ansible/roles/hushwire/library/hushwire_member.py` |
 //! | Ansible: the role's variables | `../config/ansible/roles/hushwire/defaults/main.yml` |
+//! | Ansible: the generated configuration | `../config/ansible/roles/hushwire/templates/hushwire.toml.j2` |
 //! | Ansible: the playbook | `../config/ansible/playbook.yml` |
 //! | the firewalld zone | `../config/firewalld/hushwire.xml` |
-//! | the manual pages | `../config/man/` |
+//! | the manual page of the commands | `../config/man/hushwire.8` |
+//! | the manual page of the file | `../config/man/hushwire.toml.5` |
 //! | the guides | `../config/README.md` |
 //! | the tests | `../tests/README.md` |
+//! | a measure of the benchmark | `../tests/bench/tunnels/measures.rs` |
+//! | the demo | `../scripts/demo.sh` |
 //! | what CI runs | `../scripts/test.sh` |
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
