@@ -24,6 +24,7 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
+    # Also mount your /etc/alertmanager/alertmanager.yml: the image's sample pages nobody.
     volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
 
   hushwire:
