@@ -1,4 +1,4 @@
-//! `strict` in `[filter]`: whose sockets may use the gossip port only through the tunnel.
+//! `strict` in `[filter]`: whose gossip must stay in the tunnel.
 //!
 //! Version 0.3 rejects this key. So that it can still start after a rollback, the last good configuration is
 //! stored with the key behind a special comment mark, which later versions remove when they read any file.
