@@ -110,9 +110,9 @@ collect_pages() {
     while read -r file; do
       install -D -m 644 "config/$file" "$1/$file"
     done
-  # config/ is not part of the installed paths, and the tests, the code and the licence are not installed there.
-  sed -i -E 's#\]\(config/#](#g; s#\]\(\.\./\.\./README#](../README#g
-    s#\[([^]]*)\]\((\.\./\.\./)?((tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g' "$1"/README.md "$1"/*/README.md
+  # config/ is not part of the installed paths, and its index, the tests, the code and the licence are not installed.
+  sed -i -E 's#\[([^]]*)\]\((\.\./\.\./)?((config/README|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
+    s#\]\(config/#](#g; s#\]\(\.\./\.\./README#](../README#g' "$1"/README.md "$1"/*/README.md
 }
 
 install_files() {

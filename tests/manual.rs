@@ -162,6 +162,7 @@ fn every_page_is_installed_with_working_links() {
         for link in page.split("](").skip(1) {
             let file = link.split([')', '#']).next().unwrap();
             assert!(folder.join(file).exists(), "{}: broken link to {file}", folder.display());
+            assert_ne!(file, "README.md", "{}: the page links to itself", folder.display());
         }
     }
 }
