@@ -38,11 +38,11 @@
 //!
 //! Paths are relative to the folder of this file.
 //!
-//! | Commands | file |
+//! | Commands and the log | file |
 //! |---|---|
 //! | a command's options and help text | `cli/mod.rs` |
 //! | the same for `exec`, `attach`, `detach` and `init-site`, and any new command or option | `cli/additions.rs` |
-//! | what a command such as `init`, `check`, `status` or `wait` does and prints, and its timeout | `cli/commands/NAME.rs` |
+//! | what a command such as `init`, `check`, `status` or `wait` does and prints, and the timeout of `wait` | `cli/commands/NAME.rs` |
 //! | the same for `genkey`, `pubkey` and `genpsk` | `cli/commands/keys.rs` |
 //! | the same for `attach` and `detach` | `cli/commands/attach.rs` |
 //! | the same for `exec` and `install-launcher` | `cli/commands/exec.rs` |
@@ -64,7 +64,7 @@
 //!
 //! | Configuration | file |
 //! |---|---|
-//! | a new key or a default outside `[[peer]]`, such as a port | `config/parser.rs` |
+//! | a new key or a default outside `[[peer]]`, such as that of a port or of `resend` | `config/parser.rs` |
 //! | the types of the parsed configuration | `config/mod.rs` |
 //! | a key of `[[peer]]`, or a check across blocks | `config/blocks.rs` |
 //! | the syntax of `endpoint`, and how many there may be | `config/endpoint.rs` |
@@ -82,6 +82,7 @@
 //! | tolerating what editors and web pages add, such as curly quotes | `config/text.rs` |
 //! | the last good copy | `process/parent/state_dir/last_known_good.rs` |
 //! | when `up` uses that copy | `process/parent/config_source.rs` |
+//! | keeping removed machines out of that copy | `config/revoked.rs` |
 //! | noticing a file that was changed and not reloaded | `doctor/drift.rs` |
 //! | `up --watch` | `process/parent/watch.rs` |
 //! | the commented example | `../config/hushwire.toml` |
@@ -91,12 +92,13 @@
 //! | a flag that the launcher adds by default, such as a cluster timer | `alertmanager/launch/timers.rs` |
 //! | which flags it replaces, also in a migration | `alertmanager/flags.rs` |
 //! | the addresses that it passes, and the `.member` file that has them | `alertmanager/membership.rs` |
+//! | which overlay address a member gets, IPv4 or IPv6 | `config/gossip_addresses.rs` |
 //! | how it waits, runs alone, passes flags, forwards signals and restarts | `alertmanager/launch/launcher.rs` |
 //! | its trial start before a restart | `alertmanager/launch/rehearsal.rs` |
 //! | how it finds Alertmanager behind a prefix or wrapper | `alertmanager/command.rs` |
 //! | what counts as a wrapper, and which flags it may set itself | `alertmanager/launch/wrapper.rs` |
 //! | when `exec --migrate` refuses a step, and how long it asks the members | `alertmanager/launch/migration_guard.rs` |
-//! | the restart by `attach`, its wait for the API, and its rollback | `alertmanager/install/attach.rs` |
+//! | the restart by `attach`, its wait for the API, noticing a crash loop, and its rollback | `alertmanager/install/attach.rs` |
 //! | its wait for the peers to join | `alertmanager/install/started.rs` |
 //! | reading Alertmanager's unit | `alertmanager/systemd/mod.rs` |
 //! | an attached unit's record | `alertmanager/systemd/record.rs` |
@@ -105,8 +107,11 @@
 //! | when Debian's unit gets flags without `attach` | `alertmanager/install/debian.rs` |
 //! | detecting a live cluster, of which `init`, `check` and `attach` warn | `alertmanager/live_cluster.rs` |
 //! | what an uninstall refuses or restarts | `alertmanager/install/uninstall.rs` |
-//! | requests to Alertmanager's API | `alertmanager/observe/api.rs` |
-//! | requests to its gossip port | `alertmanager/memberlist/mod.rs` |
+//! | `alertmanager-flags --remove-from` | `alertmanager/install/edit.rs` |
+//! | requests to Alertmanager's API, and their timeouts | `alertmanager/observe/api.rs` |
+//! | finding the address of that API | `alertmanager/observe/observed.rs` |
+//! | the HTTP client and its size limits, also for Docker | `sys/http.rs` |
+//! | requests to Alertmanager's gossip port | `alertmanager/memberlist/mod.rs` |
 //! | finding its process | `alertmanager/observe/discover.rs` |
 //! | finding its sockets | `alertmanager/observe/sockets.rs` |
 //! | the leave message after its crash | `tunnel/leave.rs` |
@@ -139,10 +144,13 @@
 //! | cookies under load | `tunnel/handshake_limiter.rs` |
 //! | a reason for dropped packets | `tunnel/drops.rs` |
 //! | the packet loop | `packets/mod.rs` |
+//! | the queue of large packets: its limits, and congestion signals | `packets/bulk.rs` |
+//! | what wakes the worker's main thread at rest | `packets/sentry.rs` |
 //! | offload: segmentation | `net/offload/segment.rs` |
 //! | offload: coalescing | `net/offload/coalesce.rs` |
 //! | UDP socket options and buffer sizes | `sys/udp.rs` |
-//! | the TUN device | `sys/tun.rs` |
+//! | TCP socket options and the listen backlog | `sys/tcp.rs` |
+//! | opening, reading and writing the TUN device | `sys/tun.rs` |
 //!
 //! | Host and processes | file |
 //! |---|---|
@@ -150,11 +158,12 @@
 //! | firewall: what `[filter]` allows through the tunnel | `overlay/firewall/allowed.rs` |
 //! | firewall: the rules of `strict` | `overlay/firewall/strict.rs` |
 //! | firewall: which Unix users `strict` applies to | `alertmanager/strict.rs` |
+//! | looking up users and groups, and the timeouts of that | `sys/accounts.rs` |
 //! | firewall: other outgoing gossip | `overlay/firewall/egress.rs` |
 //! | firewall: installing and removing the table without the daemon | `overlay/firewall/tables.rs` |
 //! | firewall: what it blocks at boot | `cli/commands/firewall.rs` |
 //! | firewall: noticing that another program has flushed it | `process/parent/tables.rs` |
-//! | the interface's settings, addresses and routes, and their repair | `overlay/interface.rs` |
+//! | the interface's settings (queue length, sysctls), addresses and routes, and their repair | `overlay/interface.rs` |
 //! | creating and moving the interface, and the order of repairs | `overlay/reconciler.rs` |
 //! | the routing rule that precedes other VPNs | `overlay/routing/policy_rules.rs` |
 //! | the bypass of IPsec policies | `overlay/routing/ipsec.rs` |
@@ -168,6 +177,7 @@
 //! | the events that wake the parent, such as a changed route | `process/parent/events.rs` |
 //! | conflicts with other programs' routes, and the interval of checks at rest | `process/parent/conflicts.rs` |
 //! | a worker's start timeout and restart rate | `process/parent/startup.rs` |
+//! | spawning a worker, and its stop timeout | `process/parent/child.rs` |
 //! | replacing an unresponsive worker | `process/parent/active.rs` |
 //! | opening the UDP, metrics and control sockets, and the warnings for a port in use | `process/parent/sockets.rs` |
 //! | the same for the ports of the TCP fallback | `process/parent/tcp_ports.rs` |
@@ -181,8 +191,11 @@
 //! | Containers | file |
 //! |---|---|
 //! | what the network driver responds to Docker | `container/driver/handler/mod.rs` |
+//! | the driver's socket, and the size limit of a request | `container/driver/server.rs` |
+//! | the driver's response while hushwire cannot start | `container/driver/refuse.rs` |
 //! | listing and removing the driver's networks, and starting containers that failed without it | `container/driver/client.rs` |
 //! | requests to the engine API and their timeout, to find the container of `netns` | `container/engine/mod.rs` |
+//! | how often the engine is polled for a stopped container | `container/engine/events.rs` |
 //! | a sidecar that notices the exit of its namespace's container | `process/orphaned_netns.rs` |
 //!
 //! | Control socket | file |
@@ -194,7 +207,7 @@
 //! | the effect of `wg set` | `process/worker/settings.rs` |
 //! | the server's deadlines and size limits | `control/uapi/socket.rs` |
 //! | the number of clients, also of the other servers | `control/listener.rs` |
-//! | the deadlines and errors of `status`, `wait` and `reload` | `control/uapi/client.rs` |
+//! | how long `status`, `wait` and `reload` wait for the daemon's response, and their errors | `control/uapi/client.rs` |
 //!
 //! | Diagnosis | file |
 //! |---|---|
@@ -210,6 +223,7 @@
 //! | the inbound probe for a host firewall | `tunnel/probe/ingress.rs` |
 //! | sending the outbound one | `packets/egress_probe.rs` |
 //! | the verdict of both probes | `tunnel/probe/mod.rs` |
+//! | how many unanswered connections indicate a firewall | `tunnel/probe/syn_tracker.rs` |
 //! | what the outage log records | `health/history/outage_log.rs` |
 //! | its file, and the size limit | `health/history/slots.rs` |
 //! | joining the logs of all machines, for `doctor --at` | `health/history/report.rs` |
@@ -219,6 +233,7 @@
 //!
 //! | `doctor` | file |
 //! |---|---|
+//! | **the wording of a failed check (✗)**; the files below decide on it, and add details | `cause.rs` |
 //! | which checks run, and their order | `doctor/mod.rs` |
 //! | a check's result, and its existing fields in `--json` | `doctor/finding.rs` |
 //! | the report's layout, and a new field of `--json` | `cli/commands/doctor.rs` |
@@ -260,8 +275,8 @@
 //! | the image's entrypoint, health check and contents | `../config/docker/Dockerfile` |
 //! | the files of a release | `../scripts/release.sh` |
 //! | signing and pushing them | `../scripts/publish.sh` |
-//! | a Prometheus alert | `../config/prometheus/alerts.yml` |
-//! | the Grafana dashboard (the chart has copies of both) | `../config/prometheus/dashboard.json` |
+//! | a Prometheus alert; copy the file to `../config/kubernetes/chart/files/` | `../config/prometheus/alerts.yml` |
+//! | the Grafana dashboard; copy it there too | `../config/prometheus/dashboard.json` |
 //! | a value of the chart, which runs no sidecar itself | `../config/kubernetes/chart/values.yaml` |
 //! | the chart's schema | `../config/kubernetes/chart/values.schema.json` |
 //! | the chart's Services | `../config/kubernetes/chart/templates/services.yaml` |
