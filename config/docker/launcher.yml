@@ -14,7 +14,7 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
-    # Also mount your /etc/alertmanager/alertmanager.yml: the image's sample pages nobody.
+    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
     volumes:
       # Silences and sent notifications. Without this line, docker-compose 1 loses them when it replaces the container.
       - /alertmanager

@@ -26,7 +26,7 @@ services:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
     ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
-    # Also mount your /etc/alertmanager/alertmanager.yml: the image's sample pages nobody.
+    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
     volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
 
   hushwire:

@@ -24,7 +24,7 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
-    # Also mount your /etc/alertmanager/alertmanager.yml: the image's sample pages nobody.
+    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
     volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
 
   hushwire:

@@ -6,7 +6,7 @@ set -eu
 mkdir -p /var/lib/hushwire
 podman run --rm --network none --volume hushwire-launcher:/opt/hushwire localhost/hushwire install-launcher /opt/hushwire
 podman pod create --name alertmanager --publish 51820:51820/udp --publish 51820:51820/tcp --publish 9093:9093
-# Also mount your /etc/alertmanager/alertmanager.yml: the image's sample pages nobody.
+# Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
 podman run --detach --pod alertmanager --name alertmanager-app --restart always \
   --stop-timeout 30 --volume alertmanager:/alertmanager \
   --volume hushwire-launcher:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro,z \
