@@ -1,23 +1,87 @@
 #!/usr/bin/env bash
-# Installs Debian packages for the tests and the demo without starting their services, such as Debian's
-# prometheus-alertmanager. /usr/sbin/policy-rc.d forbids the start while this runs; an existing policy stays.
+# Installs Debian packages for the tests and the demo. Their services start neither now nor at the next boot.
+#
+# Debian starts and enables what it installs, and a firewalld that nobody expects cuts a machine off. So
+# /usr/sbin/policy-rc.d forbids starts while this runs (an existing policy stays), and the links that enable new units are
+# undone afterwards. apt may remove no package, and upgrades only those that a new one requires.
 set -euo pipefail
 
 readonly POLICY=/usr/sbin/policy-rc.d
+readonly INSTALL=(apt-get install --yes --no-install-recommends --no-remove --no-upgrade)
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C
 
-# Lanes of the tests may install at the same time, and apt does not wait for its locks.
-exec 9<"${BASH_SOURCE[0]}"
-flock 9
+main() {
+  ((EUID == 0)) || { echo "missing packages; run as root: scripts/lib/apt-install.sh $*" >&2 && exit 1; }
+  # Lanes of the tests may install at the same time, and apt does not wait for its locks.
+  exec 9<"${BASH_SOURCE[0]}"
+  flock 9
 
-if [[ ! -e $POLICY ]]; then
-  trap 'rm -f "$POLICY"' EXIT
-  printf '#!/bin/sh\nexit 101\n' >"$POLICY"
-  chmod 755 "$POLICY"
-fi
-export DEBIAN_FRONTEND=noninteractive
-apt-get update --quiet=2
-# In Debian 13, Docker's client is a package of its own.
-if [[ " $* " == *' docker.io '* ]] && apt-cache show docker-cli >/dev/null 2>&1; then
-  set -- "$@" docker-cli
-fi
-apt-get install --quiet=2 --yes --no-install-recommends "$@" >/dev/null 9<&-
+  apt-get update --quiet=2
+  # In Debian 13, Docker's client is a package of its own.
+  if [[ " $* " == *' docker.io '* ]] && apt-cache show docker-cli >/dev/null 2>&1; then
+    set -- "$@" docker-cli
+  fi
+  announce "$@"
+
+  links_before=$(boot_links) has_own_policy=false
+  trap restore EXIT
+  trap 'exit 130' INT TERM HUP
+  if [[ ! -e $POLICY ]]; then
+    has_own_policy=true
+    printf '#!/bin/sh\nexit 101\n' >"$POLICY"
+    chmod 755 "$POLICY"
+  fi
+  "${INSTALL[@]}" --quiet=2 "$@" >/dev/null 9<&-
+}
+
+# As in common.sh: this script also works outside a clone.
+notice() {
+  fmt --tagged-paragraph --width 78 <<<"$*" | tee --append "${NOTICES:-/dev/null}" >&2
+}
+
+# announce PACKAGE...: says what apt is about to do.
+announce() {
+  local plan new upgraded
+  plan=$("${INSTALL[@]}" --simulate "$@") || { echo "$plan" >&2 && exit 1; }
+  new=$(awk '$1 == "Inst" && $3 !~ /^\[/' <<<"$plan" | wc --lines)
+  upgraded=$(awk '$1 == "Inst" && $3 ~ /^\[/ { printf " %s", $2 }' <<<"$plan")
+  notice "installing from Debian, with services disabled: $* ($new with dependencies)${upgraded:+; this upgrades$upgraded}"
+}
+
+# Prints the links by which a unit starts at boot, at a login or on a request through D-Bus.
+boot_links() {
+  local links
+  shopt -s nullglob
+  links=(/etc/systemd/{system,user}/{*,*.{wants,requires}/*} /lib/systemd/system/*.target.wants/*.{service,socket,timer}
+    /etc/rc[2-5S].d/S*)
+  ((${#links[@]} == 0)) || find "${links[@]}" -maxdepth 0 -type l ! -lname /dev/null | sort
+}
+
+# Also runs after a failed or interrupted installation.
+restore() {
+  local link
+  trap '' INT TERM HUP
+  ! "$has_own_policy" || rm -f "$POLICY"
+  boot_links | comm -13 <(echo "$links_before") - | while read -r link; do disable "$link"; done
+  [[ ! -d /run/systemd/system ]] || systemctl daemon-reload
+}
+
+# disable LINK: does what `systemctl disable` would, so later upgrades of the package leave the unit disabled.
+disable() {
+  local unit
+  unit=$(realpath --canonicalize-missing "$1")
+  # A machine that has just got systemd does not boot with it, and could never do so without these units.
+  [[ $(dpkg-query --search "$unit" "${unit#/usr}" 2>/dev/null) != systemd:* ]] || return 0
+  case $1 in
+    /etc/rc*) mv "$1" "${1/.d\/S/.d/K}" ;;
+    /etc/*) rm "$1" ;;
+    # The package itself contains the link, as D-Bus does. Other units can still start this one.
+    *)
+      mkdir -p "$(dirname "/etc${1#/lib}")"
+      [[ -L /etc${1#/lib} ]] || ln -s /dev/null "/etc${1#/lib}"
+      notice "to start ${1##*/} at boot, delete /etc${1#/lib}"
+      ;;
+  esac
+}
+
+main "$@"

@@ -206,3 +206,44 @@ install_new() {
   on systemctl disable --now --quiet prometheus-alertmanager
   on dpkg --purge hushwire >"$work/purge" 2>&1 || fail "dpkg: $(cat "$work/purge")"
 }
+
+# stand_in NAME DEPENDENCY: builds a package whose units are enabled in each way that Debian has.
+stand_in() {
+  local root=$tree/srv/$1 units=$tree/srv/$1/lib/systemd/system
+  mkdir -p "$root/DEBIAN" "$root/etc/init.d" "$units/multi-user.target.wants"
+  printf '%s\n' "Package: $1" 'Version: 1' 'Architecture: all' "Depends: $2" 'Maintainer: test' 'Description: test' >"$root/DEBIAN/control"
+  printf '[Service]\nExecStart=/bin/sleep 1h\n' | tee "$units/$1-static.service" >"$units/$1.service"
+  printf '[Install]\nWantedBy=multi-user.target\n' >>"$units/$1.service"
+  printf '[Socket]\nListenStream=/run/%s\n[Install]\nWantedBy=sockets.target\n' "$1" >"$units/$1.socket"
+  printf '[Timer]\nOnBootSec=1h\n[Install]\nWantedBy=timers.target\n' >"$units/$1.timer"
+  ln -s "../$1-static.service" "$units/multi-user.target.wants/"
+  printf '%s\n' '#!/bin/sh' '### BEGIN INIT INFO' "# Provides: $1-sysv" '# Default-Start: 2 3 4 5' '### END INIT INFO' |
+    install /dev/stdin "$root/etc/init.d/$1-sysv"
+  printf '%s\n' '#!/bin/sh -e' "deb-systemd-helper enable $1.service $1.socket $1.timer" "update-rc.d $1-sysv defaults" \
+    "deb-systemd-invoke start $1.service" | install /dev/stdin "$root/DEBIAN/postinst"
+  succeeds dpkg-deb --build "/srv/$1"
+}
+
+has_active_units() {
+  on systemctl list-units --plain --no-legend --state=active "$2*" >"$work/said"
+  (($(wc --lines <"$work/said") == $1)) || fail "expected $1 active units of $2: $(<"$work/said")"
+}
+
+test_dependencies() {
+  rm -f "$tree"/etc/apt/sources.list{,.d/*}
+  install scripts/lib/apt-install.sh "$tree/srv/"
+  stand_in earlier dpkg
+  stand_in added-library earlier
+  stand_in added added-library
+  succeeds dpkg --install /srv/earlier.deb
+  succeeds /srv/apt-install.sh /srv/added.deb /srv/added-library.deb
+  said 'installing from Debian'
+  has_active_units 0 added
+  # As an upgrade would.
+  succeeds dpkg --install /srv/added.deb
+  power_off
+  boot
+  has_active_units 0 added
+  has_active_units 5 earlier
+  [[ ! -e $tree/usr/sbin/policy-rc.d ]] || fail 'the policy is left behind'
+}
