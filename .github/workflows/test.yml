@@ -1,7 +1,10 @@
 # Not yet run on GitHub: only actionlint has checked this workflow.
 name: test
 
-on: pull_request
+on:
+  pull_request:
+  push:
+    branches: [main]
 
 permissions:
   contents: read
@@ -20,4 +23,13 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
+      # Pull requests start with the compiled dependencies of main. This file names the compiler.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target/debug/.fingerprint
+            target/debug/build
+            target/debug/deps
+          key: cargo-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock') }}
       - run: scripts/test.sh
