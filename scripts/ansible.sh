@@ -82,6 +82,7 @@ install_ansible() {
   local requirements=config/ansible/molecule/requirements.txt
   PATH=$PWD/$WORK/python/bin:$PATH
   cmp --silent "$requirements" "$WORK/python/requirements.txt" && return
+  notice "installing from PyPI to $WORK: Ansible, Molecule and their linter"
   virtualenv --quiet --clear "$WORK/python"
   pip install --quiet --requirement "$requirements"
   cp "$requirements" "$WORK/python/"

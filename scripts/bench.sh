@@ -25,6 +25,7 @@ main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
 
+  need_rust
   programs "${PROGRAMS[@]}"
   local bench=(cargo bench --locked --quiet --manifest-path tests/bench/Cargo.toml --target-dir target/bench)
   if [[ ${1-} == --functions ]]; then

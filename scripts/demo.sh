@@ -15,7 +15,7 @@ main() {
   colours
   picture
   ((EUID == 0)) || fail 'run this as root: it makes namespaces and a TUN device, and installs packages'
-  install_what_is_missing
+  check_prerequisites
   build
   work=$(mktemp --directory)
   trap clean_up EXIT
@@ -49,16 +49,12 @@ picture() {
 EOF
 }
 
-install_what_is_missing() {
-  local missing=() pair
-  for pair in $PROGRAMS; do
-    command -v "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
-  done
-  PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin
-  command -v cargo >/dev/null || fail 'cargo is missing: install Rust, https://rustup.rs'
-  ((${#missing[@]})) || return 0
-  step "Installing from Debian: ${missing[*]}"
-  scripts/lib/apt-install.sh "${missing[@]}"
+check_prerequisites() {
+  . scripts/lib/common.sh
+  need_rust
+  [[ -c /dev/net/tun ]] || fail '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
+  unshare --net --mount true || fail 'cannot create namespaces: start this container with --privileged'
+  programs $PROGRAMS
 }
 
 # Optimising the program would take longer than the rest of the demo.

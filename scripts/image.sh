@@ -28,6 +28,10 @@ main() {
   cargo_home=${CARGO_HOME:-$HOME/.cargo}
   triple=$ARCH-unknown-linux-musl
   directory=$(image_directory)
+  need_rust
+  [[ -n ${BINARIES-} ]] || rust_targets "$triple"
+  rust_licences=$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html
+  [[ -e $rust_licences ]] || lacks "This Rust lacks its licences, $rust_licences: install Rust from https://rustup.rs"
   programs cc:build-essential musl-gcc:musl-tools
   binary=${BINARIES:+$BINARIES/hushwire.$ARCH}
   [[ -n $binary ]] || compile
@@ -51,7 +55,6 @@ compile() {
   # A build for another architecture does not wait for the lock of the native one.
   local build=${directory/image/static}
   crate cargo-auditable "$AUDITABLE" --debug
-  [[ -d $(rustc --print target-libdir --target "$triple") ]] || rustup target add "$triple"
   [[ $ARCH == "$(uname -m)" ]] || cross_compiler
 
   # Paths in messages do not depend on the directory of the build.
@@ -85,7 +88,7 @@ licences() {
     done
   printf '\n\n== Rust\n\n'
   sed "s/<[^>]*>//g; s/&#34;/\"/g; s/&#39;/'/g; s/&#60;/</g; s/&#62;/>/g; s/^ *//" \
-    "$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" | cat --squeeze-blank
+    "$rust_licences" | cat --squeeze-blank
   printf '\n\n== musl\n\n'
   cat /usr/share/doc/musl-dev/copyright
 }

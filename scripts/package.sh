@@ -20,6 +20,9 @@ main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
   version=${1:-$VERSION-1}
+  need_rust
+  need_commit HEAD 'the time of the files'
+  if [[ $kind == deb ]]; then programs dpkg-deb:dpkg; else programs rpmbuild:rpm; fi
   scripts/image.sh >/dev/null
 
   umask 022
@@ -39,7 +42,6 @@ main() {
 deb() {
   local package indented=${DESCRIPTION//$'\n'/$'\n '}
   package=target/packages/hushwire_${version}_$(debian_arch).deb
-  programs dpkg-deb:dpkg
   install -D -t "$tree/DEBIAN" config/debian/{postinst,prerm,postrm}
   install -D -m 644 config/debian/lintian-overrides "$tree/usr/share/lintian/overrides/hushwire"
   gzip --best --no-name >"$tree/usr/share/doc/hushwire/changelog.Debian.gz" <<END
@@ -74,7 +76,6 @@ script() {
 # The scripts are those of the Debian package, with Debian's arguments. RPM runs the last two with 0 for a removal, and with
 # 1 for an upgrade.
 rpm() {
-  programs rpmbuild:rpm
   cat >"$work/spec" <<END
 Name: hushwire
 Version: ${version%-*}

@@ -25,6 +25,7 @@ main() {
   done
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
+  need_rust
   programs podman:podman jq:jq
   crate cargo-deny "$DENY" --debug
   # shellcheck disable=SC2086

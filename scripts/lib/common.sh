@@ -1,4 +1,4 @@
-# Functions for the other scripts: they install programs, and run commands in namespaces.
+# Functions for the other scripts: they check prerequisites, install programs, and run commands in namespaces.
 # shellcheck shell=bash disable=SC2034
 
 # Programs from crates.io; Debian has no packages of them. boringtun-cli and gotatun-cli are other implementations of
@@ -28,30 +28,70 @@ image_directory() {
   if [[ $ARCH == "$(uname -m)" ]]; then echo target/image; else echo "target/image-$ARCH"; fi
 }
 
+# notice TEXT... tells the user of a change to the machine. scripts/test.sh hides its parts' output, but shows $NOTICES.
+notice() {
+  fmt --tagged-paragraph --width 78 <<<"$*" | tee --append "${NOTICES:-/dev/null}" >&2
+}
+
+# lacks TEXT... names a missing prerequisite with its fix, and exits.
+lacks() {
+  fmt --width 78 <<<"$*" >&2
+  exit 1
+}
+
+# Exits unless Rust is at least the rust-version of Cargo.toml.
+need_rust() {
+  local oldest found fix='install Rust from https://rustup.rs'
+  oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+  ! command -v rustup >/dev/null ||
+    fix='run "rustup update stable && rustup default stable", with ~/.cargo/bin first in PATH'
+  { cargo --version && found=$(rustc --version | cut -d ' ' -f 2); } >/dev/null 2>&1 ||
+    lacks "The user $(id --user --name) has no Rust: $fix"
+  printf '%s\n' "$oldest" "$found" | sort --version-sort --check=quiet ||
+    lacks "hushwire needs Rust $oldest or later, and this is $found: $fix"
+}
+
+# need_rustup PURPOSE exits unless the compiler in PATH is that of rustup, which can add targets and components to it.
+need_rustup() {
+  [[ $(rustup which rustc 2>/dev/null) -ef $(rustc --print sysroot)/bin/rustc ]] ||
+    lacks "This needs rustup's Rust, for $1: install it from https://rustup.rs, and put ~/.cargo/bin first in PATH"
+}
+
+# need_commit COMMIT PURPOSE exits unless git can read a commit.
+need_commit() {
+  programs git:git || exit 1
+  git cat-file -e "$1^{commit}" ||
+    lacks "This needs git's history, for $2: run it in a full clone (git clone, or git fetch --unshallow)"
+}
+
+# rust_targets TARGET... installs the missing standard libraries.
+rust_targets() {
+  local target
+  for target; do
+    [[ ! -d $(rustc --print target-libdir --target "$target") ]] || continue
+    need_rustup "the target $target"
+    notice "installing with rustup: the target $target"
+    # rustup has no lock of its own.
+    flock scripts/lib/common.sh rustup --quiet target add "$target" || return 1
+  done
+}
+
 # programs PROGRAM:PACKAGE... installs the Debian packages of missing programs (as root).
 programs() {
   local missing=() pair
   for pair; do
-    command -v "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
+    command -v "${pair%%:*}" >/dev/null || [[ " ${missing[*]} " == *" ${pair##*:} "* ]] || missing+=("${pair##*:}")
   done
-  if ((${#missing[@]})); then
-    if ((EUID != 0)); then
-      echo "missing programs; run as root: apt-get install ${missing[*]}" >&2
-      return 1
-    fi
-    echo "installing from Debian: ${missing[*]}" >&2
-    scripts/lib/apt-install.sh "${missing[@]}" || return 1
-  fi
-  if ! command -v cargo >/dev/null; then
-    echo 'cargo is missing: install Rust, https://rustup.rs' >&2
-    return 1
-  fi
+  ((${#missing[@]})) || return 0
+  command -v apt-get >/dev/null ||
+    lacks "Programs are missing, and this system has no apt-get. Install what Debian calls: ${missing[*]}"
+  scripts/lib/apt-install.sh "${missing[@]}"
 }
 
 # crate NAME VERSION [OPTION...] installs a program from crates.io to target/tools, once.
 crate() {
   [[ ! -x target/tools/bin/$1 ]] || return 0
-  echo "installing $1 $2 from crates.io, once; this takes a minute or two" >&2
+  notice "installing from crates.io to target/tools: $1 $2"
   cargo install "$1" --version "$2" --locked --quiet --root target/tools "${@:3}"
 }
 
@@ -62,7 +102,7 @@ conda_program() {
     echo "$1 is missing: install it, or micromamba to fetch it from conda-forge" >&2
     return 1
   fi
-  echo "installing $2 from conda-forge" >&2
+  notice "installing from conda-forge to target/tools: $2"
   micromamba create --quiet --yes --prefix "$PWD/target/tools/conda/$1" --channel conda-forge "$2" >&2 &&
     mkdir -p target/tools/bin && ln -sf "../conda/$1/bin/$1" target/tools/bin/
 }
@@ -70,6 +110,7 @@ conda_program() {
 # python_tools REQUIREMENT... installs programs from PyPI to target/tools/python.
 python_tools() {
   if [[ ! -x target/tools/python/bin/pip ]]; then
+    notice "installing from PyPI to target/tools: $*"
     python3 -c 'import ensurepip' 2>/dev/null || scripts/lib/apt-install.sh python3-venv || return 1
     python3 -m venv target/tools/python || return 1
   fi

@@ -24,6 +24,7 @@ mkdir -p target/boot
   programs mmdebstrap:mmdebstrap systemd-nspawn:systemd-container
   if [[ ! -e $cache.tar || $(cat "$cache.packages" 2>/dev/null) != "$packages" ]]; then
     rm -rf --one-file-system "$cache" "$cache.packages"
+    notice "installing to target/boot: a Debian $release for the booted machines"
     # The services stay disabled until a test starts them.
     # shellcheck disable=SC2016 # mmdebstrap passes the tree as $1
     mmdebstrap --quiet --variant=minbase --include="$packages" \
