@@ -16,6 +16,8 @@ mod api_of_0_4;
 mod api_of_0_5;
 #[path = "promises/chart.rs"]
 mod chart;
+#[path = "promises/names.rs"]
+mod names;
 #[path = "promises/records.rs"]
 mod records;
 #[expect(dead_code, reason = "other suites use the rest")]
@@ -35,7 +37,6 @@ use support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use support::{seconds, wait_for};
 
 const LINES: &str = include_str!("promises/lines.txt");
-const NAMES: &str = include_str!("promises/names.txt");
 const MANUAL: &str = include_str!("../config/man/hushwire.toml.5");
 const OPERATIONS: &str = include_str!("../config/operations/README.md");
 const COMMANDS: &str = include_str!("promises/commands.txt");
@@ -102,15 +103,6 @@ fn file_with(section: &str, line: &str, identities: &[Identity]) -> String {
     let others = block.lines().filter(|other| !other.starts_with(key));
     let block: Vec<_> = others.chain([line]).collect();
     format!("{before}[[peer]]\n{}\n", block.join("\n"))
-}
-
-#[test]
-fn names_of_earlier_versions_still_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for (file, version, name) in entries(NAMES) {
-        let text = fs::read_to_string(root.join(file)).expect("a file of the repository");
-        assert!(text.contains(name), "{file} lacks {name}, which users of version {version} wrote");
-    }
 }
 
 /// A machine with an older version refuses the whole file, so operators must know before.
