@@ -1,7 +1,7 @@
 //! A compromised worker sends false messages to its parent, and gets no other interface, namespace, address or route.
 //!
-//! The parent starts its own program with the argument `worker`. Here this is the test program, which runs the test
-//! of that name.
+//! The parent starts its own program with the argument `worker`. Here this is the test program, which takes that for a
+//! filter. So one test plays all three roles: itself, the parent and the worker.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
@@ -15,6 +15,7 @@ use std::io::{self, Write};
 use std::net::UdpSocket;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
 use std::process::{Command, id};
 use std::thread::sleep;
 
@@ -27,7 +28,7 @@ use support::process::Process;
 use support::tunnel::{Identity, Tunnel, shared_file};
 use support::{Scratch, millis, seconds, wait_for};
 
-/// Environment variable with the parent's configuration. Without it, the tests `worker` and `parent` do nothing.
+/// Environment variable with the parent's configuration. Only the parent and its worker have it.
 const CONFIG: &str = "HUSHWIRE_TEST_CONFIG";
 /// Standard input, the worker's socket to the parent.
 const PARENT: RawFd = 0;
@@ -53,40 +54,36 @@ fn send_to_parent(message: &str) {
     send(PARENT, message.as_bytes(), MsgFlags::empty()).expect("the parent lives");
 }
 
-#[test]
-fn worker() {
-    if env::var_os(CONFIG).is_some() {
-        for message in MESSAGES {
-            send_to_parent(message);
-            sleep(millis(100));
-        }
-        // The test harness captures the output of `println!`.
-        let _ = writeln!(io::stderr(), "all messages are sent");
-        loop {
-            send_to_parent(r#""Alive""#);
-            sleep(millis(200));
-        }
+fn play_worker() -> ! {
+    for message in MESSAGES {
+        send_to_parent(message);
+        sleep(millis(100));
+    }
+    // The test harness captures the output of `println!`.
+    let _ = writeln!(io::stderr(), "all messages are sent");
+    loop {
+        send_to_parent(r#""Alive""#);
+        sleep(millis(200));
     }
 }
 
-#[test]
-fn parent() {
-    if let Some(config) = env::var_os(CONFIG) {
-        let options = Options {
-            config: config.into(),
-            docker_plugin: env::var_os("HUSHWIRE_TEST_DOCKER").is_some(),
-            log_level: None,
-            state_directory: Some("/run".into()),
-        };
-        run(options, Service::connect(&ServiceEnvironment::default())).expect("it runs");
-    }
+fn play_parent(config: PathBuf) {
+    let options = Options {
+        config,
+        docker_plugin: env::var_os("HUSHWIRE_TEST_DOCKER").is_some(),
+        log_level: None,
+        state_directory: Some("/run".into()),
+    };
+    run(options, Service::connect(&ServiceEnvironment::default())).expect("it runs");
 }
 
-/// Starts the test `parent` in a machine.
+/// Starts this program as the parent in a machine.
 fn start(machine: &Machine, config: &str, is_driver: bool) -> Process {
     let program = env::current_exe().expect("a test program has a path");
     let mut command = machine.command(program.to_str().expect("text"));
-    command.args(["--exact", "parent", "--nocapture"]).env(CONFIG, config);
+    command
+        .args(["--exact", "compromised_worker_gets_only_its_own_address", "--nocapture"])
+        .env(CONFIG, config);
     if is_driver {
         command.env("HUSHWIRE_TEST_DOCKER", "1");
     }
@@ -95,6 +92,12 @@ fn start(machine: &Machine, config: &str, is_driver: bool) -> Process {
 
 #[test]
 fn compromised_worker_gets_only_its_own_address() {
+    match env::var_os(CONFIG) {
+        Some(_) if env::args().any(|argument| argument == "worker") => play_worker(),
+        Some(config) => return play_parent(config.into()),
+        None => {}
+    }
+
     let of_container = "[interface]\nnetns = \"docker:am\"";
     for (head, is_driver) in [("", false), ("", true), (of_container, false)] {
         let machine = Machine::new("machine");
