@@ -1,5 +1,9 @@
 //! Valid and invalid requests, then mutated and very long ones.
 
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
 use super::*;
 use crate::control::uapi::render_set;
 
@@ -242,18 +246,28 @@ fn mutated_requests_never_panic_and_always_have_a_result() {
     }
 }
 
+/// Both sides parse the same number of lines. In quadratic time, the single request would take 255 times as long.
 #[test]
 fn peer_with_130_560_allowed_ips_is_parsed_in_linear_time() {
-    use std::fmt::Write;
-    let mut text = format!("set=1\npublic_key={KEY}\n");
-    for n in 0..65_280_u32 {
-        writeln!(text, "allowed_ip=10.{}.{}.{}/32", n >> 16, n >> 8 & 255, n & 255).unwrap();
-        writeln!(text, "allowed_ip=fd00::{n:x}/128").unwrap();
+    let in_parts: Duration = (0..255).map(|_| cpu_time_to_parse(512)).sum();
+    let at_once = cpu_time_to_parse(130_560);
+    assert!(at_once < 4 * in_parts, "{at_once:?} for one request, {in_parts:?} for 255 short ones");
+}
+
+/// Returns the CPU time for a peer with this many allowed IPs. Waiting for a busy machine does not count.
+fn cpu_time_to_parse(count: usize) -> Duration {
+    let mut text = format!("public_key={KEY}");
+    for n in 0..count / 2 {
+        text += &format!("\nallowed_ip=10.0.{}.{}/32\nallowed_ip=fd00::{n:x}/128", n >> 8, n & 255);
     }
-    text.push('\n');
-    let Ok(Request::Set(changes)) = parse(&text) else { panic!("refused") };
+
+    let start = clock_gettime(ClockId::ThreadCPUTime);
+    let changes = set(&text).unwrap();
+    let time = clock_gettime(ClockId::ThreadCPUTime) - start;
+
     let [Change::Peer(change)] = changes.as_slice() else { panic!("one peer") };
-    assert_eq!(change.allowed_ips.len(), 130_560);
+    assert_eq!(change.allowed_ips.len(), count);
+    time.try_into().unwrap()
 }
 
 #[test]
