@@ -11,7 +11,7 @@ use std::os::unix::net::UnixListener;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hushwire::control::uapi::{Call, Errno, Listener, Reply, Request, listen_for};
 use hushwire::health::cluster::GossipPort;
@@ -22,12 +22,6 @@ use hushwire::sys::sandbox::{Landlock, Rights};
 use hushwire::tunnel::{Counters, DropReason, SessionState, Tcp, Trouble};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
-
-#[expect(dead_code, reason = "other suites use the rest")]
-#[path = "support/stopwatch.rs"]
-mod stopwatch;
-
-use stopwatch::Stopwatch;
 
 const OTHER_KEY: &str = "CQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk=";
 
@@ -409,49 +403,47 @@ fn unreadable_configuration_file_is_an_error() {
     assert_eq!(code, Some(0));
 }
 
-#[test]
-fn wait_reports_missing_conditions_after_its_timeout() {
-    let mut given = status(&[("machine2", false)]);
-    given.interface.attached = false;
-    given.interface.detail = "waits for the namespace".into();
-    let server = Server::start("m", given);
-    let watch = Stopwatch::start();
-    let (code, out, err) = server.run(&["wait", "--peers", "1", "--timeout", "0.5"]);
-    let took = watch.elapsed();
-    assert_eq!((code, out.as_str()), (Some(1), ""));
-    assert_eq!(
-        err,
-        format!(
-            "hushwire: {} is not ready after 0.5 s: the interface is not up: waits for the \
-             namespace; 0 of 1 peers are up; machine2 is down for 12 s: it does not answer\n",
-            server.interface
-        )
-    );
-    assert!(
-        took >= Duration::from_millis(500) && !watch.is_over(Duration::from_secs(5)),
-        "{took:?}"
-    );
-}
+mod timed {
+    use super::*;
 
-/// Each question to hushwire has a limit of 2 s, or of the remaining time if that is shorter.
-#[test]
-fn wait_ends_in_time_if_hushwire_does_not_answer() {
-    let interface = format!("hwr{}q", std::process::id());
-    let socket = format!("/var/run/wireguard/{interface}.sock");
-    // Connections wait in its queue, and are never accepted.
-    let _silent = UnixListener::bind(&socket).expect("use `scripts/test.sh running`");
-    let watch = Stopwatch::start();
-    let output = Command::new(env!("CARGO_BIN_EXE_hushwire"))
-        .args(["wait", "--timeout", "0.5", "--interface", &interface])
-        .output()
-        .unwrap();
-    let took = watch.elapsed();
-    std::fs::remove_file(&socket).unwrap();
-    let err = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{err}");
-    assert!(err.contains("but did not answer within 0."), "{err}");
-    assert!(
-        took >= Duration::from_millis(500) && !watch.is_over(Duration::from_millis(1500)),
-        "{took:?}"
-    );
+    #[test]
+    fn wait_reports_missing_conditions_after_its_timeout() {
+        let mut given = status(&[("machine2", false)]);
+        given.interface.attached = false;
+        given.interface.detail = "waits for the namespace".into();
+        let server = Server::start("m", given);
+        let start = Instant::now();
+        let (code, out, err) = server.run(&["wait", "--peers", "1", "--timeout", "0.5"]);
+        let took = start.elapsed();
+        assert_eq!((code, out.as_str()), (Some(1), ""));
+        assert_eq!(
+            err,
+            format!(
+                "hushwire: {} is not ready after 0.5 s: the interface is not up: waits for the \
+                 namespace; 0 of 1 peers are up; machine2 is down for 12 s: it does not answer\n",
+                server.interface
+            )
+        );
+        assert!((500..1500).contains(&took.as_millis()), "{took:?}");
+    }
+
+    /// Each question to hushwire has a limit of 2 s, or of the remaining time if that is shorter.
+    #[test]
+    fn wait_ends_in_time_if_hushwire_does_not_answer() {
+        let interface = format!("hwr{}q", std::process::id());
+        let socket = format!("/var/run/wireguard/{interface}.sock");
+        // Connections wait in its queue, and are never accepted.
+        let _silent = UnixListener::bind(&socket).expect("use `scripts/test.sh running`");
+        let start = Instant::now();
+        let output = Command::new(env!("CARGO_BIN_EXE_hushwire"))
+            .args(["wait", "--timeout", "0.5", "--interface", &interface])
+            .output()
+            .unwrap();
+        let took = start.elapsed();
+        std::fs::remove_file(&socket).unwrap();
+        let err = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{err}");
+        assert!(err.contains("but did not answer within 0."), "{err}");
+        assert!((500..1500).contains(&took.as_millis()), "{took:?}");
+    }
 }

@@ -318,7 +318,8 @@ fn idle_device_sends_nothing_until_persistent_keepalive_is_set() {
     assert_eq!((sent(first), sent(second)), before, "idle devices are silent");
 
     first.ip("link set wg0 down");
-    wg_set(first, &[&format!("peer {} persistent-keepalive 25", keys[1].public_key())]);
+    // The interval is so long that only the change of the interface can cause a keepalive.
+    wg_set(first, &[&format!("peer {} persistent-keepalive 3600", keys[1].public_key())]);
     std::thread::sleep(seconds(2));
     assert_eq!((sent(first), sent(second)), before, "a device that is down sends nothing");
     let up = Instant::now();

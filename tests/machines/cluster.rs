@@ -10,26 +10,6 @@ use crate::support::message::Message;
 use crate::support::tunnel::{Identity, PORT, Tunnel};
 use crate::support::{median_and_worst, millis, random_text, seconds, wait_for};
 
-#[test]
-fn two_alertmanagers_gossip_over_an_ipv4_overlay() {
-    forms_a_cluster(2, Family::V4, Family::V4);
-}
-
-#[test]
-fn three_alertmanagers_gossip_over_an_ipv4_overlay() {
-    forms_a_cluster(3, Family::V4, Family::V4);
-}
-
-#[test]
-fn two_alertmanagers_gossip_over_an_ipv6_underlay() {
-    forms_a_cluster(2, Family::V6, Family::V4);
-}
-
-#[test]
-fn two_alertmanagers_gossip_over_an_ipv6_overlay() {
-    forms_a_cluster(2, Family::V4, Family::V6);
-}
-
 /// Silences from each member must reach every other one in well under a second.
 fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
     let lab = Lab::new(count);
@@ -201,5 +181,29 @@ fn underlay_carries_only_encrypted_gossip() {
         assert_ne!(message, Message::Unknown, "{datagram:?}");
         let padded = datagram.payload.len() % 16 == 0 || datagram.packet_len == 1_500;
         assert!(message != Message::Data || padded, "{} bytes", datagram.payload.len());
+    }
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn two_alertmanagers_gossip_over_an_ipv4_overlay() {
+        forms_a_cluster(2, Family::V4, Family::V4);
+    }
+
+    #[test]
+    fn three_alertmanagers_gossip_over_an_ipv4_overlay() {
+        forms_a_cluster(3, Family::V4, Family::V4);
+    }
+
+    #[test]
+    fn two_alertmanagers_gossip_over_an_ipv6_underlay() {
+        forms_a_cluster(2, Family::V6, Family::V4);
+    }
+
+    #[test]
+    fn two_alertmanagers_gossip_over_an_ipv6_overlay() {
+        forms_a_cluster(2, Family::V4, Family::V6);
     }
 }

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{millis, seconds, wait_for};
+use crate::support::{seconds, wait_for};
 
 /// Starts an Alertmanager that would wait an hour for each peer, unless its connection is reset.
 fn start<'lab>(tunnel: &Tunnel<'lab>, what: &str) -> Alertmanager<'lab> {
@@ -85,27 +85,6 @@ fn api_opens_although_the_firewalls_of_peers_drop_the_join() {
     println!("members at the start: {:?}", first.cluster().1);
 }
 
-#[test]
-fn peer_that_comes_up_within_the_grace_period_is_joined_at_the_first_try() {
-    let lab = Lab::new(2);
-    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    let _second = Alertmanager::start(lab.machine(2), &tunnels[1].alertmanager_flags()[..1]);
-    tunnels[1].terminate();
-    let (flags, machine) = (tunnels[0].alertmanager_flags(), lab.machine(1));
-    scope(|scope| {
-        let first = scope.spawn(|| Alertmanager::start(machine, &flags).cluster().1);
-        let (_, _) = wait_for("a SYN", seconds(20), || {
-            machine.run("ss", &["-Htn", "state", "syn-sent"]).contains(":9094").then_some(())
-        });
-        let began = Instant::now();
-        tunnels[1].restart();
-        tunnels[1].wait_until_attached();
-        // A busy machine can take longer than the grace period.
-        let was_late = began.elapsed() > millis(900);
-        assert!(first.join().expect("it starts") == members(2, Family::V4) || was_late);
-    });
-}
-
 /// Each would try again only after it has notified alone. The other member does not know it, and so does not join it.
 #[test]
 fn slow_start_with_a_slow_retry_joins_at_the_first_try() {
@@ -154,4 +133,26 @@ fn later_connection_survives_an_outage_and_a_restart_of_hushwire() {
         lab.plug(2);
         connection.join().expect("no panic").expect("the connection was reset");
     });
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn peer_that_comes_up_within_the_grace_period_is_joined_at_the_first_try() {
+        let lab = Lab::new(2);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        let _second = Alertmanager::start(lab.machine(2), &tunnels[1].alertmanager_flags()[..1]);
+        tunnels[1].terminate();
+        let (flags, machine) = (tunnels[0].alertmanager_flags(), lab.machine(1));
+        scope(|scope| {
+            let first = scope.spawn(|| Alertmanager::start(machine, &flags).cluster().1);
+            let (_, _) = wait_for("a SYN", seconds(20), || {
+                machine.run("ss", &["-Htn", "state", "syn-sent"]).contains(":9094").then_some(())
+            });
+            tunnels[1].restart();
+            tunnels[1].wait_until_attached();
+            assert_eq!(first.join().expect("it starts"), members(2, Family::V4));
+        });
+    }
 }

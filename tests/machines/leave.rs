@@ -83,30 +83,6 @@ fn killed_member_leaves_although_no_start_follows() {
     }
 }
 
-/// The parent is stopped, so it never sees the port closed, as with a restart between two of its polls.
-#[test]
-fn old_name_leaves_before_the_successor_joins() {
-    let lab = Lab::new(3);
-    let mut tunnels = tunnels(&lab, 3, Family::V4);
-    let mut all: Vec<_> = tunnels.iter().map(|tunnel| launch(tunnel, &[], &[])).collect();
-    wait_for_names(&lab, 3);
-    let mut failed = Vec::new();
-    for _ in 0..3 {
-        // Let the gossip about the last join end. A successor that hears it first cannot be told from its predecessor.
-        std::thread::sleep(seconds(2));
-        tunnels[0].process().signal(Signal::SIGSTOP);
-        all[0].process().kill();
-        all[0] = launch(&tunnels[0], &[], &[]);
-        tunnels[0].process().signal(Signal::SIGCONT);
-        wait_for_names(&lab, 3);
-        failed.push(all.iter().map(|member| member.metric(FAILED)).sum::<f64>());
-    }
-    println!("failed peers after each crash: {failed:?}");
-    // A peer that is not scheduled for 100 ms may handle the join first, but not every time.
-    assert!(failed.contains(&0.0), "{failed:?}");
-    assert_eq!(tunnels[0].process().log().matches("its old name has left").count(), 3);
-}
-
 /// Kills the member of machine2 in an outage that outlasts the repeats of its leave, and runs a function before its end.
 fn kill_in_a_long_outage(lab: &Lab, member: &mut Alertmanager<'_>, then: impl FnOnce()) {
     let cut =
@@ -316,4 +292,31 @@ fn member_that_is_stopped_together_with_hushwire_leaves() {
     all[1].process().terminate(seconds(20));
     wait_for_names(&lab, 1);
     wait_for("hushwire to exit", seconds(10), || tunnels[1].process().ended());
+}
+
+mod timed {
+    use super::*;
+
+    /// The parent is stopped, so it never sees the port closed, as with a restart between two of its polls.
+    #[test]
+    fn old_name_leaves_before_the_successor_joins() {
+        let lab = Lab::new(3);
+        let mut tunnels = tunnels(&lab, 3, Family::V4);
+        let mut all: Vec<_> = tunnels.iter().map(|tunnel| launch(tunnel, &[], &[])).collect();
+        wait_for_names(&lab, 3);
+        let mut failed = Vec::new();
+        for _ in 0..3 {
+            // Let the gossip about the last join end. A successor that hears it first cannot be told from its predecessor.
+            std::thread::sleep(seconds(2));
+            tunnels[0].process().signal(Signal::SIGSTOP);
+            all[0].process().kill();
+            all[0] = launch(&tunnels[0], &[], &[]);
+            tunnels[0].process().signal(Signal::SIGCONT);
+            wait_for_names(&lab, 3);
+            failed.push(all.iter().map(|member| member.metric(FAILED)).sum::<f64>());
+        }
+        // The leave has a lead of 100 ms. A peer that handles the join first counts the address as failed.
+        assert_eq!(failed, [0.0; 3], "failed peers after each crash");
+        assert_eq!(tunnels[0].process().log().matches("its old name has left").count(), 3);
+    }
 }

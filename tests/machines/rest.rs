@@ -2,11 +2,10 @@
 
 use std::fs;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
-use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
 use crate::support::{millis, seconds, wait_for};
 
@@ -96,26 +95,30 @@ fn changes_without_an_event_are_corrected_at_rest() {
     });
 }
 
-#[test]
-fn events_end_the_rest_before_the_next_periodic_check() {
-    let lab = Lab::new(2);
-    let (mut tunnels, mut alertmanagers) = cluster(&lab);
-    let machine = lab.machine(1);
-    let parent = tunnels[0].process().id();
-    let mut expect = |line: &str, accident: &mut dyn FnMut()| {
-        wait_for_rest(parent);
-        let seen = tunnels[0].process().log().len();
-        let stopwatch = Stopwatch::start();
-        accident();
-        while !tunnels[0].process().log()[seen..].contains(line) {
-            assert!(!stopwatch.is_over(millis(1500)), "no {line:?} in the log");
-            sleep(millis(20));
-        }
-        println!("{line:?} after {:.0?}", stopwatch.elapsed());
-    };
-    expect("another program had changed", &mut || _ = machine.ip("route flush dev hush0"));
-    expect("another program had removed", &mut || {
-        machine.run("rm", &["/run/wireguard/hush0.sock"]);
-    });
-    expect("Alertmanager has exited", &mut || alertmanagers[0].process().kill());
+mod timed {
+    use super::*;
+
+    #[test]
+    fn events_end_the_rest_before_the_next_periodic_check() {
+        let lab = Lab::new(2);
+        let (mut tunnels, mut alertmanagers) = cluster(&lab);
+        let machine = lab.machine(1);
+        let parent = tunnels[0].process().id();
+        let mut expect = |line: &str, accident: &mut dyn FnMut()| {
+            wait_for_rest(parent);
+            let seen = tunnels[0].process().log().len();
+            let start = Instant::now();
+            accident();
+            while !tunnels[0].process().log()[seen..].contains(line) {
+                assert!(start.elapsed() < millis(1500), "no {line:?} in the log after 1.5 s");
+                sleep(millis(20));
+            }
+            println!("{line:?} after {:.0?}", start.elapsed());
+        };
+        expect("another program had changed", &mut || _ = machine.ip("route flush dev hush0"));
+        expect("another program had removed", &mut || {
+            machine.run("rm", &["/run/wireguard/hush0.sock"]);
+        });
+        expect("Alertmanager has exited", &mut || alertmanagers[0].process().kill());
+    }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{millis, seconds, wait_for};
+use crate::support::{median_and_worst, millis, seconds, wait_for};
 
 /// Tables of earlier versions and of another interface name, as a saved rule set has them. All drop gossip.
 const STALE: &str = "
@@ -51,26 +51,30 @@ fn saved_rule_set_can_be_loaded_at_any_time() {
     assert_eq!(machine.run("nft", &["list", "tables", "ip"]), "table ip own\n");
 }
 
-/// Other events lead to at most two checks a second. A change of the table does not wait for that.
-#[test]
-fn flushed_table_is_back_at_once() {
-    let lab = Lab::new(1);
-    let machine = lab.machine(1);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let file = shared_file(GOSSIP_ONLY, &identities);
-    // In a container, hushwire has the process id 1. `nft` gives its request the same number.
-    let container = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
-    let mut tunnel = Tunnel::start_through(machine, &identities[0], &file, &container);
-    tunnel.wait_until_attached();
-    let flush = |_| {
-        machine.run("nft", &["flush ruleset"]);
-        let flushed = Instant::now();
-        wait_for("the table", seconds(10), || table(machine));
-        flushed.elapsed()
-    };
-    // The first flush can meet a poll by chance; after a repair, the next one is half a second away.
-    flush(0);
-    let fastest = (0..10).map(flush).min().expect("ten flushes");
-    println!("the table is back after {fastest:.0?}");
-    assert!(fastest < millis(250), "{fastest:?}");
+mod timed {
+    use super::*;
+
+    /// Other events lead to at most two checks a second. A change of the table does not wait for that.
+    #[test]
+    fn flushed_table_is_back_at_once() {
+        let lab = Lab::new(1);
+        let machine = lab.machine(1);
+        let identities = Identity::all(2, Family::V4, &[Family::V4]);
+        let file = shared_file(GOSSIP_ONLY, &identities);
+        // In a container, hushwire has the process id 1. `nft` gives its request the same number.
+        let container = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
+        let mut tunnel = Tunnel::start_through(machine, &identities[0], &file, &container);
+        tunnel.wait_until_attached();
+        let flush = |_| {
+            machine.run("nft", &["flush ruleset"]);
+            let flushed = Instant::now();
+            wait_for("the table", seconds(10), || table(machine));
+            flushed.elapsed()
+        };
+        // The first flush can meet a poll by chance; after a repair, the next one is half a second away.
+        flush(0);
+        let (median, worst) = median_and_worst((0..10).map(flush).collect());
+        println!("the table is back after {median:.0?} (median), {worst:.0?} (worst)");
+        assert!(median < millis(250), "{median:?}");
+    }
 }

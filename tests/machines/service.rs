@@ -23,7 +23,6 @@ use crate::support::machine::Machine;
 use crate::support::manager::Manager;
 use crate::support::pings::Pings;
 use crate::support::process::Process;
-use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
 
@@ -118,46 +117,6 @@ impl<'lab> Setup<'lab> {
 }
 
 const ALL_STORED: [(&str, usize); 4] = [("endpoints", 1), ("tun", 1), ("udp4", 1), ("udp6", 1)];
-
-#[test]
-fn restart_keeps_the_interface_and_its_queue() {
-    let lab = Lab::new(2);
-    let mut setup = Setup::new(&lab);
-    let mut process = setup.start();
-    setup.ping();
-    assert_eq!(setup.stored_names(), ALL_STORED);
-    let (index, machine) = (setup.index(), setup.machine());
-
-    let pings = |from, to| Pings::start(from, &overlay(to, Family::V4), millis(10));
-    let (outward, inward) = (pings(machine, 1), pings(lab.machine(1), 2));
-    setup.manager.receive_for(millis(500));
-    let watch = Stopwatch::start();
-    let (status, ending) = process.terminate(seconds(3));
-    assert!(status.success(), "{status}: {}", setup.manager.log());
-    setup.manager.wait_for("STOPPING=1", seconds(1));
-    let mut process = setup.start();
-    let more = watch.busy().as_millis() as usize / 10;
-    assert_eq!((setup.index(), setup.stored_names()), (index.clone(), ALL_STORED.to_vec()));
-    let (outward, inward) = (outward.lost(200), inward.lost(200));
-    println!(
-        "a ping every 10 ms across a restart: {outward} lost from the machine that restarts, \
-         {inward} towards it; it ended in {ending:?}"
-    );
-    // The peer seals packets for the old session until the next handshake, which comes later on a busy machine. Gossip is
-    // resent, pings are not.
-    assert!(outward <= 3 && inward <= 20 + more, "pings lost: {outward}, {inward}; {more} more");
-
-    process.kill();
-    assert_eq!(setup.index(), index, "a killed parent must leave the interface");
-    let mut process = setup.start();
-    assert_eq!(setup.index(), index);
-    setup.ping();
-
-    // After `systemctl stop`, systemd closes the stored descriptors.
-    process.terminate(seconds(3));
-    setup.manager.store.clear();
-    wait_for("the interface to go", seconds(3), || (!machine.has_interface("hush0")).then_some(()));
-}
 
 /// What happens to hushwire on machine2 while its gossip waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -366,36 +325,6 @@ fn stored_descriptors_are_replaced_after_a_change_of_the_file() {
     machine.wait_for_echo(&overlay(1, Family::V4));
 }
 
-#[test]
-fn watchdog_gets_messages_only_while_the_packet_loop_runs() {
-    let lab = Lab::new(2);
-    let mut setup = Setup::new(&lab);
-    setup.manager.watchdog = Some(seconds(1));
-    let mut process = setup.start();
-    let beats = |said: Vec<String>| said.iter().filter(|line| *line == "WATCHDOG=1").count();
-    let count = beats(setup.manager.receive_for(seconds(3)));
-    assert!((4..=7).contains(&count), "{count} messages in 3 s with a watchdog of 1 s");
-
-    // Stop the thread for less than 2 s, after which the parent replaces the worker.
-    let status = setup.machine().run(HUSHWIRE, &["status", "--json"]);
-    let worker = serde_json::from_str::<Status>(&status).expect("a status").worker_pid;
-    let stopped = Stopped::thread(worker, "packets");
-    setup.manager.receive_for(millis(100));
-    let count = beats(setup.manager.receive_for(millis(1400)));
-    assert_eq!(count, 0, "watchdog messages although the packet loop is stopped");
-    drop(stopped);
-    setup.manager.wait_for("WATCHDOG=1", seconds(5));
-    process.terminate(seconds(3));
-
-    setup.manager.watchdog = None;
-    let _process = setup.start();
-    assert_eq!(
-        beats(setup.manager.receive_for(seconds(1))),
-        0,
-        "watchdog messages without a watchdog"
-    );
-}
-
 /// A thread that ptrace(2) has stopped. It continues when this is dropped.
 struct Stopped(Pid);
 
@@ -434,4 +363,77 @@ fn hushwire_runs_if_the_service_manager_does_not_listen() {
     command.env("NOTIFY_SOCKET", "/run/nobody").env("FDSTORE", "4");
     let process = Process::start("hushwire", &mut command);
     wait_for("the overlay", seconds(5), || process.log().contains("overlay up").then_some(()));
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn restart_keeps_the_interface_and_its_queue() {
+        let lab = Lab::new(2);
+        let mut setup = Setup::new(&lab);
+        let mut process = setup.start();
+        setup.ping();
+        assert_eq!(setup.stored_names(), ALL_STORED);
+        let (index, machine) = (setup.index(), setup.machine());
+
+        let pings = |from, to| Pings::start(from, &overlay(to, Family::V4), millis(10));
+        let (outward, inward) = (pings(machine, 1), pings(lab.machine(1), 2));
+        setup.manager.receive_for(millis(500));
+        let (status, ending) = process.terminate(seconds(3));
+        assert!(status.success(), "{status}: {}", setup.manager.log());
+        setup.manager.wait_for("STOPPING=1", seconds(1));
+        let mut process = setup.start();
+        assert_eq!((setup.index(), setup.stored_names()), (index.clone(), ALL_STORED.to_vec()));
+        let (outward, inward) = (outward.lost(200), inward.lost(200));
+        println!(
+            "a ping every 10 ms across a restart: {outward} lost from the machine that restarts, \
+             {inward} towards it; it ended in {ending:?}"
+        );
+        // The peer seals packets for the old session until the next handshake. Gossip is resent, pings are not.
+        assert!(outward <= 3 && inward <= 20, "pings lost: {outward}, {inward}");
+
+        process.kill();
+        assert_eq!(setup.index(), index, "a killed parent must leave the interface");
+        let mut process = setup.start();
+        assert_eq!(setup.index(), index);
+        setup.ping();
+
+        // After `systemctl stop`, systemd closes the stored descriptors.
+        process.terminate(seconds(3));
+        setup.manager.store.clear();
+        wait_for("the interface to go", seconds(3), || {
+            (!machine.has_interface("hush0")).then_some(())
+        });
+    }
+
+    #[test]
+    fn watchdog_gets_messages_only_while_the_packet_loop_runs() {
+        let lab = Lab::new(2);
+        let mut setup = Setup::new(&lab);
+        setup.manager.watchdog = Some(seconds(1));
+        let mut process = setup.start();
+        let beats = |said: Vec<String>| said.iter().filter(|line| *line == "WATCHDOG=1").count();
+        let count = beats(setup.manager.receive_for(seconds(3)));
+        assert!((4..=7).contains(&count), "{count} messages in 3 s with a watchdog of 1 s");
+
+        // Stop the thread for less than 2 s, after which the parent replaces the worker.
+        let status = setup.machine().run(HUSHWIRE, &["status", "--json"]);
+        let worker = serde_json::from_str::<Status>(&status).expect("a status").worker_pid;
+        let stopped = Stopped::thread(worker, "packets");
+        setup.manager.receive_for(millis(100));
+        let count = beats(setup.manager.receive_for(millis(1400)));
+        assert_eq!(count, 0, "watchdog messages although the packet loop is stopped");
+        drop(stopped);
+        setup.manager.wait_for("WATCHDOG=1", seconds(5));
+        process.terminate(seconds(3));
+
+        setup.manager.watchdog = None;
+        let _process = setup.start();
+        assert_eq!(
+            beats(setup.manager.receive_for(seconds(1))),
+            0,
+            "watchdog messages without a watchdog"
+        );
+    }
 }

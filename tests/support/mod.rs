@@ -9,7 +9,7 @@
 //! - [`docker`]: Docker in a machine, with images of local files
 //! - [`older`]: a program as on an older kernel
 //! - [`iperf3`]: throughput between two machines; [`pings`]: lost echo requests
-//! - [`stopwatch`]: time limits that a busy machine cannot break
+//! - [`stopwatch`]: timeouts that a busy machine cannot break
 //! - [`forwarder`]: loses, delays, duplicates and records the datagrams between two tunnels
 //! - [`capture`]: captures packets; [`checksums`] checks them, [`message`] names WireGuard messages
 //! - [`frames`]: sends any Ethernet frame, and records the packets that a machine accepts
@@ -44,6 +44,8 @@ use stopwatch::Stopwatch;
 use tempfile::TempDir;
 
 /// Calls `probe` until it returns a value; panics with `what` after `limit` on a machine that is not busy.
+///
+/// The limit only ends a hung test. To claim a time, assert on the one that this returns: see [`stopwatch`].
 ///
 /// Most probes start processes, so the interval grows with the time waited and with the duration of a probe, from 5 to
 /// 200 ms.

@@ -1,7 +1,7 @@
-//! A stopwatch that stands still while the machine is busy, for time limits that other processes cannot break.
+//! A stopwatch that stands still while the machine is busy, for the timeouts that end a hung test.
 //!
-//! On a machine with nothing else to do, its time is nearly that of the wall clock. Time spent waiting for a processor,
-//! for the disk or for the host of a virtual machine hardly counts.
+//! Such a timeout can be 30 s longer than it says, so it proves nothing about speed. A test that claims a time reads
+//! the wall clock, and stands in a module `timed`, which scripts/test.sh runs while nothing else does.
 
 use std::time::{Duration, Instant};
 
@@ -27,13 +27,8 @@ impl Stopwatch {
     }
 
     /// Returns the time in which the processors were idle, on average.
-    pub(crate) fn idle(&self) -> Duration {
+    fn idle(&self) -> Duration {
         idle_time().saturating_sub(self.idle)
-    }
-
-    /// Returns the time in which the processors were busy, on average.
-    pub(crate) fn busy(&self) -> Duration {
-        self.elapsed().saturating_sub(self.idle())
     }
 
     /// Returns true if something that takes at most `limit` on an idle machine should have happened.
