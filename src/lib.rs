@@ -30,7 +30,7 @@
 //! - [`net`]: packet formats and offloads
 //! - [`text`]: line wrapping, shell quoting and timestamps
 //!
-//! The library exists for the binary and its tests. The public items of versions 0.3 to 0.5 keep compiling, though the
+//! The library exists for the binary and its tests. The public items of versions 0.3 to 0.6 keep compiling, though the
 //! enums that 0.4 added may gain variants; `compat/` keeps the old paths. Everything new is `pub(crate)`. A public type that
 //! cannot grow is a view of a private one: see `health/state.rs` and `tunnel/symptom.rs`.
 //!

@@ -1,4 +1,4 @@
-//! Users of versions 0.1 to 0.5 wrote configuration, commands, names of files, chart values and Rust, and those versions
+//! Users of versions 0.1 to 0.6 wrote configuration, commands, names of files, chart values and Rust, and those versions
 //! left files behind. All of it goes on working.
 //!
 //! `promises/` has them, each with the version that allowed it. `config_files/` has whole files, and
@@ -14,6 +14,8 @@ mod api_of_0_3;
 mod api_of_0_4;
 #[path = "promises/api_of_0_5.rs"]
 mod api_of_0_5;
+#[path = "promises/api_of_0_6.rs"]
+mod api_of_0_6;
 #[path = "promises/chart.rs"]
 mod chart;
 #[path = "promises/names.rs"]
@@ -63,9 +65,10 @@ fn lines_of_earlier_configurations_are_accepted() {
     assert!(lines.len() > 30, "only {} lines found", lines.len());
 }
 
-/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`.
+/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Those of 0.6
+/// differ only in a comment.
 #[test]
-fn files_of_version_0_5_are_accepted_without_a_warning() {
+fn files_of_versions_0_5_and_0_6_are_accepted_without_a_warning() {
     for (name, text) in [
         ("example.toml", include_str!("promises/files_of_0_5/example.toml")),
         ("init.toml", include_str!("promises/files_of_0_5/init.toml")),
@@ -200,6 +203,13 @@ fn state_of_version_0_5_is_read() {
     assert_state_is_read("state_of_0_5", "2026-12-27T05:37:45Z", &outages);
 }
 
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn state_of_version_0_6_is_read() {
+    let outages = ["07:20:51", "07:21:03", "07:21:23"];
+    assert_state_is_read("state_of_0_6", "2026-12-28T07:21:13Z", &outages);
+}
+
 /// Starts with the files that an earlier version wrote for /run/hushwire.toml, with `strict` for root.
 ///
 /// machine3 was removed, then the link went down, and hushwire was stopped. The `outages` began around the time `at`.
@@ -235,7 +245,7 @@ fn assert_state_is_read(folder: &str, at: &str, outages: &[&str]) {
 }
 
 /// Version 0.5 was stopped during an outage, and left this memory file with systemd. Its monotonic clock was set ahead
-/// by 30 years, so the gossip never expires.
+/// by 30 years, so the gossip never expires. Version 0.6 has the same format.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {
