@@ -16,7 +16,7 @@ alertmanager:
         config.linkerd.io/skip-outbound-ports: "9094,51820"
     initContainers:
       - name: hushwire-launcher
-        image: &image hushwire:0.6.0 # README.md sets yours with --set
+        image: &image hushwire:0.7.0 # README.md sets yours with --set
         args: [install-launcher, /opt/hushwire]
         resources: &resources
           requests: {cpu: 10m, memory: 16Mi}
