@@ -40,6 +40,7 @@ main() {
     export OLD_RELEASE=$PWD/$OLD
   fi
   scripts/release.sh --no-advisories >/dev/null
+  [[ -e target/kubernetes/complete ]] || notice 'installing from conda-forge and Debian to target/kubernetes: Kubernetes'
   tests/kubernetes/cluster.sh --download
   [[ -z $builder ]] || wait "$builder"
   tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/steps.sh own

@@ -35,6 +35,8 @@ readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compos
 # The lints find all other shell scripts by themselves.
 readonly UNCHECKED_SCRIPTS=(scripts/demo.sh)
 
+readonly LOGS=target/test-logs
+
 # The test packages. They have a directory of their own, whose lock no test waits for.
 readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target/workspace)
 
@@ -45,33 +47,62 @@ main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
   if [[ $mode == [a-z]* ]]; then
+    need_rust
     one_suite "$@"
     return
   fi
+  check_prerequisites
   results=$(mktemp -d)
+  rm -rf "$LOGS" && mkdir -p "$LOGS"
+  touch "$results"/{notices,not-run,passed}
+  # The parts' output is hidden, but the user must see what they install.
+  tail --follow --lines +1 --pid $$ "$results/notices" &
+  notices=$!
   trap finish EXIT
 
   programs cc:build-essential
+  export NOTICES=$results/notices
   together lane_build lane_tools
   together lane_machines lane_slow_machines lane_small_suites lane_checks
+  part 'timed tests' timed_tests
   if [[ $mode == --all ]]; then
     together lane_systems lane_simulations
     together lane_transfers lane_smoke lane_mistakes lane_ansible
+    part 'newer Alertmanager, timed' as_root newer_timed_tests
     # Without builds beside them: on a busy machine, Alertmanagers behind HAProxy and socat have notified an alert twice.
     together lane_migrations lane_notifications
   fi
+  [[ ! -e $results/failed ]] || exit 1
   echo
-  cat "$results/times"
-  echo "All checks passed in $SECONDS s."
   omitted
+  echo
+  echo "All checks passed in $SECONDS s. Their output is in $LOGS."
+  awk '{ sum += $1 } END { print sum " passed, 0 failed" }' "$results/passed"
+}
+
+check_prerequisites() {
+  need_rust
+  { cargo fmt --version && cargo clippy --version; } &>/dev/null || need_rustup 'rustfmt and clippy'
+  # Only root can install them later, beside the build.
+  # shellcheck disable=SC2086
+  ((EUID == 0)) || programs $PROGRAMS
+  programs ip:iproute2 unshare:util-linux
+  in_namespaces true
+  ((EUID != 0)) || [[ -c /dev/net/tun ]] ||
+    lacks '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
+  [[ $mode == --all ]] || return 0
+  need_rustup 'the targets of other architectures'
+  need_commit 2c05149 'the upgrades from earlier releases'
+  command -v micromamba >/dev/null || hash actionlint helm oras 2>/dev/null ||
+    lacks '--all needs actionlint, helm and oras: install them, or micromamba to fetch them from conda-forge'
 }
 
 lane_build() {
-  part 'build of the tests' build
+  input 'build of the tests' build
 }
 
 lane_tools() {
-  part 'programs' install_programs
+  input 'programs' install_programs
   part 'format' format
 }
 
@@ -102,7 +133,7 @@ lane_checks() {
 }
 
 lane_systems() {
-  part 'packages' scripts/release.sh --no-advisories
+  input 'packages' scripts/release.sh --no-advisories
   part 'Kubernetes' kubernetes
   part 'containers' as_root containers
   part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
@@ -157,25 +188,42 @@ use_idle_cpu_only() {
   chrt --idle --pid 0 "$BASHPID"
 }
 
-# part NAME COMMAND...: runs a command, and prints its output when it has ended. After a failure, no other part starts.
+# part NAME COMMAND...: runs a command, and prints one line about it. After a failure, the other parts still run.
 # A command names what it omits in a line that begins with NOT RUN or NOT CHECKED, which the summary repeats.
 part() {
-  local name=$1 start=$SECONDS log=$results/$BASHPID.log status=0
-  [[ ! -e $results/failed ]] || exit 1
-  echo "started: $name"
-  "${@:2}" </dev/null >"$log" 2>&1 3>&- || status=$?
-  printf '\n== %s\n%s\n' "$name" "$(<"$log")"
-  if ((status != 0)); then
-    echo "Failed: $name"
-    printf '\n== %s, the last lines\n%s\nFailed: %s\n' "$name" "$(tail -n 40 "$log")" "$name" >>"$results/failed"
-    exit 1
+  attempt "$@" || true
+}
+
+# input NAME COMMAND...: a part without which the later ones cannot run.
+input() {
+  attempt "$@" || { touch "$results/stopped" && exit 1; }
+}
+
+attempt() {
+  local name=$1 start=$SECONDS log count
+  [[ ! -e $results/stopped ]] || exit 1
+  log=$LOGS/$(printf %s "${name,,}" | tr --complement --squeeze-repeats '[:lower:]' -).log
+  if ! "${@:2}" </dev/null >"$log" 2>&1 3>&-; then
+    printf 'FAILED %4d s  %s\n%s\n' $((SECONDS - start)) "$name" "$(without_successes "$log")"
+    printf '\n== %s, the last lines\n%s\nFailed: %s; see %s\n' \
+      "$name" "$(without_successes "$log" | tail -n 40)" "$name" "$log" >>"$results/failed"
+    return 1
   fi
-  printf '%5d s  %s\n' $((SECONDS - start)) "$name" >>"$results/times"
+  count=$(without_successes "$log" | awk '/^test result: ok/ { sum += $4 } END { if (sum) print sum }')
+  printf 'ok     %4d s  %s\n' $((SECONDS - start)) "$name${count:+: $count tests}"
+  echo "${count:-0}" >>"$results/passed"
   sed -n '/^NOT \(RUN\|CHECKED\)/p' "$log" >>"$results/not-run"
+}
+
+# Prints a log without the output and the names of the Rust tests that passed. Each of the two lists has a heading.
+without_successes() {
+  awk '/^successes:$/ { list = (in_output = !in_output) ? "output" : "names" }
+    !list { print } list == "names" && /^$/ { list = "" }' "$1"
 }
 
 # Repeats the failures, because other lanes have printed their output since.
 finish() {
+  kill "$notices" 2>/dev/null || true
   [[ ! -e $results/failed ]] || cat "$results/failed" >&2
   rm -r "$results"
 }
@@ -211,6 +259,7 @@ install_programs() {
   [[ $mode != --all ]] || { programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN" && tests/publish.sh --install; } || return 1
   for component in fmt clippy; do
     cargo "$component" --version >/dev/null 2>&1 && continue
+    notice "installing with rustup: ${component/fmt/rustfmt}"
     rustup component add "${component/fmt/rustfmt}" || return 1
   done
   echo 'all programs are installed'
@@ -259,6 +308,7 @@ oldest_rust() {
   prefix=$PWD/target/tools/conda/rust-$version
   if [[ ! -x $prefix/bin/cargo ]]; then
     command -v micromamba >/dev/null || { not_run micromamba "the check with Rust $version" && return; }
+    notice "installing from conda-forge to target/tools: Rust $version"
     micromamba create --quiet --yes --no-deps --prefix "$prefix" --channel conda-forge \
       {rust,"rust-std-$(uname -m)-unknown-linux-gnu"}="$version" || return 1
   fi
@@ -270,7 +320,7 @@ oldest_rust() {
 # Type-checks the seccomp filter of each architecture, and the stub for all others. ring's C code need not be compiled.
 other_architectures() {
   local targets=({aarch64,riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
-  rustup --quiet target add "${targets[@]}" &&
+  rust_targets "${targets[@]}" &&
     TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/cross "${targets[@]/#/--target=}"
 }
 
@@ -369,6 +419,7 @@ verify() {
 
 # Checks the operator's resource against its published type, which comes from the npm registry.
 manifests() {
+  [[ -d tests/kubernetes/node_modules ]] || notice 'installing from npm to tests/kubernetes: the types of the manifests'
   npm --prefix tests/kubernetes install --silent --ignore-scripts --no-package-lock &&
     npm --prefix tests/kubernetes test --silent
 }
@@ -408,7 +459,7 @@ containers() {
 }
 
 run_tests() {
-  with_own_run cargo test --locked --offline --quiet "$@"
+  with_own_run cargo test --locked --offline --quiet --no-fail-fast "$@"
 }
 
 # Runs a command in namespaces with an empty /run. Tests and systemd-analyze write there.
@@ -426,7 +477,7 @@ one_suite() {
 }
 
 machines() {
-  local name skipped=(notified_once "${SLOW[@]}")
+  local name skipped=(timed:: notified_once "${SLOW[@]}")
   # Building boringtun-cli takes longer than its tests.
   [[ $mode == --all ]] || skipped+=(boringtun)
   if ((EUID != 0)); then
@@ -446,7 +497,20 @@ small_suites() {
   suites=$(cargo metadata --no-deps --format-version 1 | jq --raw-output --exit-status '[.packages[0].targets[] |
     select(.kind == ["test"]) | .name] - $ARGS.positional | "--test=" + .[]' --args "${skipped[@]}") || return 1
   # shellcheck disable=SC2086
-  run_tests --lib --bins $suites -- --include-ignored --test-threads=4 --show-output
+  run_tests --lib --bins $suites -- --include-ignored --skip timed:: --test-threads=4 --show-output
+}
+
+# The tests that claim a time. Nothing else runs beside them, and they mostly wait.
+timed_tests() {
+  local suites=(--test running)
+  if has_tun; then suites+=(--test machines); else not_run 'access to /dev/net/tun' 'the timed tests of machines'; fi
+  run_tests "${suites[@]}" -- --test-threads=3 --show-output timed::
+}
+
+# scripts/unstable.sh has unpacked this Alertmanager, and omitted these tests.
+newer_timed_tests() {
+  local newer=$PWD/target/unstable/usr/bin
+  "$newer/prometheus-alertmanager" --version && PATH=$newer:$PATH run_tests --test machines -- leave::timed::
 }
 
 netns() {
