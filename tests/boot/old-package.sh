@@ -9,13 +9,17 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . scripts/lib/common.sh
 commit=$(git rev-parse --verify --quiet "$1^{commit}") || { echo "this clone has no commit $1" >&2; exit 1; }
-cache=$PWD/target/boot/$commit
+package=$PWD/target/boot/$commit.deb
+# All commits are built at one path, which is among the compiler's flags, so that they share their dependencies.
+cache=$PWD/target/boot/old
 
 build() {
   local sources=$cache/sources
-  mkdir -p "$sources/target" "$cache/.cargo" target/tools
-  git archive "$commit" | tar --extract --directory "$sources"
+  rm -rf "$sources"
+  mkdir -p "$sources/target" "$cache"/{.cargo,static} target/tools
+  git archive "$commit" | tar --extract --touch --directory "$sources"
   ln -sfn "$PWD/target/tools" "$sources/target/tools"
+  ln -s "$cache/static" "$sources/target/static"
   # The environment cannot override the profile of a single package.
   printf '[profile.release.package.%s]\nopt-level = 0\n' '"*"' hushwire >"$cache/.cargo/config.toml"
   export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16
@@ -26,17 +30,17 @@ build() {
     # Version 0.1.
     programs dpkg-shlibdeps:dpkg-dev
     "$sources/scripts/package.sh" --output "$cache/hushwire.deb" --fast
-    mv "$cache/hushwire.deb" "$cache.deb"
+    mv "$cache/hushwire.deb" "$package"
   else
     "$sources/scripts/package.sh" >/dev/null
-    mv "$sources"/target/packages/*.deb "$cache.deb"
+    mv "$sources"/target/packages/*.deb "$package"
   fi
-  rm -r "$cache"
+  rm -r "$sources"
 }
 
 mkdir -p target/boot
 {
   flock 9
-  [[ -e $cache.deb ]] || build
+  [[ -e $package ]] || build
 } 9>"$cache.lock" >&2
-echo "$cache.deb"
+echo "$package"
