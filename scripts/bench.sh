@@ -33,6 +33,8 @@ main() {
       --bench packets --bench offload -- "${@:2}"
     return
   fi
+  # A short round shares its dependencies with the tests in virtual time. The measured programs are the same.
+  [[ " $* " != *' --quick '* ]] || bench=("${bench[@]/#target\/bench/target/workspace}" --profile dev --config profile.dev.package.hushwire.opt-level=0)
   crate boringtun-cli "$BORINGTUN"
   if [[ " $* " != *' --quick '* && ! -x target/tools/bin/gotatun ]]; then
     crate gotatun-cli "$GOTATUN"
@@ -40,6 +42,7 @@ main() {
   [[ -x target/tools/wireguard-go/usr/bin/wireguard-go ]] ||
     scripts/lib/unpack-unstable.sh target/tools/wireguard-go wireguard-go
   [[ -n ${HUSHWIRE-} ]] || scripts/image.sh >/dev/null
+  mkdir -p target/bench
   "${bench[@]}" --bench tunnels --no-run
   in_namespaces "${bench[@]}" --offline --bench tunnels -- "$@"
 }
