@@ -104,10 +104,13 @@ can_run() {
 
 collect_packages() {
   local name version package
-  package=$(scripts/package.sh)
-  cp "$package" "$run/new.deb"
-  package=$(scripts/package.sh --rpm)
-  cp "$package" "$run/new.rpm"
+  # scripts/test.sh has just built them.
+  if [[ -z ${HAS_RELEASE-} ]]; then
+    scripts/package.sh >/dev/null
+    scripts/package.sh --rpm >/dev/null
+  fi
+  cp "target/packages/hushwire_$VERSION-1_$(debian_arch).deb" "$run/new.deb"
+  cp "target/packages/hushwire-$VERSION-1.$ARCH.rpm" "$run/new.rpm"
   cp target/image/hushwire "$run/"
   for name in "${chosen[@]}"; do
     version=${old_version[$name]}

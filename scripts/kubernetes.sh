@@ -39,7 +39,8 @@ main() {
     images+=(--program "hushwire:0.4.0=$OLD/package/usr/bin/hushwire")
     export OLD_RELEASE=$PWD/$OLD
   fi
-  scripts/release.sh --no-advisories >/dev/null
+  # scripts/test.sh has just built it.
+  [[ -n ${HAS_RELEASE-} ]] || scripts/release.sh --no-advisories >/dev/null
   [[ -e target/kubernetes/complete ]] || notice 'installing from conda-forge and Debian to target/kubernetes: Kubernetes'
   tests/kubernetes/cluster.sh --download
   [[ -z $builder ]] || wait "$builder"

@@ -27,9 +27,9 @@ main() {
   . scripts/lib/common.sh
   need_rust
   programs podman:podman jq:jq
-  crate cargo-deny "$DENY" --debug
+  install_cargo_deny
   # shellcheck disable=SC2086
-  cargo deny --config tests/deny.toml check licenses bans sources $advisories
+  deny check licenses bans sources $advisories
 
   rm -f target/packages/*{"$ARCH","$(debian_arch)"}* target/packages/*.asc
   scripts/package.sh

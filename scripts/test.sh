@@ -134,6 +134,7 @@ lane_checks() {
 
 lane_systems() {
   input 'packages' scripts/release.sh --no-advisories
+  local -x HAS_RELEASE=yes
   part 'Kubernetes' kubernetes
   part 'containers' as_root containers
   part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
@@ -146,7 +147,7 @@ lane_simulations() {
   part 'lints of the test packages' lints_of_test_packages
   part 'other architectures' other_architectures
   part 'oldest Rust' oldest_rust
-  part 'build of the fuzz targets' scripts/fuzz.sh --build
+  part 'build of the fuzz targets' short_fuzz --build
   part 'build for publishing' tests/publish.sh --build
 }
 
@@ -157,7 +158,7 @@ lane_transfers() {
 # A short run of the fuzzers finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.
 lane_smoke() {
   HUSHWIRE=target/image/hushwire part 'bench, briefly' with_tun scripts/bench.sh --quick start
-  SEED=1 part 'fuzz, briefly' scripts/fuzz.sh 10
+  part 'fuzz, briefly' short_fuzz 10
   HUSHWIRE=target/image/hushwire part 'publishing' as_root tests/publish.sh
 }
 
@@ -321,7 +322,7 @@ oldest_rust() {
 other_architectures() {
   local targets=({aarch64,riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
   rust_targets "${targets[@]}" &&
-    TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/cross "${targets[@]/#/--target=}"
+    TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/workspace "${targets[@]/#/--target=}"
 }
 
 # Checks and tests the benchmark of notifications and the generator of operators' mistakes, and checks Ansible's module.
@@ -367,9 +368,9 @@ documentation() {
 
 # Checks licences and sources, and known vulnerabilities if GitHub, which has their list, can be reached.
 dependencies() {
-  crate cargo-deny "$DENY" --debug && cargo deny --config tests/deny.toml check licenses bans sources || return 1
-  if cargo deny --config tests/deny.toml fetch db 2>/dev/null; then
-    cargo deny --config tests/deny.toml check advisories
+  install_cargo_deny && deny check licenses bans sources || return 1
+  if deny fetch db 2>/dev/null; then
+    deny check advisories
   else
     echo 'NOT CHECKED: known vulnerabilities, because GitHub cannot be reached'
   fi
@@ -427,6 +428,11 @@ manifests() {
 # The tests in virtual time are a package of their own, so that the program does not get boringtun's mock clock.
 virtual_time() {
   cargo test "${PACKAGES[@]}" --package hushwire-time --quiet -- --show-output
+}
+
+# Optimising the targets would take several times as long as they run.
+short_fuzz() {
+  SEED=1 CARGO_PROFILE_FUZZ_OPT_LEVEL=0 CARGO_PROFILE_FUZZ_DEBUG=false scripts/fuzz.sh "$@"
 }
 
 as_root() {

@@ -60,7 +60,7 @@ build() {
   ARCH=$other CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 \
     scripts/image.sh
   # The namespace has no network.
-  crate cargo-deny "$DENY" --debug
+  install_cargo_deny
   cargo fetch --locked --quiet
 }
 

@@ -107,6 +107,20 @@ conda_program() {
     mkdir -p target/tools/bin && ln -sf "../conda/$1/bin/$1" target/tools/bin/
 }
 
+# Installs cargo-deny: ready-made if possible, because its build takes two minutes.
+install_cargo_deny() {
+  { command -v micromamba >/dev/null && conda_program cargo-deny cargo-deny=0.19; } || crate cargo-deny "$DENY" --debug
+}
+
+# deny COMMAND ARGUMENT... runs cargo-deny with our rules. Before 0.20, it takes --config after its command.
+deny() {
+  if [[ $(cargo deny --version) == *' 0.1'[0-9].* ]]; then
+    cargo deny "$1" --config tests/deny.toml "${@:2}"
+  else
+    cargo deny --config tests/deny.toml "$@"
+  fi
+}
+
 # python_tools REQUIREMENT... installs programs from PyPI to target/tools/python.
 python_tools() {
   if [[ ! -x target/tools/python/bin/pip ]]; then
