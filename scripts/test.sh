@@ -204,7 +204,7 @@ attempt() {
   local name=$1 start=$SECONDS log count
   [[ ! -e $results/stopped ]] || exit 1
   log=$LOGS/$(printf %s "${name,,}" | tr --complement --squeeze-repeats '[:lower:]' -).log
-  if ! "${@:2}" </dev/null >"$log" 2>&1 3>&-; then
+  if ! ("${@:2}") </dev/null >"$log" 2>&1 3>&-; then
     printf 'FAILED %4d s  %s\n%s\n' $((SECONDS - start)) "$name" "$(without_successes "$log")"
     printf '\n== %s, the last lines\n%s\nFailed: %s; see %s\n' \
       "$name" "$(without_successes "$log" | tail -n 40)" "$name" "$log" >>"$results/failed"
