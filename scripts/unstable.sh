@@ -2,7 +2,8 @@
 # Tests hushwire with Alertmanager and Docker of Debian's unstable release. Their programs run on Debian 12 too: this
 # unpacks them to target/unstable, and puts them first in PATH. Docker uses the runc of this host. Needs root.
 #
-# With --launcher, it tests only `hushwire exec`, `strict` and the diagnoses that need this Alertmanager.
+# With --launcher, it tests only `hushwire exec`, `strict` and the diagnoses that need this Alertmanager, without the
+# timed tests: scripts/test.sh runs those later, when its builds have ended.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -21,6 +22,7 @@ test=(in_namespaces cargo test --locked --offline --quiet)
 "${test[@]}" --test machines -- --test-threads=4 launcher:: leave:: strict:: wrappers:: --skip timed::
 "${test[@]}" --test machines -- --ignored evidence:: paging:: restart::
 [[ ${1-} != --launcher ]] || exit 0
+"${test[@]}" --test machines leave::timed::
 dockerd --version
 "${test[@]}" --test machines cluster:: -- --test-threads=2 --show-output
 "${test[@]}" --test containers driver:: -- --test-threads=2 --show-output
