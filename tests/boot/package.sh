@@ -236,7 +236,7 @@ test_dependencies() {
   stand_in added-library earlier
   stand_in added added-library
   succeeds dpkg --install /srv/earlier.deb
-  succeeds /srv/apt-install.sh /srv/added.deb /srv/added-library.deb
+  succeeds env --unset NOTICES /srv/apt-install.sh /srv/added.deb /srv/added-library.deb
   said 'installing from Debian'
   has_active_units 0 added
   # As an upgrade would.
