@@ -147,7 +147,7 @@ lane_simulations() {
   part 'lints of the test packages' lints_of_test_packages
   part 'other architectures' other_architectures
   part 'oldest Rust' oldest_rust
-  part 'build of the fuzz targets' short_fuzz --build
+  part 'build of the fuzz targets' scripts/fuzz.sh --build
   part 'build for publishing' tests/publish.sh --build
 }
 
@@ -158,7 +158,7 @@ lane_transfers() {
 # A short run of the fuzzers finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.
 lane_smoke() {
   HUSHWIRE=target/image/hushwire part 'bench, briefly' with_tun scripts/bench.sh --quick start
-  part 'fuzz, briefly' short_fuzz 10
+  SEED=1 part 'fuzz, briefly' scripts/fuzz.sh 10
   HUSHWIRE=target/image/hushwire part 'publishing' as_root tests/publish.sh
 }
 
@@ -428,11 +428,6 @@ manifests() {
 # The tests in virtual time are a package of their own, so that the program does not get boringtun's mock clock.
 virtual_time() {
   cargo test "${PACKAGES[@]}" --package hushwire-time --quiet -- --show-output
-}
-
-# Optimising the targets would take several times as long as they run.
-short_fuzz() {
-  SEED=1 CARGO_PROFILE_FUZZ_OPT_LEVEL=0 CARGO_PROFILE_FUZZ_DEBUG=false scripts/fuzz.sh "$@"
 }
 
 as_root() {
