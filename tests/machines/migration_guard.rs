@@ -40,8 +40,7 @@ impl<'lab> Live<'lab> {
         let addresses = [1, 2].map(|number| format!("192.0.2.{number}:{}", self.port));
         for (from, to) in [(0, 1), (1, 0)] {
             self.members[from].wait_for_members(&addresses, seconds(20));
-            // This gossip is outside the tunnel. If it is lost, only the next state exchange repairs that.
-            self.members[to].wait_for_silence(&self.members[from].silence("a"), seconds(130));
+            self.members[to].wait_for_silence(&self.members[from].silence("a"), seconds(20));
         }
     }
 }
