@@ -65,8 +65,8 @@ fn lines_of_earlier_configurations_are_accepted() {
     assert!(lines.len() > 30, "only {} lines found", lines.len());
 }
 
-/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Those of 0.6
-/// differ only in a comment.
+/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Version 0.6
+/// has the same settings in all three files.
 #[test]
 fn files_of_versions_0_5_and_0_6_are_accepted_without_a_warning() {
     for (name, text) in [

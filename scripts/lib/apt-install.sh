@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs Debian packages for the tests and the demo. Their services start neither now nor at the next boot.
 #
-# Debian starts and enables what it installs, and a firewalld that nobody expects cuts a machine off. So
+# Debian starts and enables what it installs, and firewalld would then block the machine's ports. So
 # /usr/sbin/policy-rc.d forbids starts while this runs (an existing policy stays), and the links that enable new units are
 # undone afterwards. apt may remove no package, and upgrades only those that a new one requires.
 set -euo pipefail

@@ -1,6 +1,6 @@
 //! A stopwatch that stands still while the machine is busy, for the timeouts that end a hung test.
 //!
-//! Such a timeout can be 30 s longer than it says, so it proves nothing about speed. A test that claims a time reads
+//! A busy machine extends a timeout by up to 30 s, so it proves nothing about speed. A test that claims a time reads
 //! the wall clock, and stands in a module `timed`, which scripts/test.sh runs while nothing else does.
 
 use std::time::{Duration, Instant};
