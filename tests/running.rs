@@ -432,8 +432,9 @@ mod timed {
     fn wait_ends_in_time_if_hushwire_does_not_answer() {
         let interface = format!("hwr{}q", std::process::id());
         let socket = format!("/var/run/wireguard/{interface}.sock");
+        std::fs::create_dir_all("/var/run/wireguard").expect("use `scripts/test.sh running`");
         // Connections wait in its queue, and are never accepted.
-        let _silent = UnixListener::bind(&socket).expect("use `scripts/test.sh running`");
+        let _silent = UnixListener::bind(&socket).unwrap();
         let start = Instant::now();
         let output = Command::new(env!("CARGO_BIN_EXE_hushwire"))
             .args(["wait", "--timeout", "0.5", "--interface", &interface])
