@@ -123,6 +123,10 @@ pub(super) fn read_document<'a>(document: &'a DeTable<'a>, report: &'a Report<'a
     };
     blocks::refuse_two_rotations(files.preshared.as_ref(), &blocks);
     let address = section.list("address", values::overlay_address).unwrap_or_default();
+    let own_netns = Netns::read_beside(report.path, &socket).unwrap_or_else(|error| {
+        report.add(None, error);
+        None
+    });
     let interface = Interface {
         name: name.unwrap_or_else(|| DEFAULT_NAME.to_owned()),
         block: None,
@@ -137,7 +141,7 @@ pub(super) fn read_document<'a>(document: &'a DeTable<'a>, report: &'a Report<'a
         listen_port: section.read("listen_port", port).unwrap_or_default(),
         mtu: section.read("mtu", mtu).unwrap_or(Mtu::Auto),
         fwmark: section.read("fwmark", |value| number(value, 0..=u32::MAX)).unwrap_or(0),
-        netns: section.text("netns", |text| Netns::parse(text, &socket)),
+        netns: own_netns.or(section.text("netns", |text| Netns::parse(text, &socket))),
     };
     section.end();
     if docker_plugin && interface.netns.is_some() {

@@ -23,12 +23,16 @@ impl Drift {
         }
         let text = config::read(&running.path).ok()?;
         let has_same_settings = |loaded: String| settings(&loaded).eq(settings(&text));
-        if config::hash(&text) == running.hash
-            || loaded_text(status, state_directory).is_some_and(has_same_settings)
-        {
+        let is_same_text = config::hash(&text) == running.hash
+            || loaded_text(status, state_directory).is_some_and(has_same_settings);
+        let file = config::parse_for_all(&text, &running.path).ok();
+        // This machine's own `netns` is in another file.
+        let is_same_netns = file.as_ref().is_none_or(|file| {
+            file.interface.netns.as_ref().map(ToString::to_string) == status.interface.netns
+        });
+        if is_same_text && is_same_netns {
             return None;
         }
-        let file = config::parse_for_all(&text, &running.path).ok();
         let revoked = status.peers.iter().filter(|peer| {
             let both = file.as_ref().zip(peer.public_key.parse().ok());
             both.is_some_and(|(file, key)| !file.peers.iter().any(|it| it.has_key(&key)))

@@ -1,8 +1,10 @@
 //! Finds the network namespace of the overlay interface, and runs checks in it.
 
+use std::path::Path;
 use std::{fs, io};
 
-use crate::config::Config;
+use crate::config::netns::DOCKER_SOCKET;
+use crate::config::{Config, Netns};
 use crate::container::driver::SANDBOXES;
 use crate::container::engine;
 use crate::health::status::InterfaceStatus;
@@ -25,9 +27,14 @@ impl OverlayNetns {
             interface.address.iter().any(|own| present.iter().any(|(it, _)| *it == own.addr()))
         };
         let opened = match &interface.netns {
-            Some(_) => config
-                .and_then(|config| config.interface.netns.as_ref())
-                .and_then(engine::namespace),
+            Some(running) => {
+                // The files may name another namespace by now, or none.
+                let socket = match config.and_then(|config| config.interface.netns.as_ref()) {
+                    Some(Netns::Container(container)) => &container.socket,
+                    _ => Path::new(DOCKER_SOCKET),
+                };
+                Netns::parse(running, socket).ok().as_ref().and_then(engine::namespace)
+            }
             None if is_here() => return Self::Own,
             // A container on a Docker network has the interface.
             None => fs::read_dir(SANDBOXES).ok().and_then(|all| {
