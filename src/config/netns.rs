@@ -39,15 +39,25 @@ pub struct Container {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selector {
-    /// The name or the id of a container.
+    /// The name or the id of a container, or `PROJECT/SERVICE` for that of a Compose service.
     Name(String),
     /// A label that one running container has: `key=value`, or `key` with any value.
     Label(String),
 }
 
+impl Selector {
+    /// Returns the project and the service if this selects the container of a Compose service.
+    pub(crate) fn compose_service(&self) -> Option<(&str, &str)> {
+        match self {
+            Self::Name(name) => name.split_once('/'),
+            Self::Label(_) => None,
+        }
+    }
+}
+
 impl Netns {
-    /// Parses `/path`, `name:NAME`, `pid:NUMBER`, `docker:NAME` or `docker:label=KEY=VALUE`. `socket` is Docker's API
-    /// socket.
+    /// Parses `/path`, `name:NAME`, `pid:NUMBER`, `docker:NAME`, `docker:PROJECT/SERVICE` or `docker:label=KEY=VALUE`.
+    /// `socket` is Docker's API socket.
     ///
     /// # Errors
     /// The text has another form.
@@ -64,7 +74,8 @@ impl Netns {
             _ => None,
         };
         let allowed = "the path of a namespace, such as \"/run/netns/alertmanager\"; for a container of \
-            Docker or podman \"docker:NAME\" or \"docker:label=KEY=VALUE\"; for a process \"pid:NUMBER\"";
+            Docker or podman \"docker:NAME\", \"docker:PROJECT/SERVICE\" or \"docker:label=KEY=VALUE\"; \
+            for a process \"pid:NUMBER\"";
         netns.ok_or_else(|| {
             ValueError::new(format!("{} is not a valid namespace", quoted(text))).allowed(allowed)
         })
@@ -135,10 +146,14 @@ fn selector(text: &str) -> Option<Selector> {
         let is_key = !key.is_empty() && !key.contains(char::is_whitespace);
         return is_key.then(|| Selector::Label(label.to_owned()));
     }
-    // The names that Docker and podman accept. Container IDs match as well.
+    text.splitn(2, '/').all(is_docker_name).then(|| Selector::Name(text.to_owned()))
+}
+
+/// Returns true for a name that Docker and podman accept. Container IDs match as well.
+fn is_docker_name(text: &str) -> bool {
     let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let begins_well = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    (begins_well && text.bytes().all(is_good)).then(|| Selector::Name(text.to_owned()))
+    begins_well && text.bytes().all(is_good)
 }
 
 #[cfg(test)]
@@ -151,6 +166,7 @@ mod tests {
             "/proc/4242/ns/net",
             "pid:4242",
             "docker:alertmanager",
+            "docker:monitoring/alertmanager",
             "docker:am_1.x-y",
             "docker:label=com.example.role=alertmanager",
             "docker:label=role",
@@ -189,7 +205,15 @@ mod tests {
     fn text_that_names_no_namespace_is_refused() {
         let others = ["", "am", "host", "name:", "name:a/b", "name:..", "podman:am", "/a\nb"];
         let processes = ["pid:", "pid:0", "pid:+1", "pid:-1", "pid:4194305"];
-        let containers = ["docker:", "docker:/am", "docker:a b", "docker:-a", "docker:a?all=1"];
+        let containers = [
+            "docker:",
+            "docker:/am",
+            "docker:a/",
+            "docker:a/b/c",
+            "docker:a b",
+            "docker:-a",
+            "docker:a?all=1",
+        ];
         let labels = ["docker:label=", "docker:label==v", "docker:label=a b=c"];
         for text in [&others[..], &processes, &containers, &labels].concat() {
             assert!(Netns::parse(text, Path::new(DOCKER_SOCKET)).is_err(), "{text:?}");

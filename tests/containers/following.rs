@@ -1,6 +1,7 @@
 //! `netns = "docker:NAME"`: hushwire on the machine follows a container of Docker or podman over its restarts.
 
 use crate::Member;
+use crate::operator::Operator;
 use crate::pod::Podman;
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::lab::{Family, Lab};
@@ -71,6 +72,51 @@ fn label_names_the_one_container_that_runs() {
     wait_for("the interface in the other container", seconds(10), || {
         has_interface("green").then_some(())
     });
+}
+
+#[test]
+fn compose_service_is_neither_a_one_off_nor_that_of_another_project() {
+    let lab = Lab::new(1);
+    let mut operator = Operator::new(lab.machine(1));
+    let docker = Docker::start(lab.machine(1), &[]);
+    docker.alertmanager_image();
+    let file = format!("services: {{am: {{image: '{ALERTMANAGER}', labels: [team=$TEAM]}}}}");
+    operator.write("docker-compose.yml", &file);
+    let mut compose = |project: &str, command: &str| {
+        let output =
+            operator.type_in(&format!("TEAM={project} docker compose -p {project} {command}"));
+        output.trim().to_owned()
+    };
+    compose("theirs", "up --detach");
+    compose("ours", "run --detach --name one-off am");
+
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], &shared_file("", &identities));
+    tunnel.wait_until_attached();
+    for (netns, absent) in [
+        ("docker:ours/am", "service am of the Compose project ours is not running"),
+        ("docker:label=team=ours", "no running container has the label team=ours"),
+    ] {
+        std::fs::write(tunnel.config_path().with_extension("netns"), netns).expect("a directory");
+        assert!(tunnel.said("status").contains("reload"), "the change is not reported");
+        tunnel.terminate();
+        tunnel.restart();
+        waits_for(&tunnel, absent);
+
+        for _ in 0..2 {
+            compose("ours", "up --detach --force-recreate");
+            let ours = docker.cli(&["ps", "--latest", "--quiet"]);
+            wait_for("the interface in the new container", seconds(20), || {
+                docker.inside(&ours, "ip", &["-brief", "link"]).contains("hush0").then_some(())
+            });
+        }
+        tunnel.terminate();
+        tunnel.restart();
+        tunnel.wait_until_attached();
+        docker.cli(&["stop", &docker.cli(&["ps", "--latest", "--quiet"])]);
+        waits_for(&tunnel, absent);
+        assert!(!docker.inside("one-off", "ip", &["-brief", "link"]).contains("hush0"));
+    }
 }
 
 #[test]

@@ -59,8 +59,10 @@ impl Pauses {
 
 fn request_events(container: &Container) -> io::Result<UnixStream> {
     let filters = match &container.which {
-        Selector::Name(name) => serde_json::json!({ "type": ["container"], "container": [name] }),
-        Selector::Label(label) => serde_json::json!({ "type": ["container"], "label": [label] }),
+        Selector::Name(name) if container.which.compose_service().is_none() => {
+            serde_json::json!({ "type": ["container"], "container": [name] })
+        }
+        which => serde_json::json!({ "type": ["container"], "label": super::labels(which) }),
     };
     // A blocking `connect` would wait while Docker's backlog is full.
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;

@@ -14,6 +14,7 @@
 
 mod events;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
@@ -39,6 +40,8 @@ pub const LIMIT: Duration = Duration::from_secs(2);
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of characters shown of an error from Docker.
 const MESSAGE: usize = 200;
+/// The label that is `True` for a container of `compose run`, which has all other labels of its service.
+const ONE_OFF: &str = "com.docker.compose.oneoff";
 
 /// The reason why a container has no process, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +80,11 @@ impl Absent {
 
 /// Returns the reason and the fix for a container that has exited.
 pub fn not_running(which: &Selector) -> String {
+    if let Some((project, service)) = which.compose_service() {
+        return format!(
+            "service {service} of the Compose project {project} is not running; start it, or correct netns"
+        );
+    }
     match which {
         Selector::Name(name) => format!("container {name} is not running; start it"),
         Selector::Label(label) => {
@@ -183,6 +191,20 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
     }
 }
 
+/// Returns the labels that a container must have; none if it is selected by its name.
+fn labels(which: &Selector) -> Vec<String> {
+    match (which, which.compose_service()) {
+        // An image that Compose has built passes the first two on to any container.
+        (_, Some((project, service))) => vec![
+            format!("com.docker.compose.project={project}"),
+            format!("com.docker.compose.service={service}"),
+            format!("{ONE_OFF}=False"),
+        ],
+        (Selector::Label(label), None) => vec![label.clone()],
+        (Selector::Name(_), None) => Vec::new(),
+    }
+}
+
 /// Docker or podman, and the deadline for its last response.
 struct Docker<'a> {
     socket: &'a Path,
@@ -193,6 +215,8 @@ struct Docker<'a> {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Inspected {
+    #[serde(default)]
+    name: String,
     state: State,
 }
 
@@ -204,6 +228,11 @@ struct State {
     /// 0 while the container is being restarted.
     #[serde(default)]
     pid: i32,
+    /// True while Docker waits to apply the restart policy.
+    #[serde(default)]
+    restarting: bool,
+    #[serde(default)]
+    exit_code: i32,
 }
 
 /// One container of `/containers/json`.
@@ -213,45 +242,71 @@ struct Listed {
     id: String,
     #[serde(default)]
     names: Vec<String>,
+    labels: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    state: String,
+}
+
+impl Listed {
+    fn name(&self) -> &str {
+        self.names.first().unwrap_or(&self.id).trim_start_matches('/')
+    }
+
+    fn is_one_off(&self) -> bool {
+        self.labels
+            .as_ref()
+            .and_then(|labels| labels.get(ONE_OFF))
+            .is_some_and(|value| value == "True")
+    }
 }
 
 impl Docker<'_> {
     fn first_process(&self, which: &Selector) -> Result<i32, Absent> {
-        let missing = match which {
-            Selector::Name(name) => {
-                format!("there is no container {name}; create it, or correct netns")
+        let (name, missing) = match which {
+            Selector::Name(name) if which.compose_service().is_none() => {
+                (name.clone(), format!("there is no container {name}; create it, or correct netns"))
             }
-            Selector::Label(_) => not_running(which),
+            _ => (self.only_match(which)?, not_running(which)),
         };
-        let name = match which {
-            Selector::Name(name) => name,
-            Selector::Label(label) => &self.running_with(label)?,
-        };
-        match self.get::<Inspected>(&format!("/containers/{name}/json"))? {
-            None => Err(Absent::NotRunning(missing)),
-            Some(Inspected { state: State { running: true, pid: pid @ 1.. } }) => Ok(pid),
-            Some(_) => Err(Absent::NotRunning(not_running(which))),
+        let inspected = self.get::<Inspected>(&format!("/containers/{name}/json"))?;
+        let Inspected { name, state } = inspected.ok_or(Absent::NotRunning(missing))?;
+
+        match state {
+            State { running: true, pid: pid @ 1.., .. } => Ok(pid),
+            State { restarting: true, exit_code, .. } => {
+                let name = name.trim_start_matches('/').escape_debug();
+                Err(Absent::NotRunning(format!(
+                    "container {name} has exited with status {exit_code}, and waits for its restart; read \
+                     `docker logs {name}`"
+                )))
+            }
+            _ => Err(Absent::NotRunning(not_running(which))),
         }
     }
 
-    /// Returns the id of the one running container with a label.
-    fn running_with(&self, label: &str) -> Result<String, Absent> {
-        let filters = serde_json::json!({ "label": [label], "status": ["running"] }).to_string();
+    /// Returns the id of the one container with the labels of a selector. Stopped ones do not count.
+    fn only_match(&self, which: &Selector) -> Result<String, Absent> {
+        let filters = serde_json::json!({ "label": labels(which) }).to_string();
         let path = format!("/containers/json?filters={}", http::escape(&filters));
         let mut found = self.get::<Vec<Listed>>(&path)?.unwrap_or_default();
-        let which = Selector::Label(label.to_owned());
-        match (found.pop(), &*found) {
-            (None, _) => Err(Absent::NotRunning(not_running(&which))),
-            (Some(one), []) => Ok(one.id),
-            (Some(last), others) => {
-                let all = others.iter().chain([&last]);
-                let name = |it: &Listed| {
-                    it.names.first().unwrap_or(&it.id).trim_start_matches('/').to_owned()
+        found.retain(|container| !container.is_one_off());
+        // One that is paused or in a crash loop must not hide the one that works.
+        if found.iter().any(|container| container.state == "running") {
+            found.retain(|container| container.state == "running");
+        }
+
+        match &found[..] {
+            [] => Err(Absent::NotRunning(not_running(which))),
+            [only] => Ok(only.id.clone()),
+            several => {
+                let mut names: Vec<_> = several.iter().map(Listed::name).collect();
+                names.sort_unstable();
+                let shared = match which {
+                    Selector::Label(label) => format!("have the label {label}"),
+                    Selector::Name(service) => format!("belong to {service}"),
                 };
-                let mut names: Vec<_> = all.map(name).collect();
-                names.sort();
                 Err(Absent::NotRunning(format!(
-                    "{} running containers have the label {label}: {}; stop all but one, or name one in netns",
+                    "{} running containers {shared}: {}; stop all but one, or name one in netns",
                     names.len(),
                     names.join(", ")
                 )))
