@@ -146,7 +146,8 @@ impl Reconciler {
 
     /// Returns true if the last [`Reconciler::apply`] reached what is declared now.
     pub(crate) fn is_settled(&self) -> bool {
-        self.is_settled && self.own_firewall.is_settled()
+        let is_settled_there = self.place == NetnsTarget::Own || self.firewall.is_settled();
+        self.is_settled && self.own_firewall.is_settled() && is_settled_there
     }
 
     /// Brings the machine to the declared state, as far as currently possible. The call is idempotent.

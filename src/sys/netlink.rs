@@ -355,6 +355,11 @@ impl From<ChangeMonitor> for OwnedFd {
     }
 }
 
+/// Returns a socket that gets a message for each change of any firewall table.
+pub(crate) fn changed_tables() -> io::Result<OwnedFd> {
+    Ok(TableMonitor::subscribe()?.0.0)
+}
+
 /// Returns a socket that gets a message for each change of an IPsec policy.
 pub(crate) fn changed_ipsec_policies() -> io::Result<OwnedFd> {
     const XFRMGRP_POLICY: u32 = 8;

@@ -4,9 +4,11 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use crate::container::{Answer, Docker, HEAD};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
+use crate::support::machine::Machine;
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};
 
 /// Starts two tunnels as in the quick start, and an Alertmanager on each through the launcher.
@@ -24,6 +26,20 @@ fn cluster(lab: &Lab) -> (Vec<Tunnel<'_>>, Vec<Alertmanager<'_>>) {
         alertmanager.wait_for_members(&members(2, Family::V4), seconds(60));
     }
     (tunnels, alertmanagers)
+}
+
+/// Starts a tunnel on machine1 whose interface is in a container, and one on machine2.
+fn with_container<'lab>(lab: &'lab Lab, container: &Machine) -> ([Tunnel<'lab>; 2], Docker) {
+    let docker = Docker::start(lab.machine(1));
+    docker.says(Answer::Runs(container.pid()));
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let tunnels = [(1, HEAD), (2, "")].map(|(number, head)| {
+        let file = shared_file(head, &identities);
+        let mut tunnel = Tunnel::start(lab.machine(number), &identities[number - 1], &file);
+        tunnel.wait_until_attached();
+        tunnel
+    });
+    (tunnels, docker)
 }
 
 /// Returns how often the main thread of a process has gone to sleep.
@@ -66,6 +82,13 @@ fn they_also_sleep_while_a_firewall_refuses_the_tcp_standby() {
     wait_for_few_wakeups(&tunnels[0]);
 }
 
+#[test]
+fn parent_also_sleeps_while_the_interface_is_in_a_container() {
+    let (lab, container) = (Lab::new(2), Machine::new("container"));
+    let (mut tunnels, _docker) = with_container(&lab, &container);
+    wait_for_rest(tunnels[0].process().id());
+}
+
 /// The parent checks twice in a window. Polling twice a second exceeds both limits.
 #[track_caller]
 fn wait_for_few_wakeups(tunnel: &Tunnel<'_>) {
@@ -102,23 +125,41 @@ mod timed {
     fn events_end_the_rest_before_the_next_periodic_check() {
         let lab = Lab::new(2);
         let (mut tunnels, mut alertmanagers) = cluster(&lab);
-        let machine = lab.machine(1);
-        let parent = tunnels[0].process().id();
-        let mut expect = |line: &str, accident: &mut dyn FnMut()| {
-            wait_for_rest(parent);
-            let seen = tunnels[0].process().log().len();
-            let start = Instant::now();
-            accident();
-            while !tunnels[0].process().log()[seen..].contains(line) {
-                assert!(start.elapsed() < millis(1500), "no {line:?} in the log after 1.5 s");
-                sleep(millis(20));
-            }
-            println!("{line:?} after {:.0?}", start.elapsed());
-        };
-        expect("another program had changed", &mut || _ = machine.ip("route flush dev hush0"));
-        expect("another program had removed", &mut || {
-            machine.run("rm", &["/run/wireguard/hush0.sock"]);
+        let (tunnel, machine) = (&mut tunnels[0], lab.machine(1));
+        logs_at_once(tunnel, "another program had changed", || machine.ip("route flush dev hush0"));
+        logs_at_once(tunnel, "another program had removed", || {
+            machine.run("rm", &["/run/wireguard/hush0.sock"])
         });
-        expect("Alertmanager has exited", &mut || alertmanagers[0].process().kill());
+        logs_at_once(tunnel, "Alertmanager has exited", || alertmanagers[0].process().kill());
+    }
+
+    #[test]
+    fn events_in_a_container_end_the_rest_too() {
+        let (lab, container) = (Lab::new(2), Machine::new("container"));
+        let ([mut tunnel, other], docker) = with_container(&lab, &container);
+        let peer = Alertmanager::start(lab.machine(2), &other.alertmanager_flags());
+        let mut member = Alertmanager::start(&container, &tunnel.alertmanager_flags());
+        peer.wait_for_members(&members(2, Family::V4), seconds(60));
+        logs_at_once(&mut tunnel, "routes", || container.ip("route flush dev hush0"));
+        logs_at_once(&mut tunnel, "firewall table", || container.run("nft", &["flush ruleset"]));
+        logs_at_once(&mut tunnel, "Alertmanager has exited", || member.process().kill());
+
+        drop(member);
+        docker.says(Answer::None);
+        logs_at_once(&mut tunnel, "is not running", || drop(container));
+    }
+
+    /// Causes an accident just after a periodic check, and expects a line in the log long before the next one.
+    #[track_caller]
+    fn logs_at_once<T>(tunnel: &mut Tunnel<'_>, line: &str, accident: impl FnOnce() -> T) {
+        wait_for_rest(tunnel.process().id());
+        let seen = tunnel.process().log().len();
+        let start = Instant::now();
+        accident();
+        while !tunnel.process().log()[seen..].contains(line) {
+            assert!(start.elapsed() < millis(1500), "no {line:?} in the log after 1.5 s");
+            sleep(millis(20));
+        }
+        println!("{line:?} after {:.0?}", start.elapsed());
     }
 }

@@ -250,16 +250,14 @@ impl Active {
 
     /// Returns the time of the next check if an event will announce every urgent change; `None` if polls must find them.
     pub(super) fn rests_until(&self) -> Option<Instant> {
-        // A socket for events in another namespace would keep that alive after its container.
-        let is_up_here =
-            self.overlay.status().is_up && *self.overlay.reconciler().place() == NetnsTarget::Own;
+        let is_up = self.overlay.status().is_up;
         let is_served = self.worker.as_ref().is_some_and(|it| !it.is_silent_for(Duration::ZERO));
         // A start on the overlay is announced by the worker. One outside it is not, and `strict` must close its port.
         let may_stray = *self.loaded().strict() != Strict::Off
             && self.config().interface.has_alertmanager
             && !self.has_member();
         let needs_polls = may_stray || self.exit.needs_polls(self.has_member());
-        (is_up_here && is_served && self.sockets().are_complete() && !needs_polls)
+        (is_up && is_served && self.sockets().are_complete() && !needs_polls)
             .then(|| self.conflicts.next_scan())
     }
 

@@ -8,8 +8,9 @@ use std::path::Path;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::io::Errno;
 
+use super::container_events::ContainerEvents;
 use crate::config::Config;
-use crate::overlay;
+use crate::overlay::{self, NetnsTarget, Reconciler};
 use crate::process::notifications::Notifications;
 use crate::sys::netlink::{self, ChangeMonitor};
 
@@ -22,6 +23,7 @@ pub(super) struct Events {
     ipsec: Option<Notifications>,
     /// The gossip port, and the UDP sockets that are closed on it: one is Alertmanager's when it exits.
     exits: Option<(u16, Notifications)>,
+    container: Option<ContainerEvents>,
 }
 
 impl Events {
@@ -34,6 +36,7 @@ impl Events {
             lacks_watches: false,
             ipsec: None,
             exits: None,
+            container: None,
         }
     }
 
@@ -61,6 +64,24 @@ impl Events {
         has_ipsec_changed
     }
 
+    /// Does the same for the container that has the interface. Returns true if something may have changed there.
+    pub(super) fn renew_container(&mut self, reconciler: &Reconciler, gossip_port: u16) -> bool {
+        match &self.container {
+            Some(events) if events.is_current(reconciler, gossip_port) => events.take(),
+            _ => {
+                self.container = ContainerEvents::subscribe(reconciler, gossip_port);
+                *reconciler.place() != NetnsTarget::Own
+            }
+        }
+    }
+
+    /// Returns true if changes in the interface's namespace cause events.
+    ///
+    /// A namespace at a path is polled: nothing announces its deletion, which a socket in it would prevent.
+    pub(super) fn cover(&self, place: &NetnsTarget) -> bool {
+        *place == NetnsTarget::Own || self.container.is_some()
+    }
+
     /// Watches a file, and the directory in which another one may replace it.
     fn watch(&self, file: &Path) -> Result<(), Errno> {
         let Some(inotify) = self.files.fd() else { return Ok(()) };
@@ -83,11 +104,18 @@ impl Events {
         if self.lacks_watches {
             return;
         }
+        let in_container = async {
+            match &mut self.container {
+                Some(events) => events.next().await,
+                None => pending().await,
+            }
+        };
         tokio::select! {
             () = self.routes.wait() => {}
             () = self.files.wait() => {}
             () = wait(self.ipsec.as_mut()) => {}
             () = wait(self.exits.as_mut().map(|(_, exits)| exits)) => {}
+            () = in_container => {}
         }
     }
 

@@ -22,6 +22,7 @@ mod child;
 mod config_source;
 mod conflicts;
 mod container;
+mod container_events;
 mod container_watcher;
 mod declared;
 mod dns;
@@ -298,7 +299,8 @@ impl Parent {
     fn rests_until(&self) -> Option<Instant> {
         let is_busy =
             self.startup.is_busy() || self.source.is_changing() || !self.resolvers.is_idle();
-        self.active.as_ref().filter(|_| !self.has_news && !is_busy)?.rests_until()
+        let active = self.active.as_ref().filter(|_| !self.has_news && !is_busy)?;
+        active.rests_until().filter(|_| self.events.cover(active.overlay().reconciler().place()))
     }
 
     /// Stops the worker, which leaves its buffered gossip to the next start. That may have a new key, which the file lists.
@@ -597,6 +599,8 @@ impl Parent {
         if let Some(active) = &self.active {
             let files = active.sockets().files().chain(self.source.watched());
             is_quiet &= !self.events.renew(active.config(), files);
+            let (reconciler, port) = (active.overlay().reconciler(), active.config().gossip_port());
+            is_quiet &= !self.events.renew_container(reconciler, port);
         }
         self.resolvers.reap();
         let netns = self.active.as_ref().and_then(|it| it.config().interface.netns.as_ref());
@@ -738,6 +742,7 @@ impl Parent {
 
     /// Moves the interface when the container of `netns` has started or stopped.
     fn on_container_change(&mut self, target: Option<NetnsTarget>) {
+        self.has_news = true;
         let (Some(target), Some(active)) = (target, &mut self.active) else {
             return self.container_watcher.on_exit();
         };

@@ -1,0 +1,68 @@
+//! The changes in a container that end the parent's rest: of its routes, its firewall and its gossip port, and its exit.
+//!
+//! The sockets keep the container's network namespace alive, so they must not outlast its process.
+
+use std::os::fd::AsFd;
+
+use crate::overlay::{NetnsTarget, Reconciler};
+use crate::process::notifications::Notifications;
+use crate::sys::namespace::Process;
+use crate::sys::netlink::{self, ChangeMonitor};
+
+pub(super) struct ContainerEvents {
+    process: Process,
+    gossip_port: u16,
+    exit: Notifications,
+    routes: Notifications,
+    tables: Notifications,
+    closed_ports: Notifications,
+}
+
+impl ContainerEvents {
+    /// Subscribes in the interface's namespace; `None` unless that belongs to a running process.
+    pub(super) fn subscribe(reconciler: &Reconciler, gossip_port: u16) -> Option<Self> {
+        let process = running_owner(reconciler)?;
+        let (routes, tables, closed_ports) = reconciler.in_its_namespace(|| {
+            (
+                ChangeMonitor::subscribe(),
+                netlink::changed_tables(),
+                netlink::closed_udp_sockets(gossip_port),
+            )
+        })?;
+        Some(Self {
+            process: process.clone(),
+            gossip_port,
+            exit: Notifications::new("the container's exit", process.as_fd().try_clone_to_owned()),
+            routes: Notifications::new("the container's routes", routes),
+            tables: Notifications::new("the container's firewall", tables),
+            closed_ports: Notifications::new("the container's gossip port", closed_ports),
+        })
+    }
+
+    /// Returns true if a new subscription would be the same.
+    pub(super) fn is_current(&self, reconciler: &Reconciler, gossip_port: u16) -> bool {
+        running_owner(reconciler) == Some(&self.process) && gossip_port == self.gossip_port
+    }
+
+    /// Discards the notifications. Returns true if there were any.
+    pub(super) fn take(&self) -> bool {
+        self.routes.take() | self.tables.take() | self.closed_ports.take()
+    }
+
+    /// Waits for a change. Cancel safe.
+    pub(super) async fn next(&mut self) {
+        tokio::select! {
+            () = self.exit.wait() => {}
+            () = self.routes.wait() => {}
+            () = self.tables.wait() => {}
+            () = self.closed_ports.wait() => {}
+        }
+    }
+}
+
+fn running_owner(reconciler: &Reconciler) -> Option<&Process> {
+    match reconciler.place() {
+        NetnsTarget::Of(process, _) if !process.has_ended() => Some(process),
+        _ => None,
+    }
+}
