@@ -39,8 +39,11 @@ impl ExitWatch {
         sockets: Option<&Sockets>,
         polled: Duration,
     ) -> Option<ToWorker> {
-        let has_stopped =
-            matches!(reconciler.place(), NetnsTarget::Nowhere | NetnsTarget::Absent(_));
+        let has_stopped = match reconciler.place() {
+            NetnsTarget::Nowhere | NetnsTarget::Absent(_) => true,
+            NetnsTarget::Of(process, _) => process.has_ended() && sockets.is_none(),
+            _ => false,
+        };
         let none = Sockets::default();
         let sockets = if has_stopped { &none } else { sockets? };
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();

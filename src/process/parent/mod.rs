@@ -747,6 +747,8 @@ impl Parent {
             return self.container_watcher.on_exit();
         };
         self.container_watcher.on_report();
+        // A Docker that is stopping never reports the exit, and the new target forgets the process that shows it.
+        active.poll_alertmanager();
         let is_running = matches!(target, NetnsTarget::Of(..));
         active.overlay_mut().set_target(target);
         self.reconcile();
