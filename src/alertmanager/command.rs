@@ -64,6 +64,15 @@ pub(super) fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
     std::env::split_paths(search_path).map(|directory| directory.join(word)).find(is_executable)
 }
 
+/// Returns true if `execvp` certainly finds no file for a word.
+pub(crate) fn is_missing(word: &OsStr, search_path: &OsStr) -> bool {
+    let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
+    if word.as_bytes().contains(&b'/') {
+        return is_absent(Path::new(word));
+    }
+    std::env::split_paths(search_path).all(|directory| is_absent(&directory.join(word)))
+}
+
 /// Returns true for a compiled program. A script has to be readable, so an unreadable file counts.
 pub(super) fn is_elf(path: &Path) -> bool {
     let mut start = [0; 4];

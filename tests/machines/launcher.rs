@@ -288,3 +288,20 @@ fn member_is_found_in_the_file_by_name_host_name_or_address() {
     machine.ip("address add 10.99.0.1/32 dev lo");
     assert_eq!(flags("machine2", ""), OVERLAY.join(" "));
 }
+
+#[test]
+fn trial_and_missing_program_do_not_wait_for_the_overlay() {
+    let lab = Lab::new(1);
+    let exec = |command: &[&str]| {
+        let launcher = ["30", HUSHWIRE, "exec", "--wait=600", "--"];
+        let output = lab.machine(1).attempt("timeout", &[&launcher, command].concat());
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    let (code, said) = exec(&["prometheus-alertmanager", "--storage.path=/no", "--version"]);
+    assert!(code == Some(0) && said.starts_with("alertmanager, version"), "{said}");
+    for program in ["/no/alertmanager", "no-alertmanager"] {
+        let expected =
+            format!("hushwire: cannot run {program}: No such file or directory (os error 2)\n");
+        assert_eq!(exec(&[program]), (Some(1), expected));
+    }
+}

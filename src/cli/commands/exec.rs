@@ -1,9 +1,14 @@
 //! `hushwire exec` runs Alertmanager through the launcher; `hushwire install-launcher` copies the binary for that.
 
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
+
+use rustix::io::Errno;
 
 use super::{Environment, Failure, remark};
+use crate::alertmanager::command::is_missing;
 use crate::alertmanager::launch::launcher::{Launcher, shell_line};
 use crate::alertmanager::launch::wrapper::{Invocation, Surroundings};
 use crate::alertmanager::membership::{Membership, Sources};
@@ -49,7 +54,17 @@ pub(super) fn run(
         warnings.iter().for_each(|warning| remark(format_args!("hushwire: {warning}")));
         return Ok(writeln!(out, "{command}")?);
     }
-    let Err(error) = launcher.run(arguments.wait);
+    let is_trial = launcher.invocation.wrapper.is_none()
+        && arguments.command.last().is_some_and(|word| word == "--version");
+    // The first two cases have no use for the overlay, and must not wait for it.
+    let error = if is_missing(launcher.program(), &search_path) {
+        Errno::NOENT.into()
+    } else if is_trial {
+        Command::new(launcher.program()).args(&arguments.command[1..]).exec()
+    } else {
+        let Err(error) = launcher.run(arguments.wait);
+        error
+    };
     Err(Failure::failed(format_args!("cannot run {}: {error}", shell_line(&[launcher.program()]))))
 }
 
