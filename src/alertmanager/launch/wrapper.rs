@@ -113,7 +113,17 @@ impl Wrapper {
         let change = code.find_map(|Line { place, text }| {
             let line = text.trim();
             let (before, command) = line.split_at(binary_in_line(line)?);
-            Some(format!("in {place}, replace `{line}` with `{before}{launcher} {command}`"))
+            // A shell does not pass SIGTERM on, so Alertmanager would be killed before it has saved its silences.
+            let (exec, note) = if tokens(before).any(|token| token == "exec") {
+                ("", "")
+            } else if before.is_empty() && !command.contains(['&', '|', ';']) {
+                ("exec ", ", as the last command")
+            } else {
+                ("", ". A shell must start it with `exec`, or it cannot stop cleanly")
+            };
+            Some(format!(
+                "in {place}, replace `{line}` with `{before}{exec}{launcher} {command}`{note}"
+            ))
         });
         let general = || format!("put `{launcher}` in front of Alertmanager's own binary");
         let removal = self.line_with(LISTEN).map(|Line { place, text }| {
