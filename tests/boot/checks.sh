@@ -281,6 +281,7 @@ purge() {
   # These keep Alertmanager's gossip port closed, or are backups of the operator's files.
   on sh -c 'rm -r /etc/systemd/hushwire /etc/systemd/system-generators/hushwire /etc/default/*.hushwire-backup' ||
     fail 'the files that must stay are gone'
+  succeeds rmdir /var/lib/hushwire
   on systemctl daemon-reload
   local left
   left=$(leftovers)
