@@ -257,7 +257,7 @@ causes! {
     // The interface and its routes.
     NoInterface = "no_interface", Interface, "Interface", SidecarLog {
         message: "the overlay interface is not up on {machine}" + ": {detail}",
-        fix: "hushwire retries by itself, and its log on {machine} has the reason",
+        fix: "its log on {machine} has the reason, and `hushwire doctor` there names the fix",
     }
     NoFirewallTable = "no_firewall_table", Identified, "No firewall table", SidecarLog {
         message: "the firewall table is missing",

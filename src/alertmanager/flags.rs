@@ -129,7 +129,7 @@ impl Flags {
     }
 
     /// Returns the gossip port; `None` if that is closed.
-    pub(super) fn gossip_port(&self) -> Option<u16> {
+    pub(crate) fn gossip_port(&self) -> Option<u16> {
         let Some(address) = self.value(LISTEN) else { return Some(DEFAULT_GOSSIP_PORT) };
         address.rsplit_once(':')?.1.parse().ok()
     }

@@ -154,7 +154,7 @@ fn listed_outside(observed: &Observed, gossip: SocketAddr, config: &Config) -> O
 }
 
 /// Returns the Alertmanagers of this network namespace, and those in its containers.
-fn processes() -> Vec<Process> {
+pub(crate) fn processes() -> Vec<Process> {
     // A guest system, as of LXC, starts its containers from a namespace of its own.
     let runtime = |process: &Process| {
         let container = Some(process.container()?);

@@ -45,6 +45,13 @@ pub enum Selector {
     Label(String),
 }
 
+impl Container {
+    /// Returns true if the socket is podman's, by its path.
+    pub(crate) fn is_of_podman(&self) -> bool {
+        self.socket.to_string_lossy().contains("podman")
+    }
+}
+
 impl Selector {
     /// Returns the project and the service if this selects the container of a Compose service.
     pub(crate) fn compose_service(&self) -> Option<(&str, &str)> {

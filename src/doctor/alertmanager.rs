@@ -49,6 +49,8 @@ pub(super) struct LocalAlertmanager<'a> {
     listed: Result<Alive, Error>,
     /// The failure if the launcher runs it alone, or in a migration.
     launch: Option<Check>,
+    /// How it gets the launcher, if it runs in a container.
+    container_fix: Option<String>,
 }
 
 impl<'a> LocalAlertmanager<'a> {
@@ -114,6 +116,7 @@ impl<'a> LocalAlertmanager<'a> {
                 label,
                 listed,
                 launch,
+                container_fix: super::container::launcher_fix(&status.interface, netns),
             }
         }))
     }
@@ -136,12 +139,23 @@ impl<'a> LocalAlertmanager<'a> {
         is_pod: bool,
     ) -> Vec<Check> {
         let mut checks = self.check_alone(facts, netns, healthy, !strays.is_empty(), is_pod);
+        if let Some(fix) = &self.container_fix {
+            for check in checks.iter_mut().filter(|check| check.cause == Some(Cause::NotAPeer)) {
+                check.fix = Some(format!("restart the container. If that does not help, {fix}"));
+            }
+        }
         if !self.is_listening()
             && self.launch.is_none()
             && let Some(advice) = live_cluster::advice(self.config)
         {
             // All members are outside, and attaching them one by one would split the cluster.
             strays.clear();
+            let advice = match &self.container_fix {
+                Some(fix) => {
+                    format!("{advice}\nIf the other members are on the overlay already, {fix}")
+                }
+                None => advice,
+            };
             return checks.into_iter().map(|check| check.with_fix(advice.clone())).collect();
         }
         if let Some(own) = self.advertised().filter(|it| strays.contains(it))
@@ -175,7 +189,8 @@ impl<'a> LocalAlertmanager<'a> {
         let mut checks = vec![port];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
         let flags = flags.iter().filter(|_| process.is_some_and(|it| it.is_alertmanager()));
-        checks.extend(flags.flat_map(|flags| timers::check(flags, self.own, netns, is_pod)));
+        let is_container = is_pod || self.container_fix.is_some();
+        checks.extend(flags.flat_map(|flags| timers::check(flags, self.own, netns, is_container)));
         match self.advertised() {
             Some(address) if !self.overlay.contains(&address.ip()) => {
                 checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
@@ -213,7 +228,7 @@ impl<'a> LocalAlertmanager<'a> {
                 ));
             }
             return Check::failed_here(Cause::NoAlertmanager, &own.to_string())
-                .with_fix(attach_fix());
+                .with_fix(self.launcher_fix());
         };
         let program = other.process.map_or("a program".to_owned(), |process| process.name());
         let ip = other.address.ip();
@@ -226,7 +241,8 @@ impl<'a> LocalAlertmanager<'a> {
                 peer: peer.name.as_deref().unwrap_or("a peer"),
                 detail: &format!("{program} listens on {ip}"),
             };
-            let fix = format!("{}. Otherwise, {}", Cause::PeerAddress.fix(context), attach_fix());
+            let fix =
+                format!("{}. Otherwise, {}", Cause::PeerAddress.fix(context), self.launcher_fix());
             return Check::failed(Cause::PeerAddress, context).with_fix(fix);
         }
         if self.outdated.contains(&other.address) && !self.is_listening() {
@@ -240,6 +256,9 @@ impl<'a> LocalAlertmanager<'a> {
         };
         let effect = match other.process.is_some_and(is_cut_off) {
             true => ", and strict keeps it out of every cluster".to_owned(),
+            false if self.container_fix.is_some() && !self.is_listening() => {
+                ", outside the overlay".to_owned()
+            }
             false => format!("{consequence} hosts other than peers can join the cluster"),
         };
         let detail = format!("{program} listens on {}{effect}", other.address);
@@ -249,8 +268,15 @@ impl<'a> LocalAlertmanager<'a> {
             _ if port != own.port() => failure
                 .with_fix(format!("let it listen on {} alone", SocketAddr::new(own.ip(), port))),
             true => failure,
-            false => failure.with_fix(attach_fix()),
+            false => failure.with_fix(self.launcher_fix()),
         }
+    }
+
+    /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.
+    fn launcher_fix(&self) -> String {
+        let general =
+            "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
+        self.container_fix.clone().or_else(attach::explain).unwrap_or_else(|| general.to_owned())
     }
 
     fn check_members(
@@ -323,10 +349,8 @@ impl<'a> LocalAlertmanager<'a> {
 /// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
 pub(super) fn check_launch() -> Option<Check> {
     // The cause of a refusal may be that its container is not on the overlay's network.
-    let own = Process { pid: std::process::id() }.container();
-    let is_ours = |process: &Process| {
-        process.is_in_this_namespace() || process.container().is_some_and(|id| Some(id) != own)
-    };
+    let is_ours =
+        |process: &Process| process.is_in_this_namespace() || process.other_container().is_some();
     if let Some((message, fix)) =
         discover::alertmanagers().filter(is_ours).find_map(|process| process.refusal())
     {
@@ -387,11 +411,4 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     };
     let lists = addresses.iter().zip(lists);
     lists.filter(|(_, list)| list.as_ref().is_ok_and(is_other)).map(|(it, _)| *it).collect()
-}
-
-/// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.
-fn attach_fix() -> String {
-    let general =
-        "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
-    attach::explain().unwrap_or_else(|| general.to_owned())
 }

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use super::container;
 use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
@@ -78,6 +79,8 @@ pub(super) fn check_running(
         let warnings = warnings
             .filter(|warning| !matches!(warning.kind, Kind::Outside(_) | Kind::NoSocketList));
         let conflicts = facts.conflicts.iter().chain(warnings.map(|it| &it.text));
+        // The check of the interface names a missing container.
+        let conflicts = conflicts.filter(|text| !interface.detail.ends_with(&format!(": {text}")));
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
         if status.warnings.iter().any(|warning| warning.kind == Kind::NoSocketList) {
             checks.push(Check::warning(Cause::NoSocketList, ""));
@@ -86,7 +89,7 @@ pub(super) fn check_running(
         checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));
     }
     checks.extend(has_new_key.then(|| Check::failed_here(Cause::KeyNotReloaded, "")));
-    checks.push(check_interface(interface));
+    checks.push(check_interface(facts, interface));
     checks.extend(status.configuration.as_ref().map(|_| check_firewall(facts, &interface.name)));
     let settings = facts.config.iter().flat_map(|config| missing_forwarding(&config.interface));
     checks.extend(settings.map(|setting| Check::failed_here(Cause::NoForwarding, setting)));
@@ -162,10 +165,11 @@ fn check_preshared_keys(
     (!stale.is_empty()).then(|| Check::failed(Cause::PresharedKeyNotReloaded, context))
 }
 
-fn check_interface(interface: &InterfaceStatus) -> Check {
+fn check_interface(facts: &Facts, interface: &InterfaceStatus) -> Check {
     if !interface.attached {
         let failure = Check::failed_here(Cause::NoInterface, &interface.detail);
-        return failure.with_fix("hushwire retries by itself");
+        let fix = container::detached_fix(facts, interface);
+        return failure.with_fix(fix.unwrap_or_else(|| "hushwire retries by itself".to_owned()));
     }
     let list = |all: &[ipnet::IpNet]| {
         all.iter().map(|it| it.addr().to_string()).collect::<Vec<_>>().join(" and ")

@@ -6,6 +6,7 @@
 mod alertmanager;
 mod cluster_view;
 mod conflicts;
+pub(crate) mod container;
 pub(crate) mod drift;
 mod endpoints;
 mod facts;
@@ -127,6 +128,7 @@ pub(crate) fn run_checks(
             Some(Err(_)) => vec![Check::skipped("not checked: run this as root")],
             None => Vec::from_iter(alertmanager::check_launch()),
         };
+        of_alertmanager.extend(container::check_detached(facts, status));
         of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, status, &netns, *it)));
         checks.extend(of_alertmanager.into_iter().map(|it| it.about(Subject::Alertmanager)));
         checks.extend(other_ports);

@@ -19,11 +19,11 @@ pub(super) fn check(
     flags: &Flags,
     own: SocketAddr,
     netns: &OverlayNetns,
-    is_pod: bool,
+    is_container: bool,
 ) -> Vec<Check> {
     let mut notes = Vec::new();
     if flags.value("--cluster.probe-interval").is_none() {
-        let attach = if is_pod { "" } else { "`hushwire attach UNIT` or " };
+        let attach = if is_container { "" } else { "`hushwire attach UNIT` or " };
         notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
             "an outage of 6 s then causes duplicate notifications. To avoid that, start it through {attach}`hushwire exec`, without --no-timers",
         )));

@@ -11,6 +11,8 @@ use super::status::MIGRATION_PAGE;
 use crate::cause::{Cause, Context};
 use crate::config::Config;
 
+pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Warning {
     pub(crate) kind: Kind,
@@ -83,6 +85,15 @@ impl Warning {
         Self::new(Kind::Outside(Outside::Plaintext), text)
     }
 
+    /// Returns the warning for a gossip port on the host, while the member that belongs into a container is missing.
+    pub(crate) fn port_on_host(address: SocketAddr) -> Self {
+        let text = format!(
+            "no Alertmanager is on the overlay, and a gossip port is open outside the overlay, on {address}: if the \
+             old container is back, it gossips in plaintext; `hushwire doctor` has the fix"
+        );
+        Self::new(Kind::Outside(Outside::Plaintext), text)
+    }
+
     /// Returns true if both warnings are known to be about the same problem.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         self.kind == other.kind && self.kind != Kind::Other
@@ -114,7 +125,8 @@ impl From<Outside> for Warning {
 /// Returns how a live cluster moves to the overlay: by the switch, or else by the migration.
 pub(crate) fn switch_advice() -> String {
     format!(
-        "Leave strict off, stop Alertmanager on all machines but one, then turn strict on and attach that one: see \
-         \"Quick start\" in /usr/share/doc/hushwire/README.md. If all members must keep running, follow {MIGRATION_PAGE}"
+        "Leave strict off, stop Alertmanager on all machines but one, then turn strict on and move that one: see \
+         \"Quick start\" in /usr/share/doc/hushwire/README.md, or for a container {DOCKER_GUIDE}. \
+         If all members must keep running, follow {MIGRATION_PAGE}"
     )
 }

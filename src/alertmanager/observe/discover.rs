@@ -80,6 +80,12 @@ impl Process {
         Some((if groups.contains("libpod") { "podman" } else { "docker" }, id.to_owned()))
     }
 
+    /// Returns the same, unless this process is in that container too.
+    pub(crate) fn other_container(&self) -> Option<(&'static str, String)> {
+        let own = Self { pid: std::process::id() }.container();
+        self.container().filter(|container| Some(container) != own.as_ref())
+    }
+
     /// Returns the process that runs Alertmanager's binary: this one, or one that it has started.
     pub(crate) fn find_alertmanager(self) -> Option<Self> {
         if command::is_binary(&self.binary().ok()?) {

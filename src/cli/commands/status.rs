@@ -18,6 +18,7 @@ use crate::config;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
+use crate::doctor::{OverlayNetns, container};
 use crate::health::state::{ClusterState, DaemonState, Fallback};
 use crate::health::status::{PeerStatus, Refused, Status};
 use crate::health::warning::{Kind, Outside};
@@ -132,13 +133,21 @@ fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String
     let mut kinds = status.warnings.iter().map(|warning| warning.kind);
     let is_outside =
         kinds.any(|it| matches!(it, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
-    let switch = || {
-        let path = &status.configuration.as_ref()?.path;
-        live_cluster::advice(&config::parse_for_all(&config::read(path).ok()?, path).ok()?)
-    };
-    let fix = is_outside.then(|| switch().or_else(attach::explain)).flatten();
+    let fix = is_outside.then(|| outside_fix(status)).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
+}
+
+/// Returns how an Alertmanager outside the overlay gets onto it.
+fn outside_fix(status: &Status) -> Option<String> {
+    let path = &status.configuration.as_ref()?.path;
+    // Another line of the status reports an invalid file.
+    let config = config::read(path).and_then(|text| config::parse_for_all(&text, path)).ok();
+    let netns = OverlayNetns::of(&status.interface, config.as_ref());
+    // While the interface has no container, a live cluster may be a neighbour's.
+    let switch =
+        config.as_ref().filter(|_| status.interface.attached).and_then(live_cluster::advice);
+    switch.or_else(|| container::launcher_fix(&status.interface, &netns)).or_else(attach::explain)
 }
 
 /// Returns a warning if the file has changed since it was loaded.

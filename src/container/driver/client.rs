@@ -1,4 +1,4 @@
-//! Maintenance of hushwire's networks through the `docker` command, for the package and its units.
+//! Maintenance of hushwire's networks through the `docker` command, for the package, its units and `doctor`.
 //!
 //! The command would start a stopped Docker through its socket, so callers check [`is_running`] first.
 
@@ -15,6 +15,17 @@ pub(crate) fn is_running() -> bool {
 /// Returns the networks whose driver is hushwire.
 pub(crate) fn networks() -> io::Result<Vec<String>> {
     docker(&["network", "ls", "--filter", "driver=hushwire", "--format", "{{.Name}}"])
+}
+
+/// Returns the driver of a network; `None` if there is no such network.
+pub(crate) fn driver_of(network: &str) -> Option<String> {
+    docker(&["network", "inspect", "--format", "{{.Driver}}", network]).ok()?.pop()
+}
+
+/// Returns the state of a container, such as `exited, with exit status 1`.
+pub(crate) fn state_of(container: &str) -> io::Result<String> {
+    let format = "{{.State.Status}}, with exit status {{.State.ExitCode}}";
+    Ok(docker(&["inspect", "--format", format, container])?.concat())
 }
 
 /// Returns the containers on a network, including stopped ones.

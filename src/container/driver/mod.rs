@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use handler::{Driver, Step};
 pub use protocol::Request;
 pub use refuse::refuse;
+pub(crate) use server::SOCKET;
 pub use server::{Call, Server, listen, listen_for_manager};
 
 /// The directory in which Docker mounts the network namespaces of its containers.

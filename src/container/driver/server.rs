@@ -26,7 +26,7 @@ use crate::control::uapi::{self, BindError, SocketFile};
 use crate::sys::inherit;
 
 /// Where Docker looks for drivers. The name of the file is the name of the driver.
-const SOCKET: &str = "/run/docker/plugins/hushwire.sock";
+pub(crate) const SOCKET: &str = "/run/docker/plugins/hushwire.sock";
 
 /// Maximum size of a request body. Docker's have a few hundred bytes.
 const BODY_LIMIT: usize = 1 << 20;

@@ -116,7 +116,7 @@ pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
     if is_stopped_docker(&container.socket) {
         return Err(Absent::Unknown("Docker is stopped; run `systemctl start docker`".to_owned()));
     }
-    let docker = Docker { socket: &container.socket, end: Instant::now() + limit };
+    let docker = Docker { container, end: Instant::now() + limit };
     let number = docker.first_process(&container.which)?;
     let process = Process::find(number);
     // The container may have exited in the meantime, and its PID may have been reused.
@@ -207,7 +207,7 @@ fn labels(which: &Selector) -> Vec<String> {
 
 /// Docker or podman, and the deadline for its last response.
 struct Docker<'a> {
-    socket: &'a Path,
+    container: &'a Container,
     end: Instant,
 }
 
@@ -317,9 +317,11 @@ impl Docker<'_> {
     /// Returns the response to a request; `None` if there is no such container.
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
         let (program, unit) = self.program();
-        let socket = self.socket.display();
-        let stream =
-            TimedStream::unix(self.socket, self.end.saturating_duration_since(Instant::now()));
+        let socket = self.container.socket.display();
+        let stream = TimedStream::unix(
+            &self.container.socket,
+            self.end.saturating_duration_since(Instant::now()),
+        );
         let reply = stream.and_then(|stream| http::get(stream, "localhost", path));
         let reply = reply.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
@@ -355,7 +357,7 @@ impl Docker<'_> {
 
     /// Returns the name of the program and its systemd unit.
     fn program(&self) -> (&'static str, &'static str) {
-        match self.socket.to_string_lossy().contains("podman") {
+        match self.container.is_of_podman() {
             true => ("podman", "podman.socket"),
             false => ("Docker", "docker"),
         }

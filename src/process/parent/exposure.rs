@@ -29,6 +29,8 @@ pub(super) struct Exposure {
     observed: Option<NamespaceSockets>,
     /// The cookies of the listeners that were there before hushwire.
     earlier: Option<Vec<u64>>,
+    /// The cookies of the listeners that the host had while the member was on the overlay. They are other programs'.
+    neighbours: Vec<u64>,
     here: Confinement,
     there: Confinement,
     /// True if a member is expected, and the gossip port has a listener, but not on its overlay address alone.
@@ -72,6 +74,7 @@ impl Exposure {
             |socket: &Socket| observed.there.is_none() && strict::is_outdated(socket.address);
         let confined = if observed.there.is_some() { &there } else { &here };
         self.warning = if !is_member_missing {
+            self.neighbours = observed.here.tcp.iter().map(|socket| socket.cookie).collect();
             None
         } else if sockets.gossiping().any(is_outdated) {
             Some(Outside::OutdatedAddress.into())
@@ -81,6 +84,11 @@ impl Exposure {
                 true => Outside::CutOff.into(),
                 false => Outside::Plaintext.into(),
             })
+        } else if observed.there.is_some() {
+            // Docker holds the published port of a container that hushwire does not know.
+            let mut on_host = strict::outside_overlays(&observed.here, config);
+            on_host.retain(|socket| !self.neighbours.contains(&socket.cookie));
+            on_host.first().map(|socket| Warning::port_on_host(socket.address))
         } else if is_here && matches!(strict, Strict::Users(_)) {
             self.here.other_port(config).map(Warning::other_port)
         } else {
