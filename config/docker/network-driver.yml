@@ -3,8 +3,7 @@
 # hushwire runs on the host as the network driver, see README.md. On every start, the container has its overlay
 # address before its first process runs.
 #
-#   hushwire install-launcher /opt/hushwire                           # once
-#   docker network create -d hushwire --ipam-driver hushwire gossip   # once
+#   hushwire install-launcher /opt/hushwire   # once
 #   docker compose -f network-driver.yml up --detach
 services:
   alertmanager:
@@ -29,4 +28,5 @@ services:
 networks:
   default: {}
   gossip:
-    external: true
+    driver: hushwire
+    ipam: {driver: hushwire}

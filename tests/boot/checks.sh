@@ -281,16 +281,16 @@ purge() {
   # These keep Alertmanager's gossip port closed, or are backups of the operator's files.
   on sh -c 'rm -r /etc/systemd/hushwire /etc/systemd/system-generators/hushwire /etc/default/*.hushwire-backup' ||
     fail 'the files that must stay are gone'
-  succeeds rmdir /var/lib/hushwire
   on systemctl daemon-reload
   local left
   left=$(leftovers)
   [[ -z $left ]] || fail "left: $left"
 }
 
-# Prints the files, units, rules, interfaces and settings of hushwire.
+# Prints the files, units, rules, interfaces and settings of hushwire. The empty state directory stays for containers.
 leftovers() {
-  on find / /run -xdev -path /root -prune -o -iname '*hushwire*' -not -path '/var/log/*' -print
+  on find / /run -xdev -path /root -prune -o -iname '*hushwire*' -not -path '/var/log/*' \
+    -not \( -path /var/lib/hushwire -empty \) -print
   on systemctl list-units --all --no-legend 'hushwire*'
   rules | grep -i hush || true
   on ip -brief link | grep -e hush0 -e office0 || true

@@ -9,7 +9,7 @@ docker_and_compose() {
   succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
   refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
   succeeds hushwire install-launcher /opt/hushwire
-  succeeds sh -ec "$(successor '--network host' "$IMAGE_FLAGS" | sed 's/--volumes-from alertmanager //; /network connect/d')"
+  succeeds sh -ec "$(successor '--network host' "$IMAGE_FLAGS" | sed 's/--volumes-from alertmanager //')"
   succeeds sh -ec "$(block docker 'swap them' | tail -n 2)"
   is_member
   succeeds docker rm --force alertmanager fragile
@@ -68,7 +68,10 @@ with_docker() {
 # Docker runs, and has Debian's binary in the layout and with the user of the official image.
 start_docker() {
   succeeds systemctl enable --now docker
-  succeeds sh -ec 'mkdir /root/stock && cd /root/stock
+  install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
+  succeeds sh -ec 'cd /root/stock
+    ln -s sh bin/sed
+    install -d -m 1777 tmp
     cp --parents --dereference --recursive $(ldd /usr/bin/prometheus-alertmanager | grep -o "/lib[^ ]*") /usr/share/prometheus .
     install -D /usr/bin/prometheus-alertmanager bin/alertmanager
     install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml

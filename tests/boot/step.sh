@@ -16,9 +16,9 @@ set -Eeuo pipefail
 
 (($$ == 1)) || { echo 'to run one step: scripts/boot.sh STEP' >&2; exit 2; }
 
-# The underlay's subnet of each booted machine, and its first process.
+# The underlay's subnet of each booted machine, its first process, and its systemd-nspawn.
 readonly SUBNETS=([1]=192.0.2 [2]=198.51.100)
-leaders=()
+leaders=() nspawns=()
 
 main() {
   local step=$1 file
@@ -26,7 +26,7 @@ main() {
   hushwire=$run/hushwire work=$run/scratch reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false
-  for file in checks fixtures attach containers package service switch; do
+  for file in checks fixtures attach containers docker package service switch; do
     # shellcheck source=/dev/null
     . "tests/boot/$file.sh"
   done
@@ -120,7 +120,7 @@ END
 # use_machine NUMBER: makes the other functions act on this machine.
 use_machine() {
   machine=$1 disk=$work/machine$1 tree=$work/machine$1/tree group=$groups-$1
-  link=outside$(($1 - 1)) subnet=${SUBNETS[$1]} leader=${leaders[$1]-}
+  link=outside$(($1 - 1)) subnet=${SUBNETS[$1]} leader=${leaders[$1]-} nspawn=${nspawns[$1]-}
 }
 
 # add_machine NUMBER: mounts a fresh tree, and boots it.
@@ -150,7 +150,7 @@ boot() {
     --bind="$disk/docker:/var/lib/docker" --bind="$disk/containers:/var/lib/containers" --console=pipe \
     --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self add_key keyctl bpf' \
     </dev/null >"$work/console" 2>&1 &
-  nspawn=$!
+  nspawn=$! nspawns[machine]=$!
   until_true 60 ip link set "$link" up || fail "systemd-nspawn did not start the machine: $(<"$work/console")"
   ip address add "$subnet.1/24" dev "$link"
   : >"$work/tcpdump"

@@ -37,35 +37,6 @@ service_switch() {
   nothing_is_lost
 }
 
-compose_switch() {
-  with_live_projects docker
-  on_both install_package
-  prepare_switch 65534
-  stop_second_container
-  turn_strict_on
-  on_both type_in "$(block docker '## The network driver')"
-  on_both change_project docker
-  has_joined
-  check_containers
-  prints_no_warning
-  nothing_is_lost
-  silences_survive_replacing_all "$(block docker 'Apply them')"
-}
-
-docker_switch() {
-  with_live_containers
-  on_both install_package
-  prepare_switch 65534
-  stop_second_container
-  turn_strict_on
-  on_both type_in "$(block docker '## The network driver')"
-  on_both replace_container
-  has_joined
-  check_containers
-  prints_no_warning
-  nothing_is_lost
-}
-
 sidecar_switch() {
   local init
   with_live_projects pod
@@ -90,8 +61,8 @@ compose_migration() {
   local step number
   with_live_projects docker
   on_both install_package
-  prepare_switch 65534
-  on_both type_in "$(block docker '## The network driver')"
+  start_tunnel_of_hosts
+  on_both name_container monitoring/alertmanager
   for step in listen advertise last; do
     for number in 1 2; do
       use_machine "$number"
@@ -102,8 +73,8 @@ compose_migration() {
     done
   done
   : >"$work/clear"
-  turn_strict_on
-  check_containers
+  add_strict
+  check_docker_cluster
   nothing_is_lost
 }
 
@@ -113,7 +84,7 @@ migrate_project() {
   [[ $1 != last ]] || { change_project docker && return; }
   entrypoint=$(block migration "put the step's option" | sed "s/listen/$1/")
   project docker '[-+ ]' | sed "s#entrypoint: .*/opt/hushwire.*#$entrypoint#" >"$tree$PROJECT/docker-compose.yml"
-  type_in "$(block docker 'Apply them')"
+  type_in "$(block docker '**With Compose**')"
 }
 
 # The pages
@@ -130,7 +101,8 @@ block() {
 type_in() {
   local commands
   commands=$(sed "s/machine1.example.org/${HOSTS[1]}/g; s/machine2.example.org/${HOSTS[2]}/g
-    s/prometheus.example.org/$prometheus/; s/docker compose exec/& -T/; s/docker compose/docker-compose/" <<<"$1")
+    s/prometheus.example.org/$prometheus/; s/docker compose \(exec\|run\)/& -T/" <<<"$1")
+  [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
   "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
   succeeds bash -eo pipefail -c "cd $PROJECT; $commands" </dev/null
   printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$work/said")" | tee --append "$work/transcript"
@@ -214,7 +186,7 @@ attach_both() {
 change_project() {
   project "$1" '[+ ]' >"$tree$PROJECT/docker-compose.yml"
   case $1 in
-    docker) type_in "$(block docker 'Apply them')" ;;
+    docker) type_in "$(block docker '**With Compose**')" ;;
     pod) type_in "$(block pod 'and at boot')" ;;
   esac
   forget_plaintext
@@ -228,7 +200,7 @@ replace_container() {
 
 # successor OPTIONS FLAGS: prints the page's commands that create the new container.
 successor() {
-  block docker '## An existing container' | sed "s#OPTIONS#$1#; s#IMAGE#prom/alertmanager#; s#FLAGS#$2#"
+  block docker 'create the successor' | sed "s#OPTIONS#$1#; s#IMAGE#prom/alertmanager#; s#FLAGS#$2#"
 }
 
 # The reader's cluster
@@ -280,20 +252,12 @@ with_live_projects() {
   on_both remember_ports
 }
 
-# The neighbours are in a Compose project, and Alertmanager joins its network.
-with_live_containers() {
-  with_two_machines
-  on_both make_images
-  on_both start_container
-  cluster_is_live
-  on_both remember_ports
-}
-
 make_images() {
+  local program
   start_docker
   sed 's/192.0.2.1/receiver/' "$tree/etc/prometheus/alertmanager.yml" >"$tree$PROJECT/alertmanager.yml"
   install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
-  ln -s busybox "$tree/root/neighbour/bin/wget"
+  for program in grep sed sh wget; do ln -s busybox "$tree/root/neighbour/bin/$program"; done
   # shellcheck disable=SC2046 # a list of files
   cp --parents --dereference $(ldd "$tree"/root/neighbour/bin/* 2>/dev/null | grep -o '/lib[^ ]*' | sort -u) "$tree/root/neighbour"
   succeeds sh -c 'tar --create --directory /root/neighbour . | docker import - neighbour'
@@ -311,6 +275,7 @@ start_project() {
   succeeds docker-compose --file "$PROJECT/docker-compose.yml" up --detach
 }
 
+# The neighbours are in a Compose project, and Alertmanager joins its network.
 start_container() {
   prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
   { echo services: && neighbours; } >"$tree$PROJECT/docker-compose.yml"
@@ -326,7 +291,7 @@ reader_options() {
 
 # project FOLDER MARKS: prints a Compose file: the lines of that page's diff with these marks, and the reader's own lines.
 project() {
-  local line flags heading='## A Compose project' sidecar=config/pod/alertmanager-owns.yml
+  local line flags heading='### Put the launcher' sidecar=config/pod/alertmanager-owns.yml
   [[ $1 != pod ]] || heading='## The sidecar'
   flags="$READER_FLAGS $(old_cluster_flags)"
   while IFS= read -r line; do
@@ -350,20 +315,27 @@ neighbours() {
   cat <<'END'
   prometheus:
     image: neighbour
+    restart: always
     command: /bin/prometheus --config.file=/monitoring/prometheus.yml --storage.tsdb.path=/data
     ports: ["127.0.0.1:9090:9090"]
-    volumes: [".:/monitoring:ro"]
+    volumes: [".:/monitoring:ro", "/run/docker.sock:/run/docker.sock"]
   receiver:
     image: neighbour
+    restart: always
     command: /bin/busybox nc -ll -p 9099 -e /bin/busybox nc 192.0.2.1 9099
 END
 }
 
 # prometheus_files DIRECTORY HOST HOST: Prometheus sends to both hosts, and resends at its default interval.
+# It discovers the host `alertmanager` through Docker.
 prometheus_files() {
+  local first="{static_configs: [{targets: ['$2:9093']}]}"
+  [[ $2 != alertmanager ]] || first="{
+    docker_sd_configs: [{host: 'unix:///run/docker.sock', filters: [{name: name, values: [alertmanager]}]}],
+    relabel_configs: [{source_labels: [__meta_docker_port_private], regex: 9093, action: keep}]}"
   cat >"$1/prometheus.yml" <<END
 global: {evaluation_interval: 4s}
-alerting: {alertmanagers: [{static_configs: [{targets: ["$2:9093", "$3:9093"]}]}]}
+alerting: {alertmanagers: [$first, {static_configs: [{targets: ["$3:9093"]}]}]}
 rule_files: [rules.yml]
 END
   echo 'groups: []' >"$1/rules.yml"

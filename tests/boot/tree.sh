@@ -13,7 +13,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 release=${1:-$(. /etc/os-release && echo "$VERSION_CODENAME")}
 cache=$PWD/target/boot/$release
 
-packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,nftables,curl,prometheus-alertmanager
+packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,procps,nftables,curl,prometheus-alertmanager
 packages+=,docker.io,docker-compose,ufw,firewalld,rpm
 # Debian 12 has Docker's client in docker.io, and a podman without Quadlet.
 [[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit

@@ -64,7 +64,6 @@ impl<'lab> Operator<'lab> {
             match command {
                 "systemctl daemon-reload" => {}
                 "systemctl restart hushwire" => self.restart_service(),
-                _ if command.ends_with("# only for podman") => {}
                 _ => output += &self.machine.run("sh", &["-ec", &script(command)]),
             }
         }

@@ -19,7 +19,7 @@ fn block(after: &str) -> &'static str {
 /// Returns the page's commands that create the successor of the container `alertmanager`, with these options of the reader.
 fn create(options: &str, image: &str) -> String {
     let flags = "--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager";
-    let commands = block("## An existing container").replace("OPTIONS", options);
+    let commands = block("create the successor").replace("OPTIONS", options);
     commands.replace("IMAGE", image).replace("FLAGS", flags)
 }
 
@@ -29,8 +29,10 @@ fn first_container(options: &str, image: &str) -> String {
     create(options, image).replace("--volumes-from alertmanager ", "") + start
 }
 
-fn without_gossip_network(commands: &str) -> String {
-    commands.replace("docker network connect gossip alertmanager-new\n", "")
+/// Returns the same with the page's commands that create and connect the driver's network.
+fn on_the_driver(commands: &str) -> String {
+    commands
+        .replace("docker rename", &format!("{}docker rename", block("create the network yourself")))
 }
 
 /// Returns the commands in the header of a Compose file.
@@ -53,7 +55,7 @@ fn page_and_compose_file_lead_to_a_member_on_the_host_network() {
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
     operator.type_in("hushwire install-launcher /opt/hushwire");
-    let commands = without_gossip_network(&first_container("--network host", IMAGE));
+    let commands = first_container("--network host", IMAGE);
     member.sees_joining("docker start", || operator.type_in(&commands));
     assert_has_timers(docker.pid("alertmanager"));
     operator.type_in("docker stop alertmanager");
@@ -85,7 +87,8 @@ fn page_leads_to_a_member_on_the_driver() {
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
     operator.type_in(block("## The network driver"));
-    member.sees_joining("docker start", || operator.type_in(&first_container(PUBLISHED, IMAGE)));
+    let commands = on_the_driver(&first_container(PUBLISHED, IMAGE));
+    member.sees_joining("docker start", || operator.type_in(&commands));
     assert_has_timers(docker.pid("alertmanager"));
     operator.retry("hushwire doctor");
 }
@@ -97,8 +100,9 @@ fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    let (driver, _) = block("## The network driver").split_once("docker network").expect("it has");
-    operator.type_in(driver);
+    operator.type_in(block("## The network driver"));
+    // The file of version 0.6 needed this network, which is still there.
+    operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
     let file = include_str!("../../config/docker/network-driver.yml");
     operator.write("network-driver.yml", file);
     member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
@@ -106,6 +110,8 @@ fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
     member.sees_joining("docker compose restart", || {
         operator.type_in("docker compose -f network-driver.yml restart")
     });
+    operator.type_in("docker compose -f network-driver.yml stop\ndocker system prune --force");
+    member.sees_joining("a prune", || operator.type_in(&commands_in(file)));
     let container = operator.type_in("docker ps --quiet");
     assert_has_timers(docker.pid(container.trim()));
 }
@@ -123,12 +129,13 @@ fn running_container_is_replaced_or_connected() {
         .type_in("docker run --detach --name alertmanager --publish 9093:9093 prom/alertmanager");
     add_silence(lab.machine(1));
     operator.type_in(&create(PUBLISHED, IMAGE));
+    operator.type_in(block("create the network yourself"));
     member.sees_joining("a replacement", || operator.type_in(block("swap them")));
     assert_has_timers(docker.pid("alertmanager"));
     assert_has_silence(lab.machine(1));
     operator.type_in("docker stop alertmanager; docker rm alertmanager");
 
-    operator.type_in(&without_gossip_network(&first_container(PUBLISHED, IMAGE)));
+    operator.type_in(&first_container(PUBLISHED, IMAGE).replace("--wait=30 ", ""));
     wait_until_alone(lab.machine(1));
     let pid = docker.pid("alertmanager");
     member.sees_joining("docker network connect", || {
@@ -146,11 +153,9 @@ fn page_leads_to_a_member_in_a_named_container_of_docker() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    let head = block("## A container by name").lines().filter(|it| !it.contains("only for podman"));
-    let head = Vec::from_iter(head).join("\n");
-    operator.write("/etc/hushwire/hushwire.toml", &shared_file(&head, &identities));
-    operator.type_in(block("needs more capabilities"));
-    let commands = without_gossip_network(&first_container(PUBLISHED, IMAGE));
+    operator.type_in(block("## 4. Move each member"));
+    operator.type_in(block("### Tell hushwire the container"));
+    let commands = first_container(PUBLISHED, IMAGE);
     member.sees_joining("docker start", || operator.type_in(&commands));
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
     assert_has_timers(docker.pid("alertmanager"));
@@ -166,11 +171,11 @@ fn page_leads_to_a_member_in_a_named_container_of_podman() {
     let podman = Podman::with_images(machine, &[ALERTMANAGER]);
     podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
     let _socket = podman.serve();
-    let file = shared_file(block("## A container by name"), &identities);
+    let file = shared_file(block("## podman and Swarm"), &identities);
     operator.write("/etc/hushwire/hushwire.toml", &file);
-    operator.type_in(block("needs more capabilities"));
-    let commands =
-        without_gossip_network(&first_container(PUBLISHED, "docker.io/prom/alertmanager"));
+    operator.type_in(block("## 4. Move each member"));
+    operator.type_in(block("### Tell hushwire the container"));
+    let commands = first_container(PUBLISHED, "docker.io/prom/alertmanager");
     let commands = commands.replace("docker ", &format!("{} ", podman.path("podman")));
     member.sees_joining("podman start", || operator.type_in(&commands));
     member.sees_joining("podman restart", || podman.run(&["restart", "alertmanager"]));

@@ -223,6 +223,15 @@ fn live_member_never_leaves_and_a_new_hushwire_learns_its_name() {
 
 #[test]
 fn member_leaves_although_its_namespace_is_gone() {
+    kill_container(Answer::Missing);
+}
+
+#[test]
+fn member_of_a_container_leaves_although_docker_no_longer_answers() {
+    kill_container(Answer::None);
+}
+
+fn kill_container(afterwards: Answer) {
     let (lab, identities) = (Lab::new(2), Identity::all(2, Family::V4, &[Family::V4]));
     let mut tunnels = [(0, ""), (1, HEAD)].map(|(index, head)| {
         Tunnel::start(lab.machine(index + 1), &identities[index], &shared_file(head, &identities))
@@ -249,7 +258,7 @@ fn member_leaves_although_its_namespace_is_gone() {
     tunnels[1].process().signal(Signal::SIGSTOP);
     second.kill();
     container.kill();
-    docker.says(Answer::Missing);
+    docker.says(afterwards);
     tunnels[1].process().signal(Signal::SIGCONT);
     first.wait_for_members(&members(1, Family::V4), seconds(60));
 }
