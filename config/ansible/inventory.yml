@@ -4,7 +4,8 @@ alertmanager:
     hushwire_package: hushwire_0.7.0-1_amd64.deb
     hushwire_network: 10.99.0.0/24
     hushwire_tcp_fallback: true
-    # The user who runs Alertmanager. For Docker, replace this line with the two below it.
+    # The user who runs Alertmanager. For Docker, replace this line with the two below it, with the name of your
+    # container and the uid that `docker top alertmanager -o pid,uid,args` shows.
     hushwire_strict: prometheus
     # hushwire_strict: 65534
     # hushwire_container: alertmanager

@@ -9,4 +9,5 @@ hushwire_strict: false
 hushwire_switch: false
 hushwire_unit: prometheus-alertmanager
 hushwire_container: ""
+hushwire_entrypoint: []
 hushwire_old_transport: []

@@ -1,7 +1,9 @@
 """Observes and moves the Alertmanager of one machine, which is a systemd service or a Docker container.
 
 step=observe  changes nothing
+step=prepare  installs the launcher for a container, and tries the command that it will get
 step=hold     stops it, and keeps a reboot or a restart policy from starting it
+step=resume   starts a held member as it was, and releases it
 step=attach   runs it through the launcher, with the current addresses
 step=release  gives a held member its start at boot, or its restart policy, back
 
@@ -26,9 +28,16 @@ from ansible.module_utils.basic import AnsibleModule
 # Exists while the member is held, and has its restart policy, or whether its unit was enabled.
 HELD = Path("/var/lib/hushwire-held")
 DEBIAN_DEFAULTS = Path("/etc/default/prometheus-alertmanager")
-LAUNCHER = ["/opt/hushwire/hushwire", "exec", "--"]
+CONFIG = Path("/etc/hushwire/hushwire.toml")
+DROP_INS = Path("/etc/systemd/system/hushwire.service.d")
+EXAMPLES = Path("/usr/share/doc/hushwire/examples/hushwire.service.d")
+LAUNCHER = Path("/opt/hushwire/hushwire")
+# Alertmanager's binary, in any directory, and perhaps with a version or a platform in its name.
+BINARY = r"(?!-)[\w./-]*alertmanager(?:[-_.](?:v?\d|linux|bin)[\w.-]*)?"
 NETWORK = "gossip"
 TLS = "--cluster.tls-config"
+TLS_IN_TEXT = TLS + r"""[= ](\\?['"]\S+?['"]|[^\s'"]*)"""
+TRIAL_TIMEOUT = 60
 START_TIMEOUT = 100
 
 
@@ -47,7 +56,34 @@ def flag(words: list[str], name: str, default: str) -> str:
 
 
 def without_tls(words: list[str]) -> list[str]:
-    return [word for before, word in zip(["", *words], words) if before != TLS and not word.startswith(TLS)]
+    kept = [word for before, word in zip(["", *words], words) if before != TLS and not word.startswith(TLS)]
+    return [re.sub(TLS_IN_TEXT, "", word) for word in kept]
+
+
+def around_binary(words: list[str], launcher: list[str], flags: list[str]) -> list[str]:
+    """Returns the words with the launcher before Alertmanager's binary and the flags after it, if they show it."""
+    for at, (before, word, following) in enumerate(zip(["", *words], words, [*words[1:], "--end"])):
+        # A directory or a user can have the same name, as in `--storage.path /alertmanager`.
+        is_value = re.fullmatch(r"--\w+\.[^=]+", before)
+        if re.fullmatch(BINARY, word) and re.match(r"--\w|@", following) and not is_value:
+            return [*words[:at], *launcher, word, *flags, *words[at + 1 :]]
+        line = re.sub(rf"(?<![\w-])exec\s+({BINARY})(?!\S)", " ".join(["exec", *launcher, r"\1", *flags]), word)
+        if line != word:
+            return [*words[:at], line, *words[at + 1 :]]
+    return words
+
+
+def is_configured(setting: str) -> bool:
+    """Returns true if a line of the shared file begins with this pattern."""
+    return CONFIG.exists() and bool(re.search(rf"(?m)^\s*{setting}", CONFIG.read_text()))
+
+
+def is_any_alertmanager_running() -> bool:
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            if re.match(BINARY + "\0", path.read_text(errors="replace")):
+                return True
+    return False
 
 
 def port_of(words: list[str], name: str, default: str) -> str:
@@ -60,6 +96,7 @@ class Process:
     def __init__(self, main: int) -> None:
         self.pid = main
         self.words: list[str] = []
+        self.uid: int | None = None
         self.is_launched = False
         self.family = [main] if main else []
         for pid in self.family:
@@ -68,6 +105,7 @@ class Process:
                 words = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
                 if pid == main or "alertmanager" in os.path.basename(words[0]):
                     self.pid, self.words = pid, words
+                    self.uid = Path(f"/proc/{pid}").stat().st_uid
                     self.is_launched = b"HUSHWIRE_EXEC=overlay" in Path(f"/proc/{pid}/environ").read_bytes()
                 for children in Path(f"/proc/{pid}/task").glob("*/children"):
                     self.family += map(int, children.read_text().split())
@@ -78,6 +116,8 @@ class Member:
 
     exists = False
     is_on_host_network = True
+    # The changes that the file which created a replaced container needs.
+    changes: dict[str, Any] | None = None
 
     def __init__(self, module: AnsibleModule) -> None:
         self.module = module
@@ -113,6 +153,23 @@ class Member:
         if not HELD.exists():
             HELD.write_text(value)
 
+    def host(self) -> str:
+        return "localhost"
+
+    def needs_interface(self) -> bool:
+        """Returns true if the interface has yet to move from the host into a container."""
+        return False
+
+    def exit_status(self) -> int:
+        """Returns that of a container. systemd signals every process of a service, so a shell does no harm there."""
+        return 0
+
+    def install_launcher(self) -> bool:
+        """Returns true if the copy was missing."""
+        was_missing = not LAUNCHER.exists()
+        self.run("hushwire", "install-launcher", str(LAUNCHER.parent))
+        return was_missing
+
 
 class Service(Member):
     def __init__(self, module: AnsibleModule) -> None:
@@ -126,12 +183,6 @@ class Service(Member):
     def process(self) -> Process:
         return Process(int(self.show("MainPID")))
 
-    def host(self) -> str:
-        return "localhost"
-
-    def needs_driver(self) -> bool:
-        return False
-
     def obstacle(self) -> str:
         if self.state(self.process()) != "overlay" and TLS in self.show("ExecStart") + self.show("Environment"):
             return f"Remove {TLS} from the unit {self.name}, and run `systemctl daemon-reload`, but do not restart it."
@@ -140,6 +191,9 @@ class Service(Member):
     def hold(self) -> None:
         self.remember(self.show("UnitFileState"))
         self.run("systemctl", "disable", "--now", self.name)
+
+    def start(self) -> None:
+        self.run("systemctl", "start", self.name)
 
     def release(self) -> None:
         if HELD.read_text() == "enabled":
@@ -157,10 +211,20 @@ class Service(Member):
 
     def remove_tls(self) -> None:
         if self.name.startswith(DEBIAN_DEFAULTS.name) and DEBIAN_DEFAULTS.exists():
-            text, count = re.subn(TLS + r"""[= ](\\?['"]\S+?['"]|[^\s'"]*)""", "", DEBIAN_DEFAULTS.read_text())
+            text, count = re.subn(TLS_IN_TEXT, "", DEBIAN_DEFAULTS.read_text())
             if count:
                 self.module.backup_local(str(DEBIAN_DEFAULTS))
                 DEBIAN_DEFAULTS.write_text(text)
+
+
+class MissingContainer(Member):
+    """The member of a new machine, whose task can create the container only once the launcher is there."""
+
+    def process(self) -> Process:
+        return Process(0)
+
+    def obstacle(self) -> str:
+        return ""
 
 
 class Container(Member):
@@ -170,8 +234,15 @@ class Container(Member):
         self.old = self.inspect()
         self.exists = True
         self.is_on_host_network = self.old["HostConfig"]["NetworkMode"] == "host"
-        self.command: list[str] = [self.old["Path"], *self.old["Args"]]
-        self.has_launcher = self.command[0].endswith("/hushwire")
+        self.own_entrypoint: list[str] = module.params["member"]["entrypoint"]
+        process = self.process()
+        line = " ".join([self.old["Path"], *self.old["Args"]])
+        # Only a running Alertmanager shows the flags that a script gives it.
+        self.command = process.words or [word.strip("'\"") for word in line.split()]
+        self.is_migrating = bool(flag(line.split(), "--migrate", ""))
+        has_own_entrypoint = bool(self.own_entrypoint) and self.own_entrypoint == self.old["Config"]["Entrypoint"]
+        self.has_launcher = process.is_launched or has_own_entrypoint or bool(re.search(r"hushwire\s+exec\s", line))
+        self.has_driver = (DROP_INS / "docker-plugin.conf").exists() or is_configured(r"plugin\s*=\s*true")
 
     def inspect(self) -> dict[str, Any]:
         return dict(json.loads(self.run("docker", "container", "inspect", self.name))[0])
@@ -184,17 +255,35 @@ class Container(Member):
         addresses = [network["IPAddress"] for network in networks if network["IPAddress"] not in ("", self.address)]
         return str(addresses[0]) if addresses else "localhost"
 
+    def exit_status(self) -> int:
+        return int(self.inspect()["State"]["ExitCode"])
+
+    def needs_interface(self) -> bool:
+        return self.needs_netns() or self.needs_driver()
+
+    def needs_netns(self) -> bool:
+        return not self.has_driver and self.lacks_overlay() and not is_configured(r"netns\s*=")
+
     def needs_driver(self) -> bool:
+        """Returns true if the machine uses the network driver, and the container has lost its network."""
+        return self.has_driver and self.lacks_overlay()
+
+    def needs_copy(self) -> bool:
+        return not self.has_launcher or self.needs_driver()
+
+    def lacks_overlay(self) -> bool:
         if self.is_on_host_network or self.state(self.process()) == "overlay":
             return False
-        drivers = self.run("docker", "network", "ls", "--filter=driver=hushwire", "--format={{.Name}}").split()
-        return not set(drivers) & set(self.old["NetworkSettings"]["Networks"])
+        return not self.driver_networks() & set(self.old["NetworkSettings"]["Networks"])
+
+    def driver_networks(self) -> set[str]:
+        return set(self.run("docker", "network", "ls", "--filter=driver=hushwire", "--format={{.Name}}").split())
 
     def obstacle(self) -> str:
         """Returns why a copy of the container would lose something, if it needs one."""
-        if self.has_launcher and flag(self.command, "--migrate", ""):
+        if self.has_launcher and self.is_migrating:
             return f"{self.name} runs with --migrate, so finish that migration first."
-        if self.has_launcher and not self.needs_driver():
+        if not self.needs_copy():
             return ""
         host = self.old["HostConfig"]
         storage = self.unmounted("--storage.path", "data")
@@ -203,13 +292,76 @@ class Container(Member):
             return f"Docker would delete {self.name} when it stops, because it runs with --rm."
         if host["NetworkMode"].startswith(("container:", "none")):
             return f"{self.name} has no network of its own, so it needs hushwire as a sidecar."
-        if not self.has_launcher and not self.command[0].endswith("alertmanager"):
-            return f"{self.name} starts with {self.command[0]}, which hides Alertmanager's flags from the launcher."
-        if storage:
+        if not self.has_launcher and self.new_command() == self.old_command():
+            return (
+                f"{self.name} starts with {self.old['Path']}, which hides Alertmanager from the launcher. "
+                "In a shell line, put `exec` before the binary, and deploy that to one member at a time. "
+                "For a script, set hushwire_entrypoint to one that starts Alertmanager through the launcher."
+            )
+        # A held member was checked while it ran, and showed all of its flags.
+        if storage and not HELD.exists():
             return f"{self.name} would lose its silences, because {storage} is on no volume."
-        if config and config in self.run("docker", "diff", self.name).split():
+        # Any other entrypoint may write the file at each start.
+        if re.fullmatch(BINARY, self.old["Path"]) and config in self.run("docker", "diff", self.name).split():
             return f"{self.name} would lose {config}, which is neither in its image nor on a volume."
+        uid = self.process().uid
+        if uid is not None and self.escapes_strict(uid):
+            return f"{self.name} runs Alertmanager as uid {uid}, so hushwire_strict must include {uid}."
         return ""
+
+    def escapes_strict(self, uid: int) -> bool:
+        """Returns true if hushwire_strict names users, but not this one."""
+        # It is a user, a list of users, or a boolean, each perhaps as a string.
+        users = re.findall(r"[\w.@$-]+", str(self.module.params["member"]["strict"] or "").lower())
+        name = self.run("id", "--name", "--user", str(uid), check=False).lower()
+        return bool(users) and {str(uid), name, "true", "false"}.isdisjoint(users)
+
+    def old_command(self) -> dict[str, list[str]]:
+        """Returns the entrypoint and the command, without the TLS of a cluster outside the overlay."""
+        parts = {key: self.old["Config"][key] or [] for key in ("Entrypoint", "Cmd")}
+        return parts if self.state(self.process()) == "overlay" else {key: without_tls(parts[key]) for key in parts}
+
+    def new_command(self, is_trial: bool = False) -> dict[str, list[str]]:
+        """Returns the entrypoint and the command of the copy. The launcher goes into the one that has the binary."""
+        parts = self.old_command()
+        flags = ["--version"] if is_trial else []
+        if self.has_launcher or self.own_entrypoint:
+            return {"Entrypoint": self.own_entrypoint or parts["Entrypoint"], "Cmd": parts["Cmd"] + flags}
+        # At boot, Docker tells hushwire about the container only after it has started all others.
+        wait = [] if is_trial or self.is_on_host_network or self.has_driver else ["--wait=30"]
+        # The command comes first: in `su-exec alertmanager`, an entrypoint ends with a user.
+        for key in ("Cmd", "Entrypoint"):
+            words = around_binary(parts[key], [str(LAUNCHER), "exec", *wait, "--"], flags)
+            if words != parts[key]:
+                return {**parts, key: words}
+        return parts
+
+    def prepare(self) -> bool:
+        """Fails if the container would not come up on the overlay. Returns true if it has installed the launcher."""
+        if self.needs_netns() and re.search(r" 0\.[0-6]\.", self.run("hushwire", "--version")):
+            raise Failure(f"{self.name} needs hushwire 0.7 or later. No Alertmanager was changed.")
+        is_changed = (self.needs_copy() or not self.process().pid) and self.install_launcher()
+        if not self.has_launcher:
+            self.try_command()
+        return is_changed
+
+    def try_command(self) -> None:
+        """Runs the copy's command with --version, which exits before Alertmanager opens its storage."""
+        # It must take neither the ports, addresses and names of the running container, nor its traffic.
+        config = {**self.copy_config(), **self.new_command(is_trial=True), "Labels": {}, "MacAddress": ""}
+        config["HostConfig"].update(PortBindings={}, PublishAllPorts=False, RestartPolicy={"Name": "no"})
+        networks = self.old["NetworkSettings"]["Networks"]
+        driven = self.driver_networks()
+        trial = self.create("trial", config, {name: {} for name in networks if name not in driven})
+        # After SIGKILL, an Alertmanager that never got the flag writes nothing either.
+        start = ["timeout", "--signal=KILL", str(TRIAL_TIMEOUT), "docker", "start", "--attach", trial]
+        status, output, errors = self.module.run_command(start)
+        self.run("docker", "rm", "--force", trial)
+        if status != 0 or ", version " not in output + errors:
+            raise Failure(
+                f"The new command of {self.name} does not print Alertmanager's version with --version. "
+                f"No Alertmanager was changed. Its output: {(output + errors)[-1000:]}"
+            )
 
     def unmounted(self, name: str, default: str) -> str:
         """Returns the path in a flag, unless it is on a volume."""
@@ -224,24 +376,40 @@ class Container(Member):
         self.run("docker", "update", "--restart=no", self.name)
         self.run("docker", "stop", "-t", "60", self.name)
 
+    def start(self) -> None:
+        self.run("docker", "start", self.name)
+
     def release(self) -> None:
         self.run("docker", "update", f"--restart={HELD.read_text()}", self.name)
 
     def attach(self) -> None:
-        if not self.has_launcher or self.needs_driver():
+        if self.needs_netns():
+            self.set_netns()
+        if self.needs_copy():
             self.replace()
         elif not self.is_current(self.process()):
             self.run("docker", "restart", "-t", "60", self.name)
             self.wait_for_api()
 
+    def set_netns(self) -> None:
+        """Makes hushwire put its interface into the container with this name."""
+        CONFIG.with_suffix(".netns").write_text(f"docker:{self.name}\n")
+        CONFIG.with_suffix(".netns").chmod(0o644)
+        self.run("install", "-D", "-m", "644", "-t", str(DROP_INS), str(EXAMPLES / "container.conf"))
+        self.run("systemctl", "daemon-reload")
+        self.run("systemctl", "restart", "hushwire")
+        if self.process().pid:
+            self.run("hushwire", "wait", "--timeout", "30")
+
     def replace(self) -> None:
         """Replaces the container with a copy that has the launcher. If that does not come up, the old one returns."""
-        old, spare = self.old["Id"], f"{self.name}-hushwire"
-        self.run("hushwire", "install-launcher", os.path.dirname(LAUNCHER[0]))
-        new = self.create_copy(f"{spare}-new")
+        old = self.old["Id"]
+        self.install_launcher()
+        config, networks = self.copy_config(), self.copy_networks()
+        new = self.create("new", config, networks)
         try:
             self.run("docker", "stop", "-t", "60", old)
-            self.run("docker", "rename", old, f"{spare}-old")
+            self.run("docker", "rename", old, f"{self.name}-hushwire-old")
             self.run("docker", "rename", new, self.name)
             self.run("docker", "start", new)
             self.wait_for_api()
@@ -253,40 +421,60 @@ class Container(Member):
                 self.run("docker", "start", old)
             raise Failure(f"{failure}\n{log}The old container is back.") from None
         self.run("docker", "rm", old)
+        self.changes = self.differences(config, networks)
 
-    def create_copy(self, name: str) -> str:
-        short_id = self.old["Id"][:12]
-        config = {**self.old["Config"], "HostConfig": self.host_config()}
-        command = self.command if self.state(self.process()) == "overlay" else without_tls(self.command)
-        config["Entrypoint"], config["Cmd"] = ([] if self.has_launcher else LAUNCHER) + command[:1], command[1:]
+    def differences(self, config: dict[str, Any], networks: dict[str, Any]) -> dict[str, Any]:
+        """Returns what the copy has changed, with the option names of docker_container."""
+        old, new = self.old["HostConfig"], config["HostConfig"]
+        changes = {
+            "set entrypoint": config["Entrypoint"],
+            # A new entrypoint drops the image's default command.
+            "set command": config["Cmd"],
+            "set stop_timeout": config["StopTimeout"],
+            "add to volumes": [bind for bind in new["Binds"] if bind not in (old["Binds"] or [])],
+            "add to networks": [name for name in networks if name not in self.old["NetworkSettings"]["Networks"]],
+            "remove from ports": [port for port in old["PortBindings"] or {} if port not in new["PortBindings"]],
+        }
+        return {key: value for key, value in changes.items() if value}
+
+    def copy_config(self) -> dict[str, Any]:
+        config = {**self.old["Config"], **self.new_command(), "HostConfig": self.host_config()}
         # Alertmanager writes its silences when it stops.
         config.setdefault("StopTimeout", 30)
-        if config["Hostname"] == short_id:
+        if config["Hostname"] == self.old["Id"][:12]:
             del config["Hostname"]
         # A later pull may have moved the tag.
         tagged = self.run("docker", "image", "inspect", "--format={{.Id}}", config["Image"], check=False)
         if tagged != self.old["Image"]:
             config["Image"] = self.old["Image"]
+        return config
 
+    def copy_networks(self) -> dict[str, Any]:
+        short_id = self.old["Id"][:12]
         networks = {}
         for network, endpoint in self.old["NetworkSettings"]["Networks"].items():
             networks[network] = {key: endpoint.get(key) for key in ("IPAMConfig", "Links", "DriverOpts", "GwPriority")}
             networks[network]["Aliases"] = [alias for alias in endpoint["Aliases"] or [] if alias != short_id]
-        # Before version 25, Docker creates a container with only one network.
-        mode = config["HostConfig"]["NetworkMode"]
-        first = config["HostConfig"]["NetworkMode"] = mode if mode in networks else next(iter(networks), mode)
-        config["NetworkingConfig"] = {"EndpointsConfig": {first: networks.pop(first, {})}}
         if self.needs_driver():
             networks[NETWORK] = {}
-            if NETWORK not in self.run("docker", "network", "ls", "--filter=driver=hushwire").split():
+            if NETWORK not in self.driver_networks():
                 ipv6 = ["--ipv6"] if ":" in self.address else []
                 self.run("docker", "network", "create", "--driver=hushwire", "--ipam-driver=hushwire", *ipv6, NETWORK)
+        return networks
 
-        # An earlier run may have left its copy.
-        self.run("docker", "rm", name, check=False)
+    def create(self, purpose: str, config: dict[str, Any], networks: dict[str, Any]) -> str:
+        """Creates a container beside the old one, and returns its ID."""
+        name = f"{self.name}-hushwire-{purpose}"
+        # Before version 25, Docker creates a container with only one network.
+        mode = config["HostConfig"]["NetworkMode"]
+        first = config["HostConfig"]["NetworkMode"] = mode if mode in networks else next(iter(networks), "none")
+        config["NetworkingConfig"] = {"EndpointsConfig": {first: networks.get(first, {})}}
+        # An earlier run may have left it.
+        self.run("docker", "rm", "--force", name, check=False)
         new: str = json.loads(post(f"/containers/create?name={name}", config))["Id"]
         for network, endpoint in networks.items():
-            post(f"/networks/{network}/connect", {"Container": new, "EndpointConfig": endpoint})
+            if network != first:
+                post(f"/networks/{network}/connect", {"Container": new, "EndpointConfig": endpoint})
         return new
 
     def host_config(self) -> dict[str, Any]:
@@ -308,10 +496,10 @@ class Container(Member):
         return host
 
     def wait_for_api(self) -> None:
-        port = port_of(self.command, "--web.listen-address", "9093")
         end = time.monotonic() + START_TIMEOUT
         while time.monotonic() < end and self.inspect()["State"]["Status"] == "running":
             process = self.process()
+            port = port_of(process.words, "--web.listen-address", "9093")
             listeners = self.run("nsenter", f"-t{process.pid}", "-n", "ss", "-Hltn", f"sport = :{port}", check=False)
             if process.is_launched and listeners:
                 return
@@ -332,9 +520,27 @@ def post(path: str, body: dict[str, Any]) -> bytes:
         return response.read()
 
 
-def take_step(member: Service | Container, step: str, is_dry_run: bool) -> bool:
+def find_member(module: AnsibleModule) -> Service | Container | MissingContainer:
+    if not module.params["member"]["container"]:
+        return Service(module)
+    try:
+        return Container(module)
+    except Failure as failure:
+        # With a misspelled name, strict would cut a live cluster.
+        if "no such container" not in str(failure).lower() or is_any_alertmanager_running():
+            raise
+        return MissingContainer(module)
+
+
+def take_step(member: Service | Container | MissingContainer, step: str, is_dry_run: bool) -> bool:
     """Returns true if the step has changed something, or would."""
+    if isinstance(member, MissingContainer):
+        if step == "attach" and not is_dry_run:
+            raise Failure("The container does not exist. Create it, and repeat the run.")
+        return step == "prepare" and not is_dry_run and member.install_launcher()
     before = member.process()
+    if step == "prepare":
+        return isinstance(member, Container) and not is_dry_run and member.prepare()
     if step == "hold":
         is_due = member.exists and bool(before.pid or not HELD.exists())
         if member.exists and not is_dry_run:
@@ -343,17 +549,20 @@ def take_step(member: Service | Container, step: str, is_dry_run: bool) -> bool:
     if step == "attach":
         if is_dry_run:
             return not member.is_current(before)
+        needed_interface = member.needs_interface()
         member.attach()
-        return member.process().pid != before.pid
-    if step == "release" and HELD.exists():
+        return needed_interface or member.process().pid != before.pid
+    if step in ("resume", "release") and HELD.exists():
         if not is_dry_run:
+            if step == "resume":
+                member.start()
             member.release()
             HELD.unlink()
         return True
     return False
 
 
-def describe(member: Service | Container) -> dict[str, Any]:
+def describe(member: Service | Container | MissingContainer) -> dict[str, Any]:
     process = member.process()
     host, _, port = flag(process.words, "--web.listen-address", ":9093").rpartition(":")
     prefix = re.sub(r"^\w+://[^/]*", "", flag(process.words, "--web.external-url", ""))
@@ -364,7 +573,10 @@ def describe(member: Service | Container) -> dict[str, Any]:
         "is_held": HELD.exists(),
         "is_port_taken": member.is_port_taken(process),
         "is_on_host_network": member.is_on_host_network,
-        "needs_driver": member.needs_driver(),
+        "needs_interface": member.needs_interface(),
+        "pid": process.pid,
+        "exit_status": member.exit_status(),
+        "changes": member.changes or {},
         "obstacle": member.obstacle(),
         "url": f"http://{member.host() if host in ('', '0.0.0.0', '[::]') else host}:{port}{prefix.rstrip('/')}",
     }
@@ -373,7 +585,7 @@ def describe(member: Service | Container) -> dict[str, Any]:
 def main() -> None:
     module = AnsibleModule(
         argument_spec={
-            "step": {"required": True, "choices": ["observe", "hold", "attach", "release"]},
+            "step": {"required": True, "choices": ["observe", "prepare", "hold", "resume", "attach", "release"]},
             "member": {"required": True, "type": "dict"},
         },
         supports_check_mode=True,
@@ -381,7 +593,7 @@ def main() -> None:
     for number in (signal.SIGHUP, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
     try:
-        member = Container(module) if module.params["member"]["container"] else Service(module)
+        member = find_member(module)
         changed = take_step(member, module.params["step"], module.check_mode)
         module.exit_json(changed=changed, **describe(member))
     except Failure as failure:

@@ -67,8 +67,15 @@ argument_specs:
         description: Systemd service of Alertmanager.
         default: prometheus-alertmanager
       hushwire_container:
-        description: Name of Alertmanager's Docker container, instead of a service. It must exist, but need not run.
+        description: Name of Alertmanager's Docker container, instead of a service.
         default: ""
+      hushwire_entrypoint:
+        description:
+          - Entrypoint for the copy of a container in which a script starts Alertmanager.
+          - It must start Alertmanager through the launcher, and pass its arguments on.
+        type: list
+        elements: str
+        default: []
       hushwire_alertmanager_url:
         description:
           - URL at which a machine reaches its own Alertmanager during a switch, with user and password if it needs them.

@@ -1,5 +1,8 @@
 ---
 # For a play with `serial: 1` and `hosts: hushwire_first:GROUP`, after one with hushwire_switch.
+- name: Let other roles restart Alertmanager before the checks and waits
+  ansible.builtin.meta: flush_handlers
+
 - name: Check whether the cluster has all members
   ansible.builtin.command: hushwire wait --cluster --timeout 2
   register: _hushwire_cluster
@@ -10,16 +13,6 @@
   hushwire_member: {step: observe, member: "{{ _hushwire_arguments }}"}
   register: _hushwire_before
 
-- name: Enable the Docker network driver
-  ansible.builtin.shell: |
-    set -e
-    install -D -m 644 -t /etc/systemd/system/hushwire.service.d \
-      /usr/share/doc/hushwire/examples/hushwire.service.d/docker-plugin.conf
-    systemctl enable hushwire-docker.socket
-    systemctl restart hushwire
-  changed_when: true
-  when: _hushwire_before.needs_driver
-
 - name: Attach Alertmanager
   vars:
     anchor: "{{ hostvars[_hushwire_anchor].hushwire_alertmanager_cluster['listen-address'] }}"
@@ -28,6 +21,13 @@
     - name: Run Alertmanager through hushwire's launcher, with the current addresses
       hushwire_member: {step: attach, member: "{{ _hushwire_arguments }}"}
       register: _hushwire_attached
+
+    - name: Make these changes in the file that created the container, or its next deploy removes hushwire
+      ansible.builtin.debug:
+        msg: "{{ _hushwire_attached.changes }}"
+      # Many users display only the tasks that have changed something.
+      changed_when: true
+      when: _hushwire_attached.changes != {}
 
     - name: Wait until it has joined
       ansible.builtin.uri:
@@ -66,4 +66,8 @@
   vars:
     seconds: "{{ alert_resend_seconds | default(130) }}"
   changed_when: false
-  when: _hushwire_attached is changed and _hushwire_cluster.rc | default(1) == 0 and not ansible_check_mode
+  when:
+    - not ansible_check_mode
+    # Either these tasks have restarted it, or earlier ones of this play.
+    - (_hushwire_attached is changed and _hushwire_cluster.rc | default(1) == 0)
+      or (_hushwire_cluster_at_first.rc | default(1) == 0 and _hushwire_before.pid != _hushwire_member.pid)

@@ -5,14 +5,26 @@
     msg: "{{ _hushwire_member.obstacle }} No Alertmanager was changed."
   when: _hushwire_member.obstacle != '' and (hushwire_container != '' or _hushwire_outside != [])
 
-# The network driver takes the interface from the host, so this comes first.
+- name: Install the launcher, and try the container's new command
+  hushwire_member: {step: prepare, member: "{{ _hushwire_arguments }}"}
+  when: hushwire_container != ''
+
+# Once the interface belongs to a container, it is down whenever that container is.
 - name: Wait for the tunnels
   ansible.builtin.shell: >-
-    test -e {{ drop_in }} || hushwire wait --peers {{ ansible_play_hosts | length - 1 }} --timeout 60
+    test -e {{ drop_ins }}/container.conf || test -e {{ drop_ins }}/docker-plugin.conf ||
+    hushwire wait --peers {{ ansible_play_hosts | length - 1 }} --timeout 60
   vars:
-    drop_in: /etc/systemd/system/hushwire.service.d/docker-plugin.conf
+    drop_ins: /etc/systemd/system/hushwire.service.d
   changed_when: false
-  when: _hushwire_outside != [] or _hushwire_members | selectattr('needs_driver') | list != []
+  when: _hushwire_outside != [] or _hushwire_members | selectattr('needs_interface') | list != []
+
+- name: Check whether the cluster has all members before any of them restarts
+  ansible.builtin.command: hushwire wait --cluster --timeout 2
+  register: _hushwire_cluster_at_first
+  changed_when: false
+  failed_when: false
+  when: _hushwire_outside == [] and _hushwire_member.is_running
 
 - name: Stop all members but one
   ansible.builtin.include_tasks:

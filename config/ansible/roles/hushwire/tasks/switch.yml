@@ -1,5 +1,5 @@
 ---
-# The network driver bypasses the host's firewall.
+# An interface in a container bypasses the host's firewall.
 - name: Check the host firewalls, and the path of large datagrams
   ansible.builtin.command: hushwire doctor --json
   register: _hushwire_doctor
@@ -69,7 +69,32 @@
 
 - name: Stop the other members, also beyond a reboot
   hushwire_member: {step: hold, member: "{{ _hushwire_arguments }}"}
+  register: _hushwire_held
   when: _hushwire_member.state != 'overlay' and inventory_hostname != _hushwire_best
+
+# The exit status of a member that was down before the switch says nothing about how it stops.
+- name: Share how they have exited
+  ansible.builtin.set_fact:
+    _hushwire_member: "{{ _hushwire_member | combine(dict(was_killed=_hushwire_held.exit_status | default(0) != 0)) }}"
+  when: _hushwire_member.is_running or _hushwire_member.is_held
+
+- name: Turn back if the remaining member may be killed too
+  vars:
+    killed: "{{ _hushwire_members | selectattr('was_killed', 'defined') | selectattr('was_killed') | map(attribute='host') | list }}"
+  when: killed != [] and hostvars[_hushwire_best]._hushwire_member.state == 'outside'
+  block:
+    - name: Start the other members again
+      hushwire_member:
+        step: "{{ 'resume' if 'was_killed' in _hushwire_member else 'release' }}"
+        member: "{{ _hushwire_arguments }}"
+
+    - name: Refuse a switch that would lose the silences
+      ansible.builtin.fail:
+        msg: >-
+          Alertmanager did not exit with status 0 on {{ killed | join(', ') }}, so it has not saved its state.
+          On {{ _hushwire_best }}, that would lose the only copy. The stopped members run again.
+          The usual cause is a shell that starts Alertmanager without `exec`.
+          Add that, deploy it to one member at a time, and repeat the run.
 
 - name: Wait until they have left
   ansible.builtin.uri:

@@ -11,6 +11,8 @@ _hushwire_is_there: "{{ _hushwire_pubkey.rc == 0 }}"
 _hushwire_arguments:
   unit: "{{ hushwire_unit }}"
   container: "{{ hushwire_container }}"
+  entrypoint: "{{ hushwire_entrypoint }}"
+  strict: "{{ hushwire_strict }}"
   address: "{{ hushwire_address }}"
   flags: "{{ hushwire_alertmanager_flags | default('') }}"
 _hushwire_api: "{{ hushwire_alertmanager_url | default(_hushwire_member.url) }}/api/v2"
