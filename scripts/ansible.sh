@@ -39,7 +39,7 @@ main() {
   export TREE HUSHWIRE_PACKAGE CGROUPS
   trap 'find /sys/fs/cgroup -ignore_readdir_race -depth -type d -path "*/hushwire-ansible-$$-*" -delete' EXIT
   case ${1-} in
-    '') test_scenarios service docker default ;;
+    '') test_scenarios service docker entrypoints default ;;
     --short) test_scenarios service docker ;;
     *) with_machines command "$@" ;;
   esac
@@ -65,15 +65,15 @@ with_machines() {
     scripts/ansible.sh inside "${@:2}"
 }
 
-# Downloads the packages that Ansible needs and the tree lacks, once for each tree.
+# Downloads the packages that Ansible needs and the tree lacks, again when the tree or this list may have changed.
 download_additions() {
-  [[ ! $WORK/debs/complete -nt $TREE ]] || return 0
+  [[ ! $WORK/debs/complete -nt $TREE || scripts/ansible.sh -nt $WORK/debs/complete ]] || return 0
   rm -rf "$WORK/debs"
   mkdir -p "$WORK/debs/partial"
   flock scripts/lib/apt-install.sh apt-get update --quiet=2
   flock scripts/lib/apt-install.sh apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
     -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
-    -o Dir::Cache::pkgcache= openssh-server python3-apt
+    -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests
   touch "$WORK/debs/complete"
 }
 
@@ -84,7 +84,7 @@ install_ansible() {
   cmp --silent "$requirements" "$WORK/python/requirements.txt" && return
   notice "installing from PyPI to $WORK: Ansible, Molecule and their linter"
   virtualenv --quiet --clear "$WORK/python"
-  pip install --quiet --requirement "$requirements"
+  pip install --quiet --no-compile --requirement "$requirements"
   cp "$requirements" "$WORK/python/"
 }
 

@@ -1,5 +1,5 @@
 ---
-- name: Run a plaintext cluster on published ports
+- name: Run a plaintext cluster on the host network and on published ports
   hosts: alertmanager
   gather_facts: false
   tasks:
@@ -10,7 +10,7 @@
         mode: "0644"
 
     # The image has Debian's binary, and the official image's user, directory and anonymous volume.
-    - name: Start the container, on two networks
+    - name: Create the image and two networks
       ansible.builtin.shell:
         cmd: |
           set -eo pipefail
@@ -23,17 +23,29 @@
             --change 'VOLUME /alertmanager' --change 'WORKDIR /alertmanager' - prom/alertmanager
           docker network create monitoring
           docker network create --subnet 172.30.0.0/24 receivers
-          docker create --name alertmanager --restart always --network monitoring --network-alias pager --env SITE=a \
-            --publish 127.0.0.1:9093:9093 --publish 9094:9094 --publish 9094:9094/udp \
-            --volume /etc/alertmanager:/etc/alertmanager:ro prom/alertmanager \
-            --config.file=/etc/alertmanager/alertmanager.yml --storage.path=data --cluster.peer-timeout=2s \
-            --cluster.advertise-address=192.0.2.{{ number }}:9094 --cluster.peer=192.0.2.{{ 3 - number | int }}:9094
-          docker network connect --ip 172.30.0.9 receivers alertmanager
-          docker start alertmanager
         executable: /bin/bash
-      vars:
-        number: "{{ hushwire_address[-1] }}"
       changed_when: true
+
+    - name: Run the user's task, as it is before hushwire
+      community.docker.docker_container:
+        name: alertmanager
+        image: prom/alertmanager
+        restart_policy: always
+        env: {SITE: a}
+        command:
+          - --config.file=/etc/alertmanager/alertmanager.yml
+          - --storage.path=/alertmanager
+          - --cluster.advertise-address={{ ansible_host }}:9094
+          - --cluster.peer=192.0.2.1:9094
+          - --cluster.peer=192.0.2.2:9094
+        network_mode: "{{ 'host' if network == 'host' else omit }}"
+        networks: "{{ omit if network == 'host' else bridges }}"
+        ports: "{{ omit if network == 'host' else ['9093:9093', '9094:9094', '9094:9094/udp'] }}"
+        volumes:
+          - /etc/alertmanager:/etc/alertmanager:ro
+          - alertmanager:/alertmanager
+      vars:
+        bridges: [{name: monitoring, aliases: [pager]}, {name: receivers, ipv4_address: 172.30.0.9}]
 
     - name: Give the cluster its state
       ansible.builtin.import_tasks: ../switch/tasks/live.yml

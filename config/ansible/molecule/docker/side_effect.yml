@@ -46,6 +46,13 @@
       failed_when: playbook.rc == 0 or 'has not joined' not in playbook.stdout ~ playbook.stderr
       when: is_first
 
+    - name: It has said what the user's task needs
+      ansible.builtin.assert:
+        that: item in playbook.stdout
+        quiet: true
+      loop: [set entrypoint, --wait=30, "/opt/hushwire:/opt/hushwire:ro", 9094/udp]
+      when: is_first
+
     - name: Restart Docker on the first machine
       ansible.builtin.service:
         name: docker

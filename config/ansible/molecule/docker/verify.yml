@@ -1,11 +1,8 @@
 ---
-- name: Test the switch
+- name: Test the switch, and the user's play after it
   hosts: alertmanager
   gather_facts: false
   tasks:
-    - name: Test the cluster
-      ansible.builtin.import_tasks: ../switch/tasks/verify.yml
-
     - name: Inspect all containers
       ansible.builtin.shell: docker inspect $(docker ps --all --quiet)
       register: inspect
@@ -17,10 +14,58 @@
           - inspect.stdout | from_json | map(attribute='Name') == ['/alertmanager']
           - container.Config.Image == 'prom/alertmanager' and 'SITE=a' in container.Config.Env
           - container.HostConfig.RestartPolicy.Name == 'always'
-          - container.HostConfig.PortBindings == ports
-          - networks | sort == ['gossip', 'monitoring', 'receivers']
-          - "'pager' in networks.monitoring.Aliases and networks.receivers.IPAddress == '172.30.0.9'"
+          - container.HostConfig.PortBindings | list == ([] if network == 'host' else ['9093/tcp'])
+          - networks | sort == (['host'] if network == 'host' else ['monitoring', 'receivers'])
+          - network == 'host' or ('pager' in networks.monitoring.Aliases and networks.receivers.IPAddress == '172.30.0.9')
       vars:
         container: "{{ inspect.stdout | from_json | first }}"
         networks: "{{ container.NetworkSettings.Networks }}"
-        ports: {9093/tcp: [{HostIp: 127.0.0.1, HostPort: "9093"}]}
+
+    - name: Only for a bridge does hushwire have more privileges
+      ansible.builtin.command: ls /etc/systemd/system/hushwire.service.d
+      register: drop_ins
+      changed_when: false
+      failed_when: drop_ins.stdout != ('' if network == 'host' else 'container.conf')
+
+    - name: Copy the task from the guide, and let it register its result
+      ansible.builtin.copy:
+        content: |
+          {{ lookup('file', '../../README.md') | regex_search('- name: Run Alertmanager on [a-z]+ ' ~ network ~ '[^`]*') }}
+            register: deploy
+        dest: "{{ lookup('env', 'MOLECULE_EPHEMERAL_DIRECTORY') }}/{{ network }}.yml"
+        mode: "0644"
+      delegate_to: localhost
+      register: printed
+
+    - name: Run that task
+      ansible.builtin.include_tasks: "{{ printed.dest }}"
+
+    - name: It has changed nothing
+      ansible.builtin.assert:
+        that: deploy is not changed
+
+- name: Deploy an edit of that task
+  hosts: alertmanager
+  gather_facts: false
+  serial: 1
+  module_defaults:
+    community.docker.docker_container:
+      env: {SITE: b}
+  tasks:
+    - name: Run the edited task
+      ansible.builtin.include_tasks: "{{ printed.dest }}"
+
+    - name: It has created a new container
+      ansible.builtin.assert:
+        that: deploy.container.Id != (inspect.stdout | from_json | first).Id
+
+    - name: Wait until it has joined
+      ansible.builtin.command: hushwire wait --cluster --timeout 90
+      changed_when: false
+
+- name: Test the cluster
+  hosts: alertmanager
+  gather_facts: false
+  tasks:
+    - name: Test the cluster
+      ansible.builtin.import_tasks: ../switch/tasks/verify.yml

@@ -5,8 +5,13 @@ alertmanager:
     hushwire_strict: 65534
     hushwire_container: alertmanager
     api: http://127.0.0.1:9093/api/v2
+    last_page_seconds: 20
   hosts:
     machine1.example.org:
       hushwire_address: 10.99.0.1
+      ansible_host: 192.0.2.1
+      network: host
     machine2.example.org:
       hushwire_address: 10.99.0.2
+      ansible_host: 192.0.2.2
+      network: bridge

@@ -24,10 +24,10 @@
   vars:
     alerts: [Before, Silenced, After]
 
-# Each member waits for those before it, 2 s for each.
+# Each member waits for those before it, one peer timeout for each.
 - name: Wait until the last member would have paged
   ansible.builtin.wait_for:
-    timeout: 10
+    timeout: "{{ last_page_seconds | default(10) }}"
 
 - name: Each alert was paged once
   ansible.builtin.assert:
