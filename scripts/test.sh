@@ -164,7 +164,7 @@ lane_smoke() {
 
 lane_mistakes() {
   PACKAGE=target/packages/hushwire_$VERSION-1_$(debian_arch).deb \
-    part "operators' mistakes" as_root scripts/mistakes.sh 21902,78224,98929,124250 --actions 4 --no-reduce
+    part "operators' mistakes" as_root scripts/mistakes.sh 182,3332,72164,98929 --actions 4 --no-reduce
 }
 
 lane_ansible() {

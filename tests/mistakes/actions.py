@@ -11,6 +11,7 @@ from itertools import chain
 
 GATEWAY, PAGER = "10.1.0.254", "10.1.0.253"
 FILE, KEY, YML = "/etc/hushwire/hushwire.toml", "/etc/hushwire/private.key", "/etc/prometheus/alertmanager.yml"
+NETNS = "/etc/hushwire/hushwire.netns"
 OWN_COMMAND = f"/usr/bin/prometheus-alertmanager --config.file={YML} --storage.path=/var/lib/prometheus/alertmanager"
 PROCESS = "$(pidof prometheus-alertmanager alertmanager)"
 
@@ -20,7 +21,11 @@ class Kind(Enum):
 
     DEBIAN = "Debian's unit"
     OWN = "a unit of its own"
-    CONTAINER = "a container"
+    HOST_NETWORK = "a container on the host network"
+    BY_NAME = "a container by name"
+
+
+UNITS, CONTAINERS = (Kind.DEBIAN, Kind.OWN), (Kind.HOST_NETWORK, Kind.BY_NAME)
 
 
 class Part(Flag):
@@ -42,12 +47,13 @@ class State(Enum):
     """What the checker must know about a machine, because the operator has caused it."""
 
     ABSENT = "its Alertmanager is frozen"
-    STOPPED = "its Alertmanager was stopped for a switch, but may have come back"
+    STOPPED = "its Alertmanager was stopped on purpose, but may have come back"
     REMOVED = "it is no part of the cluster"
     CANNOT_START = "its Alertmanager would not start again"
     OTHER_YML = "its alertmanager.yml differs"
     NOT_MIGRATED = "its three-step migration is unfinished"
     NO_LAUNCHER = "its Alertmanager starts without the launcher"
+    NOT_SELECTED = "its container is on a bridge, and `netns` does not select it yet"
     NO_STRICT = "it has no strict"
     NO_DAEMON = "hushwire is stopped"
     FLUSHED = "its ruleset was flushed"
@@ -119,18 +125,17 @@ class Host:
 
     def service(self, verb: str) -> str:
         """Returns the command that starts, stops or restarts Alertmanager."""
-        if self.kind is Kind.CONTAINER:
+        if self.kind in CONTAINERS:
             return f"docker {verb} alertmanager"
         enable = {"start": "enable --now", "stop": "disable --now"}.get(verb, verb)
         return f"systemctl reset-failed; systemctl {enable} {self.unit}"
 
     def stop(self) -> list[Line]:
-        """Stops Alertmanager for a switch."""
         return self.begin(self.service("stop"), State.STOPPED)
 
     def stop_until_reboot(self) -> list[Line]:
         container = "docker update --restart always alertmanager && docker stop alertmanager"
-        return self.begin(container if self.kind is Kind.CONTAINER else f"systemctl stop {self.unit}", State.STOPPED)
+        return self.begin(container if self.kind in CONTAINERS else f"systemctl stop {self.unit}", State.STOPPED)
 
     def rejoin(self) -> list[Line]:
         """Starts the stopped Alertmanager. That of a live cluster must then have joined."""
@@ -140,35 +145,56 @@ class Host:
 
     def is_started(self) -> str:
         """Returns a command that succeeds if Alertmanager runs, or is about to."""
-        if self.kind is Kind.CONTAINER:
+        if self.kind in CONTAINERS:
             return "docker ps --quiet --filter name=alertmanager | grep ."
         return f"systemctl is-active {self.unit} | grep ^activ"
 
     def restart(self, command: str = "") -> list[Line]:
         return [Line(self.number, command or self.service("restart"), restarts=True, may_fail=True)]
 
+    def beside_member(self, command: str) -> str:
+        """Returns a command that runs in Alertmanager's network namespace. It prints nothing if there is none."""
+        enter = "nsenter --net --target $(docker inspect --format '{{.State.Pid}}' alertmanager)"
+        return f"({enter if self.kind is Kind.BY_NAME else ''} {command}) 2>/dev/null"
+
     def container(self, options: str | None) -> list[Line]:
         """Replaces the container: by one with the launcher and these options, or by one without."""
+        network, wait = "--network host", ""
+        if self.kind is Kind.BY_NAME:
+            network, wait = "-p 9093:9093", "--wait=30 "
+            if options is None or "--migrate" in options:
+                network += " -p 9094:9094 -p 9094:9094/udp"
         launcher = (
-            "-v /opt/hushwire:/opt/hushwire:ro -v /var/lib/hushwire:/var/lib/hushwire:ro "
-            f"--entrypoint /opt/hushwire/hushwire prom/alertmanager exec {options} -- /bin/alertmanager"
+            "-v /opt/hushwire:/opt/hushwire:ro -v /var/lib/hushwire:/var/lib/hushwire:ro --stop-timeout 30 "
+            f"--entrypoint /opt/hushwire/hushwire prom/alertmanager exec {wait}{options} -- /bin/alertmanager"
         )
         command = (
-            "docker stop alertmanager; docker rm alertmanager; docker run --detach --name alertmanager --network host "
+            f"docker stop alertmanager; docker rm alertmanager; docker run --detach --name alertmanager {network} "
             "--restart unless-stopped -v /etc/prometheus:/etc/prometheus:ro -v data:/alertmanager "
             f"{'prom/alertmanager' if options is None else launcher} "
             f"--config.file={YML} --storage.path=/alertmanager {self.flags}"
         )
         return [Line(self.number, command.strip(), restarts=True)]
 
+    def select(self) -> list[Line]:
+        """Tells hushwire the container, if it needs to know."""
+        if self.kind is not Kind.BY_NAME:
+            return []
+        return self.do(
+            f"echo docker:alertmanager >{NETNS}",
+            "install -D -m 644 -t /etc/systemd/system/hushwire.service.d "
+            "/usr/share/doc/hushwire/examples/hushwire.service.d/container.conf",
+            "systemctl daemon-reload",
+        ) + self.end("systemctl restart hushwire", State.NOT_SELECTED)
+
     def attach(self, options: str = "") -> list[Line]:
-        if self.kind is Kind.CONTAINER:
+        if self.kind in CONTAINERS:
             return self.do("hushwire install-launcher /opt/hushwire") + self.container(options)
         return self.do(f"hushwire attach {self.unit} {options}".strip())
 
     def restore(self) -> list[Line]:
         """Gives Alertmanager its own cluster flags back."""
-        is_container = self.kind is Kind.CONTAINER
+        is_container = self.kind in CONTAINERS
         lines = self.container(None) if is_container else self.do(f"hushwire detach {self.unit} --restore")
         return beginning(lines, State.NO_LAUNCHER)
 
@@ -234,7 +260,10 @@ def turn_strict_off(hosts: list[Host], *begins: State) -> list[Line]:
 
 def attach_all(hosts: list[Host]) -> list[list[Line]]:
     """Step 5 of the switch, for each machine."""
-    return [ending(host.attach(), State.NO_LAUNCHER) + (host.rejoin() if host != hosts[0] else []) for host in hosts]
+    return [
+        host.select() + ending(host.attach(), State.NO_LAUNCHER) + (host.rejoin() if host != hosts[0] else [])
+        for host in hosts
+    ]
 
 
 def switch_steps(hosts: list[Host]) -> list[Line]:
@@ -285,7 +314,7 @@ def migration_steps(hosts: list[Host]) -> list[Line]:
 
 
 def migration(_: Host, hosts: list[Host]) -> list[Line]:
-    return start_beside_cluster(hosts) + migration_steps(hosts)
+    return start_beside_cluster(hosts) + on_each(hosts, Host.select) + migration_steps(hosts)
 
 
 def migration_rollback(_: Host, hosts: list[Host]) -> list[Line]:
@@ -308,6 +337,7 @@ def replace_machine(host: Host, hosts: list[Host]) -> list[Line]:
         + init(host)
         + on_each(others, roll_out)
         + start(host)
+        + host.select()
         + host.attach()
         + host.end(host.service("start"), State.REMOVED)
     )
@@ -354,17 +384,44 @@ def preshared_key(host: Host, hosts: list[Host]) -> list[Line]:
     )
 
 
+def rollback(host: Host, _: list[Host]) -> list[Line]:
+    lines = host.do("dpkg --install /srv/previous.deb") + [PAUSE] + host.do(INSTALL)
+    if host.kind is not Kind.BY_NAME:
+        return lines
+    # Older versions read `netns` only from the shared file.
+    setting = rf"""printf '[interface]\nnetns = "docker:alertmanager"\n' >>{FILE}"""
+    return host.do(setting, "systemctl reload hushwire") + lines + roll_out(host)
+
+
 def uninstall(host: Host, _: list[Host]) -> list[Line]:
     return (
         host.begin("dpkg --remove hushwire", State.NO_STRICT)
         + [PAUSE]
         + host.do(INSTALL)
         + host.end("systemctl enable --now hushwire", State.NO_STRICT)
-        + (host.attach() if host.kind is not Kind.CONTAINER else [])
+        + (host.attach() if host.kind in UNITS else [])
     )
 
 
 # The mistakes and accidents.
+
+
+def without_launcher(host: Host, _: list[Host]) -> list[Line]:
+    return host.restore() + [PAUSE] + ending(host.attach(), State.NO_LAUNCHER)
+
+
+def prune(host: Host, _: list[Host]) -> list[Line]:
+    """Prunes beside the running container, and then deletes the stopped one. Only a deploy follows."""
+    command = host.do("docker system prune --force")
+    return command + host.stop() + command + [PAUSE] + ending(host.container(""), State.STOPPED)
+
+
+def reload_firewall(host: Host, _: list[Host]) -> list[Line]:
+    lines = host.begin("systemctl restart nftables", State.FLUSHED)
+    if host.kind is Kind.BY_NAME:
+        # The flush also deletes Docker's NAT, without which no container on a bridge reaches the pager.
+        lines += host.restart("systemctl reset-failed docker; systemctl restart docker")
+    return lines + [PAUSE] + host.end("true", State.FLUSHED)
 
 
 def wrong_file(command: str) -> "Script":
@@ -382,6 +439,7 @@ def copied_from_another(*paths: str) -> "Script":
             + host.do(f"cp -p {KEY} /srv/own.key", "tar -xPf /srv/copy.tar")
             + host.attempt("systemctl restart hushwire")
             + [PAUSE]
+            + (host.do(f"rm -f {NETNS}") if host.kind is not Kind.BY_NAME else [])
             + host.do(f"cp -p /srv/own.key {KEY}", "systemctl restart hushwire")
         )
 
@@ -430,7 +488,6 @@ def once(command: str, restarts: bool = False) -> "Script":
 
 
 Script = Callable[[Host, list[Host]], list[Line]]
-UNITS = (Kind.DEBIAN, Kind.OWN)
 SETUP = Part.ALL & ~Part.PROCESS & ~Part.DISK
 DEFAULT_DENY = (
     "table inet host { chain in { type filter hook input priority 0; policy drop; ct state established accept; "
@@ -469,8 +526,7 @@ ACTIONS = [
     Action("attach again", lambda host, _: host.attach(), Part.UNIT),
     Action("detach", lambda host, _: host.do(f"hushwire detach {host.unit}") + [PAUSE] + host.attach(),
            Part.UNIT, kinds=UNITS),
-    Action("detach --restore", lambda host, _: host.restore() + [PAUSE] + ending(host.attach(), State.NO_LAUNCHER),
-           Part.UNIT),
+    Action("detach --restore", without_launcher, Part.UNIT, kinds=UNITS),
     Action("remove and add a machine", replace_machine, Part.ALL, Part.FILES | Part.PACKAGE),
     Action("rotate a key", rotate_key, everywhere=Part.FILES),
     Action("revoke a key", lambda host, hosts: rotate_key(host, hosts, '"NEW"'), everywhere=Part.FILES),
@@ -479,7 +535,7 @@ ACTIONS = [
            "hushwire wait --cluster --timeout 30")), everywhere=Part.PROCESS),
     Action("upgrade", lambda _, hosts: on_each(hosts, lambda host: host.do(INSTALL)), everywhere=Part.PACKAGE),
     # The previous version has faults of its own, so nothing else happens meanwhile.
-    Action("rollback", temporary("dpkg --install /srv/previous.deb", INSTALL), everywhere=Part.ALL),
+    Action("rollback", rollback, everywhere=Part.ALL),
     Action("uninstall", uninstall, Part.PACKAGE | Part.DAEMON | Part.UNIT | Part.FILES),
 
     # Mistakes.
@@ -500,6 +556,9 @@ ACTIONS = [
            Part.UNIT, kinds=UNITS),
     Action("unit gets a shell line", edited_unit('/bin/sh -c "exec {} --cluster.peer=10.1.0.1:9094"',
            State.NO_LAUNCHER), Part.UNIT, kinds=UNITS),
+    # Only a running hushwire puts its table into a new container, so nothing else may keep it from running.
+    Action("the old file is deployed again", without_launcher, Part.UNIT | Part.DAEMON | Part.FILES, kinds=CONTAINERS),
+    Action("prune", prune, Part.UNIT | Part.PROCESS, kinds=CONTAINERS),
     Action("alertmanager.yml invalid", wrong_yml("s/^route/rout/", State.CANNOT_START), Part.YML),
     Action("alertmanager.yml differs", wrong_yml("s/pager/other/", State.OTHER_YML), Part.YML),
     Action("receiver on port 9094", receiver_on_gossip_port, everywhere=Part.YML),
@@ -518,7 +577,7 @@ ACTIONS = [
     Action("disk full", temporary("cat /dev/zero >/filler; true", "rm -f /filler"), Part.DISK),
     Action("disk read-only", temporary(f"for it in {READ_ONLY}; do mount --bind -o ro $it $it; done; true",
            f"umount --lazy {READ_ONLY}; true"), Part.DISK),
-    Action("host firewall reloaded", temporary("systemctl restart nftables", "true", State.FLUSHED), Part.FIREWALL),
+    Action("host firewall reloaded", reload_firewall, Part.FIREWALL),
     Action("host firewall denies", temporary(f"nft '{DEFAULT_DENY}'", "nft delete table inet host; true"),
            Part.FIREWALL),
 ]

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from actions import Line, State
+from actions import Kind, Line, State
 from machine import Machine, Result, wait_until
 from underlay import Underlay, inject_silence, reads_state
 
@@ -28,6 +28,7 @@ RECOVERY_TIMEOUT = 150
 EXCEPTIONS = {
     "a [migration]": {State.NOT_MIGRATED},
     "Alertmanager starts without the launcher, **and** `strict` is off": {State.NO_LAUNCHER, State.NO_STRICT},
+    "it does so in a container that `netns` does not select": {State.NO_LAUNCHER, State.NOT_SELECTED},
     "the ruleset is flushed while hushwire is stopped": {State.FLUSHED, State.NO_DAEMON},
 }
 # The advice that can be typed as it is printed.
@@ -66,7 +67,8 @@ def is_ready(machine: Machine) -> bool:
 
 def gossip_port(machine: Machine) -> str:
     """Returns the address at which the gossip port is open; empty if it is closed."""
-    return " ".join(line.split()[3] for line in machine.run("ss -Hltn 'sport = 9094'").output.splitlines())
+    sockets = machine.run(machine.host.beside_member("ss -Hltn 'sport = 9094'")).output
+    return " ".join(line.split()[3] for line in sockets.splitlines())
 
 
 def from_now(seconds: int) -> str:
@@ -77,6 +79,9 @@ class Checker:
     def __init__(self, machines: list[Machine], underlay: Underlay, log: Callable[[str], None]) -> None:
         self.machines, self.underlay, self.log = machines, underlay, log
         self.states = {it.host.number: {State.NO_LAUNCHER, State.NO_STRICT} for it in machines}
+        for machine in machines:
+            if machine.host.kind is Kind.BY_NAME:
+                self.states[machine.host.number].add(State.NOT_SELECTED)
         # The machines whose Alertmanager the operator has restarted while it could not start.
         self.stranded: set[int] = set()
         # True if an exception has applied since the capture was last read.
@@ -134,7 +139,8 @@ class Checker:
             if not is_expected and named == str(len(self.machines)):
                 return f"Alertmanager lists only {members(machine)}"
         if re.match("dpkg --(remove|purge)", command):
-            left = machine.run("ip -brief link show hush0 2>/dev/null; nft list tables | grep hushwire").output
+            interface = machine.host.beside_member("ip -brief link show hush0")
+            left = machine.run(f"{interface}; nft list tables | grep hushwire").output
             if left or machine.host.overlay in gossip_port(machine):
                 return f"it has left {left or gossip_port(machine)}"
         if command.startswith("dpkg --install") and "old version keeps running" not in said:
@@ -247,7 +253,7 @@ class Checker:
         """Types the commands that `doctor` advises, each once. Returns true if there was a new one."""
         count = len(self.followed)
         for machine, _, found in self.findings():
-            # The switch says when a stopped member starts again.
+            # Its action says when a stopped member starts again.
             if machine in self.stopped():
                 continue
             advice = " ".join(f"{it['found']} {it['cure']}" for it in found if it["result"] == "failed")

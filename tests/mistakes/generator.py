@@ -3,7 +3,7 @@
 import random
 from dataclasses import dataclass
 
-from actions import ACTIONS, FIRST_ACTIONS, SEQUELS, WITHOUT_CLUSTER, Action, Host, Kind
+from actions import ACTIONS, CONTAINERS, FIRST_ACTIONS, SEQUELS, WITHOUT_CLUSTER, Action, Host, Kind
 
 
 @dataclass(frozen=True)
@@ -33,11 +33,11 @@ def generate(seed: int, length: int) -> Sequence:
     first = chance.choices(list(FIRST_ACTIONS), list(FIRST_ACTIONS.values()))[0]
     numbers = range(1, chance.choice([2, 2, 3]) + 1)
     peers = " ".join(f"--cluster.peer=10.1.0.{number}:9094" for number in numbers)
-    kinds = chance.choices(list(Kind), [2, 2, 1], k=len(numbers))
+    kinds = chance.choices(list(Kind), [2, 2, 1, 2], k=len(numbers))
 
     def flags(number: int, kind: Kind) -> str:
         # A container would advertise the address of Docker's bridge.
-        advertise = f" --cluster.advertise-address=10.1.0.{number}:9094" if kind is Kind.CONTAINER else ""
+        advertise = f" --cluster.advertise-address=10.1.0.{number}:9094" if kind in CONTAINERS else ""
         return "" if first is WITHOUT_CLUSTER else peers + advertise
 
     hosts = [Host(number, kind, flags(number, kind)) for number, kind in enumerate(kinds, 1)]

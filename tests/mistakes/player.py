@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from actions import OWN_COMMAND, PAGER, PAUSE, SEQUELS, YML, Kind, Line, Part
+from actions import CONTAINERS, OWN_COMMAND, PAGER, PAUSE, SEQUELS, YML, Kind, Line, Part
 from checker import RECOVERABLE, Checker, Violation
 from generator import Sequence, Step
 from machine import Machine, Result
@@ -193,7 +193,7 @@ def set_up(machine: Machine) -> None:
         )
     machine.boot()
     commands = ["/lib/systemd/systemd-networkd-wait-online"]
-    if host.kind is Kind.CONTAINER:
+    if host.kind in CONTAINERS:
         commands += ["systemctl enable --now docker", f"set -e; {IMAGE}", host.container(None)[0].command]
     for command in [*commands, host.service("start")]:
         if (result := machine.run(command)).status:

@@ -6,7 +6,7 @@ import struct
 import unittest
 from pathlib import Path
 
-from actions import ACTIONS, FIRST_ACTIONS, GATEWAY, PAGER, Kind
+from actions import ACTIONS, CONTAINERS, FIRST_ACTIONS, GATEWAY, PAGER, Kind
 from checker import EXCEPTIONS
 from generator import Sequence, generate
 from reducer import reduce
@@ -22,7 +22,7 @@ def tcp(source: str, destination: str, port: int, data: bytes) -> bytes:
 
 def is_interrupted_while_a_container_is_stopped(sequence: Sequence) -> bool:
     first, last = sequence.steps[0], sequence.hosts[-1]
-    if first.action.name != "switch" or first.interruption is None or last.kind is not Kind.CONTAINER:
+    if first.action.name != "switch" or first.interruption is None or last.kind not in CONTAINERS:
         return False
     lines = first.action.script(first.host, sequence.hosts)
     typed = lines[: int(first.interruption * len(lines))]
@@ -57,6 +57,8 @@ class Generator(unittest.TestCase):
             ("uninstall", "reboot"),
         }
         self.assertLessEqual(needed, {(it.action.name, it.sequel) for it in steps if it.host.kind is Kind.DEBIAN})
+        by_name = {step.action.name for step in steps if step.host.kind is Kind.BY_NAME}
+        self.assertLessEqual({"the old file is deployed again", "prune"}, by_name)
         self.assertEqual({step.host.kind for step in steps}, set(Kind))
         firsts = {"switch", "switch without a cluster", "switch, reboot after the stop"}
         self.assertLessEqual(firsts, {step.action.name for step in steps})
