@@ -1,8 +1,9 @@
-# Steps for Alertmanager in a container: the launcher, the network driver and Quadlet.
+# Steps for Alertmanager in a container: the launcher, the network driver, and the guide for Compose and podman pods.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
 readonly IMAGE_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager'
+readonly QUADLETS=/etc/containers/systemd
 
 docker_and_compose() {
   with_docker
@@ -65,9 +66,19 @@ with_docker() {
   start_docker
 }
 
-# Docker runs, and has Debian's binary in the layout and with the user of the official image.
 start_docker() {
   succeeds systemctl enable --now docker
+  import_stock_image
+}
+
+start_podman() {
+  # This host may have the controller for podman's default limit in version 1 of the control groups.
+  printf '[containers]\npids_limit = 0\n' >"$tree/etc/containers/containers.conf"
+  import_stock_image
+}
+
+# Debian's binary, in the layout and with the user of the official image.
+import_stock_image() {
   install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
   succeeds sh -ec 'cd /root/stock
     ln -s sh bin/sed
@@ -76,8 +87,8 @@ start_docker() {
     install -D /usr/bin/prometheus-alertmanager bin/alertmanager
     install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
     install -d -o nobody alertmanager
-    tar --create . | docker import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
-      --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - prom/alertmanager'
+    tar --create . | "$0" import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
+      --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' "$engine"
 }
 
 compose_up() {
@@ -155,41 +166,154 @@ copy_image_files() {
       /usr/share/prometheus /root/image'
 }
 
-# Without the package, the shipped units start the pod at boot. Its images have the package's binary and Debian's
-# Alertmanager.
+# The guide for Compose and podman pods
+
+sidecar_switch() {
+  with_live_projects pod
+  shrink_without_package 'Now stop the other members'
+  on_both move_to_sidecar
+  check_sidecars 'Run `doctor`'
+  on_both keeps_ports
+  nothing_is_lost
+  silences_survive_replacing_all "$(block pod 'and at boot')"
+}
+
 podman_quadlet() {
-  local units=$tree/etc/containers/systemd
-  with_explicit_flags
-  succeeds systemctl disable --now "$DEBIAN"
-  succeeds dpkg --purge hushwire
-  restore_configuration
-  copy_image_files
-  mkdir -p "$units" "$tree/etc/alertmanager"
-  cp config/pod/podman/*.{pod,container} "$units"
-  cp "$work/alertmanager.yml" "$tree/etc/alertmanager/"
-  # This host may have the controller for podman's default limit in version 1 of the control groups.
-  printf '[containers]\npids_limit = 0\n' >"$tree/etc/containers/containers.conf"
-  on sh -ec 'dpkg-deb --extract /root/new.deb /root/package
-    mkdir /root/hushwire
-    cd /root/package/usr/bin
-    cp --parents --dereference hushwire $(ldd hushwire | grep -o "/lib[^ ]*") /root/hushwire
-    tar --create --directory /root/hushwire . |
-      podman import --quiet --change "ENTRYPOINT [\"/hushwire\"]" --change "CMD [\"up\"]" - localhost/hushwire
-    install -D /usr/bin/prometheus-alertmanager /root/image/bin/alertmanager
-    tar --create --directory /root/image . |
-      podman import --quiet --change "ENTRYPOINT [\"/usr/bin/prometheus-alertmanager\"]" \
-        --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' >/dev/null
-  power_off
-  boot
-  is_whole_within 60
+  engine=podman
+  with_two_machines
+  on_both make_images
+  killed_quadlet_is_noticed
+  on_both start_quadlets
+  cluster_is_live
+  shrink_without_package 'Stop a Quadlet'
+  on_both move_to_pod
+  check_sidecars 'In a pod:'
+  nothing_is_lost
+
+  on_both tunnel_outlasts_slow_stop
+  pod_survives_restarts
+  pod_starts_while_sidecar_hangs
+}
+
+# shrink_without_package TEXT: steps 1 and 2. The block after this text stops a member.
+shrink_without_package() {
+  on_both build_hushwire_image
+  use_machine 1
+  type_in_turn "$(block pod 'Look up' | with_container_name)"
+  said '65534 /bin/alertmanager'
+  type_in "$(block pod 'create the key')"
+  use_machine 2
+  type_in "$(block pod 'create that of machine2')"
+  share_file pod
+  type_line_by_line "$(block pod 'check the tunnels')"
+  type_in_turn "$(block pod 'export the silences')"
+  use_machine 2
+  stops_with 0 "$1"
+}
+
+# stops_with STATUS TEXT
+stops_with() {
+  type_in_turn "$(block pod "$2" | with_container_name)"
+  [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the exit status is not $1: $(<"$work/said")"
+}
+
+move_to_sidecar() {
+  change_project pod
+  check_moved_member
+}
+
+# machine1 changes its own unit, and machine2 takes the shipped one.
+move_to_pod() {
+  type_in "$(block pod 'Install the launcher' | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
+  said 'alertmanager, version'
+  cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
+  ((machine == 2)) || write_quadlet '[+ ]'
+  type_in "$(block pod 'Check the units')"
+  forget_plaintext
+  check_moved_member
+}
+
+check_moved_member() {
+  type_in "$(block pod '### Check the member')"
+  said "alertmanager_cluster_members $machine"
+}
+
+# check_sidecars TEXT: step 4. The block after this text runs `doctor`.
+check_sidecars() {
+  on_both type_in "$(block pod "$1")"
+  on_both prometheus_reaches_sidecars
+  type_in_turn "$(block pod 'send a test alert')"
+  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
+}
+
+prometheus_reaches_sidecars() {
+  local command container
+  container=$(on "$engine" ps --quiet --filter name=prometheus)
+  command=$(block pod 'which Alertmanagers it uses' | sed "s/docker exec prometheus/$engine exec $container/")
+  until_true 90 lists_two_members "$command" || fail "Prometheus on machine$machine: $(<"$work/said")"
+}
+
+# write_quadlet MARKS: writes the lines of the guide's diff with these marks, and the reader's own lines.
+write_quadlet() {
+  install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
+  {
+    block pod '**With Quadlet**' | sed -n "s/ + / /; s#FLAGS#$IMAGE_FLAGS $(old_cluster_flags)#; s/^$1//p"
+    printf '%s\n' Restart=always '[Install]' WantedBy=multi-user.target '[Container]' Image=docker.io/prom/alertmanager \
+      Volume=/etc/alertmanager:/etc/alertmanager:ro Volume=alertmanager:/alertmanager
+  } | install -D -m 644 /dev/stdin "$tree$QUADLETS/alertmanager.container"
+}
+
+start_quadlets() {
+  write_quadlet '[- ]'
+  prometheus_files "$tree$PROJECT" "${HOSTS[@]}"
+  printf '%s\n' '[Container]' Image=neighbour Network=host "Volume=$PROJECT:/monitoring:ro" \
+    'Exec=/bin/prometheus --config.file=/monitoring/prometheus.yml' >"$tree$QUADLETS/prometheus.container"
+  succeeds systemctl daemon-reload
+  succeeds systemctl start alertmanager prometheus
+}
+
+# A shell without `exec` ignores SIGTERM.
+killed_quadlet_is_noticed() {
+  write_quadlet '[- ]'
+  sed -i "/^PublishPort/d; s#^Exec=\(.*\)#Entrypoint=/bin/sh\nExec=-c '/bin/alertmanager \1; true'#" "$tree$QUADLETS/alertmanager.container"
+  type_in 'systemctl daemon-reload; systemctl start alertmanager'
+  stops_with 137 'Stop a Quadlet'
+  succeeds systemctl unmask alertmanager
+}
+
+# Alertmanager needs longer to stop than podman allows by default, and than a sidecar lingers by itself.
+tunnel_outlasts_slow_stop() {
+  local pid
+  pid=$(pod_process)
+  type_in "kill -STOP $pid; systemctl stop --no-block alertmanager-pod; sleep 12; kill -CONT $pid; systemctl stop alertmanager-pod"
+  peer_has_seen_leave
+  succeeds systemctl start alertmanager-pod
+  on_both counts_members 2
+}
+
+peer_has_seen_leave() {
+  use_machine $((3 - machine))
+  until_true 2 has_members 1 || fail "machine$machine still lists the stopped member"
+  use_machine $((3 - machine))
+}
+
+pod_survives_restarts() {
   local before
+  power_off
+  peer_has_seen_leave
+  boot
+  on_both counts_members 2
   before=$(pod_process)
-  on systemctl restart hushwire || fail 'hushwire does not restart'
-  is_whole_within 30
+  type_in 'systemctl restart hushwire; podman exec hushwire /hushwire wait --peers 1 --timeout 30'
   [[ $(pod_process) == "$before" ]] || fail 'Alertmanager was restarted'
   renewed pod_process on podman kill hushwire alertmanager-app >/dev/null || fail 'Alertmanager does not come back'
-  is_whole_within 30
-  no_plaintext
+  on_both counts_members 2
+}
+
+pod_starts_while_sidecar_hangs() {
+  printf '%s\n' 'ExecStartPre=sleep infinity' TimeoutStartSec=infinity >>"$tree$QUADLETS/hushwire.container"
+  type_in 'systemctl stop alertmanager-pod; systemctl daemon-reload; systemctl start --no-block alertmanager-pod'
+  until_true 60 api /-/ready || fail 'Alertmanager waits for the sidecar'
 }
 
 pod_process() {

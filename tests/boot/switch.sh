@@ -8,6 +8,8 @@ readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2) PROJECT=/root/monitoring
 readonly ALERT_INTERVAL=4 MAX_ALERTS=400
 # Alertmanager's own default for the storage is not that of our recipes.
 readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
+# The reader's container engine.
+engine=docker
 
 # Debian's package has started each Alertmanager, alone and on all addresses.
 quick_start() {
@@ -35,26 +37,6 @@ service_switch() {
   check_cluster
   prints_no_warning
   nothing_is_lost
-}
-
-sidecar_switch() {
-  local init
-  with_live_projects pod
-  on_both build_hushwire_image
-  init=$(block pod 'create the key')
-  use_machine 1 && type_in "$init"
-  use_machine 2 && type_in "$(sed 's/machine1/machine2/g; s/10.99.0.1/10.99.0.2/; s/--strict 65534/--block-only/' <<<"$init")"
-  share_file
-  type_line_by_line "$(block pod 'check the tunnels')"
-  on_both type_in 'docker rm --force hushwire-check'
-  stop_second_container
-  on_both type_in "$(block . 'turn `strict` on' | grep -v '^hushwire')"
-  on_both change_project pod
-  has_joined
-  doctor=$(block pod 'Run `doctor`')
-  check_containers
-  nothing_is_lost
-  silences_survive_replacing_all "$(block pod 'and at boot')"
 }
 
 compose_migration() {
@@ -103,6 +85,7 @@ type_in() {
   commands=$(sed "s/machine1.example.org/${HOSTS[1]}/g; s/machine2.example.org/${HOSTS[2]}/g
     s/prometheus.example.org/$prometheus/; s/docker compose \(exec\|run\)/& -T/" <<<"$1")
   [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
+  commands=${commands//docker /$engine }
   "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
   succeeds bash -eo pipefail -c "cd $PROJECT; $commands" </dev/null
   printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$work/said")" | tee --append "$work/transcript"
@@ -137,16 +120,16 @@ prepare_switch() {
   type_in_turn "$(block . 'Create a key on each machine' | sed "s/--strict prometheus/--strict $1/")"
   # Beside a live cluster, `init --strict` is right to warn.
   ! "$is_live" || : >"$work/transcript"
-  share_file
+  share_file .
   start=$(block . 'Start hushwire')
   on_both type_in "$(head -n 1 <<<"$start")"
   ! "$is_live" || on_both only_alertmanager_fails "$(tail -n 1 <<<"$start")"
 }
 
-# Step 2, with this host as the workstation.
+# share_file FOLDER: this host is the workstation.
 share_file() {
   local commands
-  commands=$(block . 'Put both outputs into one file')
+  commands=$(block "$1" 'Put both outputs into one file')
   "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
   (cd "$work" && sh -ec 'ssh() { host=${1#root@}; shift; (cd "${host%%.*}/tree/root" && "$@"); }
     scp() { host=${2#root@}; cp "$1" "${host%%.*}/tree${2#*:}"; }
@@ -158,15 +141,6 @@ only_alertmanager_fails() {
   cat "$work/said"
   said '✓ up'
   ! sed '/^Alertmanager/,/^$/d; /no Alertmanager listens/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
-}
-
-# Step 4 for containers.
-stop_second_container() {
-  local name
-  type_in_turn "$(block . 'Stop all Alertmanagers but one' | grep -v systemctl)"
-  use_machine 2
-  name=$(alertmanager_container)
-  type_in "$(block docker 'stop the other members' | sed "s/alertmanager/$name/")"
 }
 
 turn_strict_on() {
@@ -187,7 +161,10 @@ change_project() {
   project "$1" '[+ ]' >"$tree$PROJECT/docker-compose.yml"
   case $1 in
     docker) type_in "$(block docker '**With Compose**')" ;;
-    pod) type_in "$(block pod 'and at boot')" ;;
+    pod)
+      type_in "$(block pod 'Try the new command')"
+      type_in "$(block pod 'and at boot')"
+      ;;
   esac
   forget_plaintext
 }
@@ -208,7 +185,7 @@ successor() {
 with_two_machines() {
   local number
   : "${is_live:=true}" "${prometheus:=127.0.0.1}"
-  doctor='hushwire doctor' rule_files=()
+  rule_files=()
   echo 1 >/proc/sys/net/ipv4/ip_forward
   add_machine 2
   for number in 1 2; do
@@ -254,19 +231,19 @@ with_live_projects() {
 
 make_images() {
   local program
-  start_docker
+  "start_$engine"
   sed 's/192.0.2.1/receiver/' "$tree/etc/prometheus/alertmanager.yml" >"$tree$PROJECT/alertmanager.yml"
   install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
   for program in grep sed sh wget; do ln -s busybox "$tree/root/neighbour/bin/$program"; done
   # shellcheck disable=SC2046 # a list of files
   cp --parents --dereference $(ldd "$tree"/root/neighbour/bin/* 2>/dev/null | grep -o '/lib[^ ]*' | sort -u) "$tree/root/neighbour"
-  succeeds sh -c 'tar --create --directory /root/neighbour . | docker import - neighbour'
+  succeeds sh -c "tar --create --directory /root/neighbour . | $engine import - neighbour"
 }
 
 build_hushwire_image() {
   install -D -t "$tree/root/context" "$hushwire" config/docker/Dockerfile
   touch "$tree/root/context/copyright"
-  succeeds docker build --tag hushwire /root/context
+  succeeds env BUILDAH_FORMAT=docker "$engine" build --tag hushwire /root/context
 }
 
 start_project() {
@@ -292,7 +269,7 @@ reader_options() {
 # project FOLDER MARKS: prints a Compose file: the lines of that page's diff with these marks, and the reader's own lines.
 project() {
   local line flags heading='### Put the launcher' sidecar=config/pod/alertmanager-owns.yml
-  [[ $1 != pod ]] || heading='## The sidecar'
+  [[ $1 != pod ]] || heading='### Compose'
   flags="$READER_FLAGS $(old_cluster_flags)"
   while IFS= read -r line; do
     echo "$line"
@@ -393,7 +370,7 @@ gets_silence() {
 }
 
 alertmanager_container() {
-  on docker ps --filter name=alertmanager --format '{{.Names}}'
+  on "$engine" ps --filter name=alertmanager --format '{{.Names}}'
 }
 
 # Prints the published ports of Alertmanager's API, with their bind addresses.
@@ -419,18 +396,12 @@ has_joined() {
 # Step 6. A reader types `doctor` at once, and must see no failure.
 check_cluster() {
   local commands
-  on_both type_in "$doctor"
+  on_both type_in 'hushwire doctor'
   commands=$(block . 'must still reach each member')
   ! "$is_live" || grep '^prometheus# ' <<<"$commands" | sed "s/^prometheus# /busybox /; s/machine1.example.org/${HOSTS[1]}/" |
     sh -e || fail 'Prometheus does not reach machine1'
   type_in_turn "$commands"
   until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
-}
-
-check_containers() {
-  check_cluster
-  on_both type_in "$(block docker "from Prometheus's container")"
-  on_both keeps_ports
 }
 
 keeps_ports() {

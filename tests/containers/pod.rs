@@ -151,7 +151,8 @@ fn silences_survive_the_replacement_of_a_pod_with_an_anonymous_volume() {
     type_in(&old_script);
     add_silence(machine);
 
-    type_in(block_after(PAGE, "copy it:"));
+    let copy = block_after(PAGE, "copy it:").replace("30 alertmanager", "30 alertmanager-app");
+    type_in(&copy.replace("cp alertmanager", "cp alertmanager-app"));
     // The second replacement needs no copy.
     for _ in 0..2 {
         podman.run(&["pod", "rm", "--force", "alertmanager"]);
