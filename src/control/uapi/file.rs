@@ -68,6 +68,10 @@ fn fix_for_denial(path: &Path) -> String {
              `systemctl start hushwire`",
             directory.display()
         ),
+        // podman gives the root directory of a container the mode 0555.
+        Err(_) if user.is_root() => {
+            format!("create {}; in a container, add `--tmpfs /var/run`", shell::quote(directory))
+        }
         _ => "run this as root".to_owned(),
     }
 }
