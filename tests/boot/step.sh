@@ -75,11 +75,12 @@ explain() {
 
 # until_true SECONDS COMMAND...
 until_true() {
-  local end=$((SECONDS + $1))
+  local end=$((SECONDS + $1)) slow_after=$((SECONDS + 3))
   shift
   until "$@" >/dev/null 2>&1; do
     ((SECONDS < end)) || return 1
-    sleep 0.1
+    # Each attempt starts programs, which take the CPUs from the machines that it waits for.
+    if ((SECONDS > slow_after)); then sleep 0.5; else sleep 0.1; fi
   done
 }
 
