@@ -50,10 +50,11 @@ pub(crate) fn parse_with_standby_keys(
     path: &Path,
     environment: &Environment,
 ) -> Result<(Config, AllKeys), Errors> {
-    let text = text::plain(text);
-    let report = Report::new(path, &text);
-    let document = document(&text, &report)?;
-    let read = for_this_machine(parser::read_document(&document, &report), &report, environment);
+    let shared = text::plain(text);
+    let report = Report::new(path, &shared);
+    let document = document(&shared, &report)?;
+    let read =
+        for_this_machine(parser::read_document(text, &document, &report), &report, environment);
     if let Some(service) = &environment.service {
         service.check_configuration(&report);
     }

@@ -9,7 +9,7 @@
 //! - `loader` reads the keys, which `keyfile` locates, and finds this machine
 //! - `blocks` reads the `[[peer]]` blocks and compares them
 //! - `endpoint` parses the underlay addresses of a machine
-//! - `netns` parses the network namespace of the interface
+//! - `netns` parses the network namespace of the interface, `own_netns` that of this machine alone
 //! - `network` suggests the overlay's subnet, `gossip_addresses` finds the addresses of the Alertmanagers
 //! - `values` parses single values
 //! - `strict` parses whose gossip is confined to the tunnel
@@ -26,6 +26,7 @@ mod keyfile;
 mod loader;
 pub mod netns;
 pub mod network;
+mod own_netns;
 mod parser;
 mod preshared;
 mod revoked;

@@ -1,16 +1,11 @@
 //! The network namespace of the interface, as `netns` names it.
 //!
 //! The namespace, process or container need not exist when the file is read: they come and go.
-//!
-//! The configuration is the same on all machines, and their containers need not be. So a machine can have its own value
-//! in a file beside it.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::error::{ValueError, quoted};
-use super::text;
-use crate::sys::file;
 
 /// The default of `socket` in `[docker]`.
 pub const DOCKER_SOCKET: &str = "/run/docker.sock";
@@ -88,32 +83,6 @@ impl Netns {
         })
     }
 
-    /// Reads this machine's own value: for `NAME.toml`, the one line of `NAME.netns`. `None` if there is none.
-    pub(super) fn read_beside(config: &Path, socket: &Path) -> Result<Option<Self>, ValueError> {
-        let path = config.with_extension("netns");
-        if !path.exists() {
-            return Ok(None);
-        }
-        let invalid = |problem: String| ValueError::new(format!("{}: {problem}", path.display()));
-        let bytes = file::read(&path, file::MAX_LEN)
-            .map_err(|error| invalid(format!("cannot be read: {error}")))?;
-
-        let text = text::decode(&bytes);
-        let text = text::plain(&text);
-        let lines = text.lines().map(str::trim);
-        let values: Vec<_> =
-            lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-        let problem = match values[..] {
-            [] => return Ok(None),
-            [value] => match Self::parse(value.trim_matches(['"', '\'']), socket) {
-                Ok(netns) => return Ok(Some(netns)),
-                Err(_) => format!("{} is not a valid namespace", quoted(value)),
-            },
-            _ => format!("{} namespaces, and the interface can be in only one", values.len()),
-        };
-        Err(invalid(problem).allowed("one line with a value of netns, such as docker:alertmanager"))
-    }
-
     /// Returns true if it belongs to a process. Opening that of another user's process needs `CAP_SYS_PTRACE`.
     pub fn is_of_process(&self) -> bool {
         match self {
@@ -185,27 +154,6 @@ mod tests {
         assert_eq!(with_space.unwrap().to_string(), "docker:alertmanager");
         let named = Netns::parse("name:am", Path::new(DOCKER_SOCKET));
         assert_eq!(named, Ok(Netns::At("/run/netns/am".into())));
-    }
-
-    #[test]
-    fn file_of_the_machine_overrides_the_shared_one_in_any_spelling() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("office.toml");
-        let netns_with = |own: &str| {
-            std::fs::write(directory.path().join("office.netns"), own).unwrap();
-            let parsed = crate::config::parse_for_all("[interface]\nnetns = \"pid:1\"", &config);
-            parsed.map_or_else(|all| all.to_string(), |it| it.interface.netns.unwrap().to_string())
-        };
-        for own in
-            ["docker:am", "\u{feff}docker:am\r\n", "# Ansible\n\n \"docker:am\" \n", "“docker:am”"]
-        {
-            assert_eq!(netns_with(own), "docker:am", "{own:?}");
-        }
-        assert_eq!(netns_with("#docker:am\n"), "pid:1");
-        for (own, error) in [("am", "\"am\" is not"), ("docker:a\ndocker:b", "2 namespaces")] {
-            let said = Vec::from_iter(netns_with(own).split_whitespace()).join(" ");
-            assert!(said.contains(&format!("office.netns: {error}")), "{said}");
-        }
     }
 
     #[test]

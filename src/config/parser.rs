@@ -18,7 +18,7 @@ use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
 use super::strict::{self, Strict};
 use super::syntax::document;
-use super::{Additions, Config, Interface, Mtu, Rule, text, values};
+use super::{Additions, Config, Interface, Mtu, Rule, own_netns, text, values};
 use crate::sys::file;
 use crate::tunnel::Gossip;
 
@@ -47,7 +47,11 @@ pub fn read(path: &Path) -> Result<String, Errors> {
         let hint = hint.unwrap_or_else(|| "name the configuration file with --config".to_owned());
         report.add(None, ValueError::new(format!("cannot be read: {error}")).hint(hint));
     });
-    report.result(bytes.ok().map(|bytes| strict::reveal(&text::decode(&bytes))))
+    let text = bytes.and_then(|bytes| {
+        let shared = strict::reveal(&text::decode(&bytes));
+        own_netns::append(&shared, path).map_err(|error| report.add(None, error))
+    });
+    report.result(text.ok())
 }
 
 /// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.
@@ -60,10 +64,10 @@ pub fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
 
 /// Reads a configuration as [`parse_for_all`] does, with its [`Additions`].
 pub(crate) fn parse_with_additions(text: &str, path: &Path) -> Result<(Config, Additions), Errors> {
-    let text = text::plain(text);
-    let report = Report::new(path, &text);
-    let document = document(&text, &report)?;
-    let (config, additions) = report.result(read_document(&document, &report).for_all)?;
+    let shared = text::plain(text);
+    let report = Report::new(path, &shared);
+    let document = document(&shared, &report)?;
+    let (config, additions) = report.result(read_document(text, &document, &report).for_all)?;
     Ok((Config { warnings: report.warnings(), ..config }, additions))
 }
 
@@ -94,7 +98,11 @@ pub(super) struct Parsed<'a> {
 }
 
 /// Reads the entire file, and adds its errors and warnings to the report.
-pub(super) fn read_document<'a>(document: &'a DeTable<'a>, report: &'a Report<'a>) -> Parsed<'a> {
+pub(super) fn read_document<'a>(
+    text: &str,
+    document: &'a DeTable<'a>,
+    report: &'a Report<'a>,
+) -> Parsed<'a> {
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
     let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
@@ -123,7 +131,7 @@ pub(super) fn read_document<'a>(document: &'a DeTable<'a>, report: &'a Report<'a
     };
     blocks::refuse_two_rotations(files.preshared.as_ref(), &blocks);
     let address = section.list("address", values::overlay_address).unwrap_or_default();
-    let own_netns = Netns::read_beside(report.path, &socket).unwrap_or_else(|error| {
+    let own_netns = own_netns::parse(text, report.path, &socket).unwrap_or_else(|error| {
         report.add(None, error);
         None
     });

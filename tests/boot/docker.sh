@@ -81,6 +81,9 @@ container_lifecycle() {
   restart docker
   is_whole_within 60
 
+  # After this typo, the boot needs the last good configuration.
+  echo alertmanager >"$tree/etc/hushwire/hushwire.netns"
+  refuses 'hushwire.netns: "alertmanager" is not a valid namespace' hushwire check
   power_off
   until_true 2 is_peer_alone || fail 'the peer still lists the member after a shutdown'
   boot
@@ -95,7 +98,7 @@ container_without_package() {
   sed 's#- /var/lib/hushwire:.*#- {type: bind, source: /var/lib/hushwire, target: /var/lib/hushwire}#' config/docker/compose.yml | deploy
   is_whole_within 60
   type_in 'docker compose stop; dpkg --remove hushwire; docker compose start'
-  counts_members 1
+  until_true 90 api /-/ready || fail 'Alertmanager does not start without the package'
   alert uninstalled
   reinstall
   is_whole_within 60
@@ -149,11 +152,13 @@ rollback_to_0_6() {
   deploy <config/docker/compose.yml
   is_whole_within 60
   started=$(container_process)
+  succeeds /var/lib/dpkg/info/hushwire.prerm upgrade 0.6.0-1
+  said 'ignores /etc/hushwire/hushwire.netns'
   printf '[interface]\nnetns = "docker:%s"\n' "$(alertmanager_container)" >>"$tree/etc/hushwire/hushwire.toml"
   succeeds systemctl reload hushwire
   for package in 0.6 new; do
     succeeds dpkg --install "/root/$package.deb"
-    [[ $package == new ]] || said 'ignores /etc/hushwire/hushwire.netns'
+    ! grep ignores "$work/said" || fail 'the package warns although netns is set'
     is_whole_within 30
   done
   [[ $(container_process) == "$started" ]] || fail 'the container was restarted'
