@@ -110,8 +110,8 @@ pub(super) fn detached_fix(facts: &Facts, interface: &InterfaceStatus) -> Option
         (Selector::Label(_), None) => "start NAME".to_owned(),
     };
     Some(format!(
-        "the interface returns with its container. `{engine} ps --all` shows whether that exists, and \
-         `{engine} {start}` starts it"
+        "the interface returns once that is fixed. If `{engine} ps --all` shows the container as stopped, run \
+         `{engine} {start}`; if it is gone, deploy it again"
     ))
 }
 

@@ -277,7 +277,8 @@ impl Docker<'_> {
                 let name = name.trim_start_matches('/').escape_debug();
                 Err(Absent::NotRunning(format!(
                     "container {name} has exited with status {exit_code}, and waits for its restart; read \
-                     `docker logs {name}`"
+                     `{} logs {name}`",
+                    self.program().0.to_lowercase()
                 )))
             }
             _ => Err(Absent::NotRunning(not_running(which))),
