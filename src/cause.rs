@@ -452,7 +452,8 @@ causes! {
     }
     StrayMember = "stray_member", Identified, "Member outside the overlay", RemoteLauncher {
         message: "member {detail} is outside the overlay",
-        fix: "on its machine, run `hushwire attach UNIT`, or start it through `hushwire exec`",
+        fix: "on its machine, run `hushwire attach UNIT` for a service, or start its container through \
+              `hushwire exec`",
     }
     UnconfinedUser = "unconfined_user", Identified, "Member outside the overlay", Configuration {
         message: "it runs as {detail}, which strict does not name",

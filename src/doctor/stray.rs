@@ -75,7 +75,9 @@ pub(super) fn failure(
     let detail = format!("{address}{}", machine.unwrap_or_default());
     let mut failure = Check::failed_here(Cause::StrayMember, &detail);
     failure.message += &format!(": {effect}");
-    failure.with_fix(Cause::StrayMember.fix(Context::default()) + prevention)
+    // Alertmanager 0.25 never suspects a member if the firewall refuses its probes, and passes it on to each new member.
+    let if_gone = ". If it has been gone for minutes, stop all members but one, restart that one, and start the others";
+    failure.with_fix(Cause::StrayMember.fix(Context::default()) + prevention + if_gone)
 }
 
 /// Returns what the installed rules do to the gossip between this machine's Alertmanager and a member outside.
