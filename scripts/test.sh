@@ -201,7 +201,7 @@ input() {
 }
 
 attempt() {
-  local name=$1 start=$SECONDS log count
+  local name=$1 start=$SECONDS log count noun=tests
   [[ ! -e $results/stopped ]] || exit 1
   log=$LOGS/$(printf %s "${name,,}" | tr --complement --squeeze-repeats '[:lower:]' -).log
   if ! ("${@:2}") </dev/null >"$log" 2>&1 3>&-; then
@@ -211,7 +211,8 @@ attempt() {
     return 1
   fi
   count=$(without_successes "$log" | awk '/^test result: ok/ { sum += $4 } END { if (sum) print sum }')
-  printf 'ok     %4d s  %s\n' $((SECONDS - start)) "$name${count:+: $count tests}"
+  [[ $count != 1 ]] || noun='test'
+  printf 'ok     %4d s  %s\n' $((SECONDS - start)) "$name${count:+: $count $noun}"
   echo "${count:-0}" >>"$results/passed"
   sed -n '/^NOT \(RUN\|CHECKED\)/p' "$log" >>"$results/not-run"
 }
@@ -296,9 +297,10 @@ clippy() {
   fi
 }
 
+# libFuzzer's C++ code need not be compiled for them.
 lints_of_test_packages() {
   clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets &&
-    clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples
+    CUSTOM_LIBFUZZER_PATH=/dev/null clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples
 }
 
 # Type-checks the program and its tests with the rust-version of Cargo.toml, from conda-forge. That compiler would bring a C
