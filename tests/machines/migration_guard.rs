@@ -92,6 +92,28 @@ fn second_step_waits_for_the_first_on_all_members_that_run() {
     live.members[0].wait_for_members(&members(2, Family::V4), seconds(60));
 }
 
+/// In a new pod, the sidecar may start long after Alertmanager.
+#[test]
+fn first_step_is_taken_once_the_overlay_is_up() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 9094);
+    let mut tunnels = Tunnel::start_all(&lab, &identities(2));
+    tunnels[0].terminate();
+    lab.machine(1).run("sh", &["-ec", "rm -r /run/state; nft flush ruleset"]);
+    let log = live.restart(1, &tunnels[0].launcher(STEP_1));
+    assert_named(&log, &tunnels[0], "the overlay is not up here");
+
+    tunnels[0].restart();
+    wait_for("the member to answer on the overlay", seconds(30), || {
+        lab.machine(2).connect(([10, 99, 0, 1], 9094).into(), seconds(1)).ok()
+    });
+    live.members[0].wait_until_it_answers();
+    live.assert_whole();
+    let log = live.members[0].process().log();
+    assert_says(&log, "migration step 1");
+    assert_eq!(log.matches("Starting Alertmanager").count(), 2, "{log}");
+}
+
 /// A container that is not on the overlay's network is in the same position.
 #[test]
 fn second_step_is_taken_once_the_overlay_is_up() {

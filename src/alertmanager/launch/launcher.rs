@@ -72,14 +72,14 @@ impl Launcher {
             }
         }
         loop {
+            // Before the check, or an overlay that comes up in between would be neither used nor awaited.
+            let had_overlay = self.has_overlay();
             let checked = self.check();
             let is_live = checked.as_ref().is_ok_and(Membership::is_assigned);
             let refusal = self.refusal(&checked).or_else(|| self.refusal_by_peers(&checked));
             if let Some(Refusal { instead: None, .. }) = &refusal {
-                // Other members may go on to the last step, so the second one is taken as soon as it can be.
-                let stays = self.migration == Some(Migration::Advertise)
-                    && !self.has_overlay()
-                    && self.can_restart();
+                // The other members will go on to the next step, so this one is taken as soon as the overlay is up.
+                let stays = !had_overlay && self.can_restart();
                 let mut command = self.command(stays, &signals);
                 let Invocation { prefix, flags, .. } = &self.invocation;
                 command.args(&prefix[1..]).args(flags.with_addresses(&flags.addresses()));
