@@ -23,7 +23,7 @@ pub(crate) struct Membership {
     pub(crate) peers: Vec<SocketAddr>,
     /// The name in this machine's `[[peer]]` block.
     pub(crate) name: Option<String>,
-    /// True if the configuration has `strict`, which rules out a migration.
+    /// True if the configuration has `strict`, which rules out the first step of a migration.
     #[serde(default, rename = "strict", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_strict: bool,
 }

@@ -5,6 +5,7 @@ use hushwire::health::cluster::GossipPort;
 use crate::doctor::assert_says;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
+use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
@@ -132,20 +133,67 @@ fn second_step_is_taken_once_the_overlay_is_up() {
 }
 
 #[test]
-fn strict_is_named_unless_the_cluster_has_moved() {
+fn strict_is_named_at_the_first_step() {
     let lab = Lab::new(2);
     let mut live = Live::start(&lab, 9094);
     // It covers another user, so the old flags still work.
     let head = format!("{GOSSIP_ONLY}strict = \"nobody\"\n");
     let tunnels = Tunnel::start_all_with(&lab, &head, &identities(2));
-    for step in [STEP_1, STEP_2] {
+    for (step, cause, spared) in [
+        (STEP_1, "strict blocks the gossip of the old cluster", "ip daddr 192.0.2.1 accept"),
+        (STEP_2, "nothing answers at 10.99.0.2:9094", "accept"),
+    ] {
         let log = live.restart(1, &tunnels[0].launcher(step));
+        assert_named(&log, &tunnels[0], cause);
+        wait_until_spared(lab.machine(1), spared);
+        wait_until_spared(lab.machine(2), "ip daddr 192.0.2.2 accept");
         live.assert_whole();
-        assert_named(&log, &tunnels[0], "strict blocks the gossip of the old cluster");
     }
     live.restart(2, &tunnels[1].launcher(&[]));
     live.restart(1, &tunnels[0].launcher(STEP_2));
     live.members[1].wait_for_members(&members(2, Family::V4), seconds(60));
+}
+
+/// Waits for the rule that spares another user's gossip port. Until hushwire has seen that port, datagrams to it are lost.
+#[track_caller]
+fn wait_until_spared(machine: &Machine, rule: &str) {
+    wait_for(rule, seconds(30), || {
+        let chain = machine.run("nft", &["list chain inet hushwire_hush0 strict_in"]);
+        let chain = chain.replace("{ ", "").replace(" }", "");
+        chain.lines().any(|line| line.trim() == rule).then_some(())
+    });
+}
+
+/// After a power cut, the first member finds no other that shows how far the migration has come.
+#[test]
+fn cluster_at_the_second_step_forms_again_under_strict() {
+    let lab = Lab::new(2);
+    let head = format!("{GOSSIP_ONLY}strict = \"root\"\n");
+    let tunnels = Tunnel::start_all_with(&lab, &head, &identities(2));
+    let [first, second] = [1, 2].map(|number| {
+        let (launcher, flags) = (tunnels[number - 1].launcher(STEP_2), old_flags(number, 9094));
+        Alertmanager::start_through(lab.machine(number), &launcher, CONFIGURATION, &flags)
+    });
+
+    first.wait_for_members(&members(2, Family::V4), seconds(20));
+    second.wait_for_silence(&first.silence("a"), seconds(20));
+}
+
+#[test]
+fn member_that_starts_during_the_check_is_not_taken_for_an_old_one() {
+    let lab = Lab::new(2);
+    let mut live = Live::start(&lab, 9094);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    live.restart(2, &tunnels[1].launcher(STEP_1));
+    live.members[0].process().terminate(seconds(20));
+    // The port of machine2 seems closed on the overlay until it has been asked at its old address.
+    let opens_late = "table ip late { set open { type inet_service; flags dynamic; };
+        chain out { type filter hook output priority 0;
+        ip daddr 192.0.2.2 tcp dport 9094 tcp flags == syn add @open { tcp dport };
+        ip daddr 10.99.0.2 tcp dport 9094 tcp dport != @open reject with tcp reset; }; }";
+    lab.machine(1).run("nft", &[opens_late]);
+
+    assert_says(&live.restart(1, &tunnels[0].launcher(STEP_2)), "migration step 2");
 }
 
 #[test]

@@ -62,32 +62,33 @@ pub(super) fn check_settings(
     if step == Migration::Advertise && !membership.is_assigned() {
         return no_overlay(&format!("no interface has {}", own.ip()));
     }
-    // Once a peer advertises its overlay address, it is the old flags that `strict` would cut off.
-    let has_moved = || {
-        let running = running(&membership.peers, flags);
-        running.iter().any(|(peer, alive)| alive.iter().any(|(address, _)| address == peer))
-    };
-    (membership.is_strict && !(step == Migration::Advertise && has_moved())).then(|| {
+    // At step 2, the members gossip through the tunnel, and it is the old flags that `strict` would cut off.
+    if step == Migration::Listen && membership.is_strict {
         let fix = "remove strict from the configuration on all machines, and reload";
-        Refusal::new("strict blocks the gossip of the old cluster", fix)
-    })
+        return Some(Refusal::new("strict blocks the gossip of the old cluster", fix));
+    }
+    None
 }
 
 /// Checks that step 1 is done everywhere: each member that runs also answers on the overlay. This one must not run yet.
 pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refusal> {
-    let on_overlay = running(&membership.peers, flags);
-    let mut silent = membership.peers.clone();
-    silent.retain(|peer| on_overlay.iter().all(|(address, _)| address != peer));
-    if silent.is_empty() {
+    let mut on_overlay = running(&membership.peers, flags);
+    if on_overlay.len() == membership.peers.len() {
         return None;
     }
-    let old = running(&resolve(&flags.peers()), flags);
-    // The flags may name a member twice, or only some members. A member list has each once.
-    let listed = old.iter().chain(&on_overlay).flat_map(|(_, alive)| alive);
-    let listed = Vec::from_iter(BTreeSet::from_iter(listed.map(|(address, _)| *address)));
-    let count = if listed.is_empty() { old.len() } else { running(&listed, flags).len() };
+
+    let running_count = count_running(flags, &on_overlay);
+    if running_count > on_overlay.len() {
+        // When all members start together, one may have opened its port since the first request.
+        on_overlay.extend(running(&silent_peers(membership, &on_overlay), flags));
+    }
+    let silent = silent_peers(membership, &on_overlay);
+    if running_count <= on_overlay.len() || silent.is_empty() {
+        return None;
+    }
+
     let silent: Vec<_> = silent.iter().map(SocketAddr::to_string).collect();
-    (count > on_overlay.len()).then(|| Refusal {
+    Some(Refusal {
         cause: format!(
             "a member answers at its old address, but nothing answers at {}",
             silent.join(" or ")
@@ -96,6 +97,27 @@ pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refu
             .to_owned(),
         instead: Some(Migration::Listen),
     })
+}
+
+/// Returns the number of other members that answer at any address.
+fn count_running(flags: &Flags, on_overlay: &[(SocketAddr, Alive)]) -> usize {
+    let at_old_address = running(&resolve(&flags.peers()), flags);
+
+    // The flags may name a member twice, or only some members. A member list has each once.
+    let mut listed = BTreeSet::new();
+    for (_, alive) in at_old_address.iter().chain(on_overlay) {
+        listed.extend(alive.iter().map(|(address, _)| *address));
+    }
+    if listed.is_empty() {
+        return at_old_address.len();
+    }
+    running(&Vec::from_iter(listed), flags).len()
+}
+
+fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> Vec<SocketAddr> {
+    let mut silent = membership.peers.clone();
+    silent.retain(|peer| on_overlay.iter().all(|(address, _)| address != peer));
+    silent
 }
 
 /// Returns the addresses at which a member answers, each with the members that it lists. With TLS, those are unknown.
