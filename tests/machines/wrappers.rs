@@ -60,7 +60,11 @@ fn prefix_keeps_alertmanager_on_the_overlay() {
 
 /// Wrappers that give Alertmanager a listen address, each with the place that names it. `$ARGS` and the file `flags`
 /// have that flag, and the script `inner` adds it.
-const LISTENING: [(&str, &str); 10] = [
+const LISTENING: [(&str, &str); 11] = [
+    (
+        ": \"it's\" ' # '; exec \"$@\" --cluster.listen-address=127.0.0.1:9094 # old",
+        "start, line 2",
+    ),
     (
         "[ -n \"$L\" ] || set -- \"$@\" --cluster.listen-address=127.0.0.1:9094\nexec \"$@\"",
         "start, line 2",
@@ -81,7 +85,7 @@ const LISTENING: [(&str, &str); 10] = [
 
 /// Both the launcher and the launch script of a detached unit would add a second one.
 #[test]
-fn wrapper_that_names_a_listen_address_anywhere_gets_no_flag() {
+fn wrapper_that_names_a_listen_address_in_its_code_gets_no_flag() {
     const FLAG: &str = "--cluster.listen-address=127.0.0.1:9094";
     let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
@@ -116,6 +120,48 @@ fn wrapper_that_names_a_listen_address_anywhere_gets_no_flag() {
     fs::write(&perl, format!("exec @ARGV, '{FLAG}';")).expect("cannot write a file");
     check(&["perl", &perl], "start.pl, line 1");
     check(&[&compiled(machine, &scratch, FLAG)], "compiled");
+}
+
+#[test]
+fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
+    const FLAG: &str = "--cluster.listen-address=0.0.0.0:9094";
+    let (lab, scratch) = (Lab::new(2), Scratch::new("wrapper"));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let log = start(&tunnels[0], &[], &[]).process().log();
+    for (name, text) in [
+        ("last.log", format!("Jan 1 00:00:00 {log}")),
+        ("large", format!("{FLAG}{}", "\n".repeat(256 << 10))),
+        ("settings", format!("A='b' # {FLAG}")),
+    ] {
+        fs::write(scratch.path().join(name), text).expect("cannot write a file");
+    }
+
+    let (directory, mut refused) = (scratch.path().display(), Vec::new());
+    for line in [
+        format!("  # before hushwire: {FLAG}"),
+        format!("cd \"/\" # it's been {FLAG} # once"),
+        format!(". {directory}/settings"),
+        format!("wc -l <{directory}/last.log"),
+        format!("cat {directory}/large >/dev/null"),
+    ] {
+        let text = format!("{line}\nexec \"$@\"");
+        for wrapper in [&[&script(&scratch, &text)[..]][..], &["sh", "-c", &text, "sh"]] {
+            let command = [wrapper, &["prometheus-alertmanager", "--log.level=info"]].concat();
+            let output =
+                tunnels[0].hushwire("exec", &[&["--dry-run", "--"], &command[..]].concat());
+            if !String::from_utf8_lossy(&output.stdout).contains("listen-address=10.99.0.1:9094") {
+                refused.push(format!("the launcher: {line}"));
+            }
+            let find = [&[LAUNCH, "--find"], &command[..]].concat();
+            if !lab.machine(1).attempt("sh", &find).status.success() {
+                refused.push(format!("the launch script: {line}"));
+            }
+        }
+    }
+    assert!(refused.is_empty(), "{refused:#?}");
+
+    let script = script(&scratch, &format!("# {FLAG}\nexec \"$@\""));
+    assert_eq!(start(&tunnels[0], &[&script], &[]).cluster().1, ["10.99.0.1:9094"]);
 }
 
 /// Builds a program that runs its arguments with one more.

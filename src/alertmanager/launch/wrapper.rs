@@ -1,7 +1,7 @@
 //! Tells a wrapper from a plain prefix, and finds the flags that the launcher must not repeat behind it.
 //!
 //! A script's behaviour cannot be predicted, and Alertmanager refuses a repeated flag. So a flag counts as set wherever the
-//! text names it, and a script gets no timers. `systemd/launch.sh` reads the same text, for a machine without the binary.
+//! code names it, and a script gets no timers. `systemd/launch.sh` reads the same text, for a machine without the binary.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -20,6 +20,10 @@ const INTERPRETERS: &str =
 /// Limits for what a wrapper includes or calls, and for each file.
 const MAX_FILES: usize = 64;
 const MAX_FILE_LEN: u64 = 16 << 20;
+/// A larger file without a shebang is data, such as a log.
+const MAX_PLAIN_FILE_LEN: usize = 256 << 10;
+/// How our own log lines begin, after `hushwire: `. They quote flags, and a wrapper may read the log of its last start.
+const LOG_LINES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
 
 /// The environment in which the launcher's command runs.
 pub(crate) struct Surroundings<'a> {
@@ -47,6 +51,7 @@ pub(crate) struct Wrapper {
     lines: Vec<Line>,
 }
 
+/// A line of code, without its comment.
 struct Line {
     place: String,
     text: String,
@@ -109,8 +114,7 @@ impl Wrapper {
 
     /// Returns the change that puts `launcher`, a shell line, directly in front of Alertmanager.
     pub(crate) fn advice(&self, launcher: &str) -> String {
-        let mut code = self.lines.iter().rev().filter(|line| !line.is_comment());
-        let change = code.find_map(|Line { place, text }| {
+        let change = self.lines.iter().rev().find_map(|Line { place, text }| {
             let line = text.trim();
             let (before, command) = line.split_at(binary_in_line(line)?);
             // A shell does not pass SIGTERM on, so Alertmanager would be killed before it has saved its silences.
@@ -134,12 +138,12 @@ impl Wrapper {
     }
 
     fn line_with(&self, flag: &str) -> Option<&Line> {
-        let whole = self.lines.iter().filter(|line| names(&line.text, flag));
+        let whole = self.lines.iter().find(|line| names(&line.text, flag));
         let is_continued = |pair: &&[Line]| {
             pair[0].text.ends_with('\\') && names(&(pair[0].text.clone() + &pair[1].text), flag)
         };
         let split = || self.lines.windows(2).find(is_continued).map(|pair| &pair[0]);
-        whole.min_by_key(|line| line.is_comment()).or_else(split)
+        whole.or_else(split)
     }
 
     /// Reads a word of the command, and the file that it names. Returns that file if it is a script.
@@ -185,7 +189,7 @@ impl Wrapper {
         }
     }
 
-    /// Adds the variables that the text names, and the files that it includes or calls, without their comments.
+    /// Adds the variables that the text names, and the files that it includes or calls.
     fn read_included(&mut self, scripts: &[PathBuf], surroundings: &Surroundings<'_>) {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
         let mut files = BTreeSet::from_iter(scripts.iter().cloned());
@@ -195,7 +199,7 @@ impl Wrapper {
             next += 1;
             let mut added = Vec::new();
             let is_named = |(name, _): &mut &(OsString, OsString)| {
-                !line.is_comment() && tokens(&line.text).any(|token| *name == token)
+                !line.is_shebang() && tokens(&line.text).any(|token| *name == token)
             };
             for (name, value) in variables.extract_if(.., is_named) {
                 let place = format!("the variable {}", name.to_string_lossy());
@@ -205,7 +209,7 @@ impl Wrapper {
             }
             for path in line.included(directory, surroundings.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
-                    added.extend(read_lines(&path).into_iter().filter(|line| !line.is_comment()));
+                    added.extend(read_lines(&path));
                 }
             }
             self.lines.extend(added);
@@ -215,17 +219,17 @@ impl Wrapper {
 
 impl Line {
     fn new(place: impl ToString, text: &str) -> Self {
-        Self { place: place.to_string(), text: text.to_owned() }
+        Self { place: place.to_string(), text: without_comment(text).to_owned() }
     }
 
-    fn is_comment(&self) -> bool {
-        self.text.trim_start().starts_with('#')
+    fn is_shebang(&self) -> bool {
+        self.text.starts_with("#!")
     }
 
     /// Returns the text files that it executes or reads. A path with a variable is looked for in `directory`.
     fn included(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
         // A file that it writes may hold the flags of the last start.
-        let code = self.text.split('>').next().filter(|_| !self.is_comment()).unwrap_or_default();
+        let code = self.text.split('>').next().filter(|_| !self.is_shebang()).unwrap_or_default();
         let is_reader = |token| [".", "source", "cat"].contains(&token);
         let reads = code.replace("$@", "").contains(['<', '@'])
             || tokens(code).any(|token| is_reader(token) || is_interpreter(Path::new(token)));
@@ -287,9 +291,51 @@ fn tokens(line: &str) -> impl Iterator<Item = &str> {
     parts.filter(|token| !token.is_empty())
 }
 
+/// Returns the lines of a file that may be code.
 fn read_lines(path: &Path) -> Vec<Line> {
     let mut bytes = Vec::new();
     let _ = File::open(path).and_then(|file| file.take(MAX_FILE_LEN).read_to_end(&mut bytes));
-    let line = |(text, number)| Line::new(format!("{}, line {number}", path.display()), text);
-    String::from_utf8_lossy(&bytes).lines().zip(1_usize..).map(line).collect()
+    let has_shebang = bytes.starts_with(b"#!");
+    if !has_shebang && bytes.len() > MAX_PLAIN_FILE_LEN {
+        return Vec::new();
+    }
+
+    let mut lines = Vec::new();
+    for (text, number) in String::from_utf8_lossy(&bytes).lines().zip(1_usize..) {
+        let place = format!("{}, line {number}", path.display());
+        if has_shebang && number == 1 {
+            // The kernel runs this line.
+            lines.push(Line { place, text: text.to_owned() });
+        } else if has_shebang || !is_our_log_line(text) {
+            lines.push(Line::new(place, text));
+        }
+    }
+    lines
+}
+
+/// Returns true for a line of the launcher's log, also behind a timestamp.
+fn is_our_log_line(line: &str) -> bool {
+    let mut messages = line.split("hushwire: ").skip(1);
+    messages.any(|message| LOG_LINES.iter().any(|start| message.starts_with(start)))
+}
+
+/// Returns a line up to its comment. In doubt, as after a backslash, the rest counts as code.
+fn without_comment(line: &str) -> &str {
+    if line.trim_start().starts_with('#') {
+        return "";
+    }
+
+    let mut quote = None;
+    for (at, character) in line.char_indices() {
+        match (character, quote) {
+            ('\\', _) => break,
+            ('"' | '\'', None) => quote = Some(character),
+            (_, Some(open)) if open == character => quote = None,
+            (' ' | '\t', None) if matches!(line.get(at + 1..at + 3), Some("# " | "#-")) => {
+                return &line[..at];
+            }
+            _ => {}
+        }
+    }
+    line
 }

@@ -104,6 +104,22 @@ tokens() {
   tr -cs 'A-Za-z0-9_./@-' '\n' | sort -u
 }
 
+# without_comments: prints its input without comments. In doubt, as after a backslash, the rest of a line counts as code.
+without_comments() {
+  LC_ALL=C sed -E -e '/^[[:space:]]*#/d' -e :a \
+    -e "s/^(([^\"'\\\\]|\"[^\"\\\\]*\"|'[^'\\\\]*')*)[[:blank:]]#[ -].*/\\1/" -e ta
+}
+
+# code_of FILE: prints the lines that may be code. Without a shebang, our own log lines and a file over 256 KiB are data.
+code_of() {
+  if [ "$(head -c 2 -- "$1")" = '#!' ]; then
+    head -n 1 -- "$1" && without_comments <"$1"
+  elif [ "$(wc -c <"$1")" -le 262144 ]; then
+    grep -avE 'hushwire: (Alertmanager|gossip may|migration step|the) ' -- "$1" | without_comments
+  fi
+  echo
+}
+
 # included DIRECTORY TEXT: prints the variables that a text names, and the files that it includes or calls.
 included() (
   set -f
@@ -115,13 +131,15 @@ included() (
   {
     for token in $(printf '%s\n' "$code" | tokens); do
       [ ! -x "$1/${token##*/}" ] || printf '%s\n' "$1/${token##*/}"
+      # Most tokens are no program, and need no subshell.
+      resolve "$token" >/dev/null || continue
       found=$(resolve "$token") && [ -x "$found" ] && printf '%s\n' "$found"
     done
     for token in $(printf '%s\n' "$code" | grep -E "<|(^|[^$])@|(^|[^[:alnum:]_.@-])(\.|source|cat|$interpreter)( |\$)" | tokens); do
       printf '%s\n' "${token#@}" "$1/${token##*[/@]}"
     done
   } | sort -u | while IFS= read -r file; do
-    ! is_text "$file" || grep -av '^[[:space:]]*#' -- "$file"
+    ! is_text "$file" || code_of "$file"
   done
 )
 
@@ -131,12 +149,12 @@ wrapper_text() (
   for word; do
     [ $((count += 1)) -lt "$position" ] || break
     file=$(resolve "$word") || file=$word
-    text=$(printf '%s\n' "$text" "$word")
+    text=$(printf '%s\n' "$text" && printf '%s\n' "$word" | without_comments)
     if ! is_text "$file"; then
       [ ! -f "$file" ] || ! grep -qsF -e --cluster.listen-address -- "$file" || is_binary NAME "$word" ||
         is_binary CONTENT "$word" || is_wrapper=yes text="$text --cluster.listen-address"
     elif [ -n "$is_wrapper" ] || [ -x "$file" ] || [ "$(head -c 2 -- "$file")" = '#!' ]; then
-      is_wrapper=yes directory=$(dirname -- "$file") text=$(printf '%s\n' "$text" && cat -- "$file")
+      is_wrapper=yes directory=$(dirname -- "$file") text=$(printf '%s\n' "$text" && code_of "$file")
     fi
     ! printf '%s\n' "$word" "$(readlink -f -- "$file")" | grep -qE "(^|/)$interpreter\$" || is_wrapper=yes
   done
