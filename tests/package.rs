@@ -141,6 +141,40 @@ fn alertmanager_gets_the_last_good_addresses_only_behind_the_firewall() {
     assert_eq!(String::from_utf8(tables).unwrap(), "table inet hushwire_hush0\n");
 }
 
+#[test]
+fn attach_that_cannot_write_leaves_nothing_and_names_the_path() {
+    for (read_only, file) in [("system-generators", "hushwire"), ("hushwire", "launch")] {
+        let (root, directory) = (Root::new(), format!("etc/systemd/{read_only}"));
+        for folder in ["run/systemd/system", &directory] {
+            fs::create_dir_all(root.path(folder)).unwrap();
+        }
+        fs::copy("/bin/true", root.path("run/alertmanager")).unwrap();
+        let command = "path=/run/alertmanager ; argv[]=/run/alertmanager";
+        root.write("show", &format!("Id=a.service\nLoadState=loaded\nExecStart={{ {command} ; }}"));
+
+        let script = "mount -o bind,ro \"/$1\" \"/$1\" && hushwire attach a --no-timers";
+        let output = root.run(script, &[&directory], "");
+        let said = String::from_utf8(output.stderr).unwrap();
+        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(output.status.code(), Some(1), "{said}");
+        let left = root.run("find /etc/systemd -mindepth 1", &[], "").stdout;
+        assert_eq!(String::from_utf8(left).unwrap(), format!("/{directory}\n"));
+        assert!(said.contains(&format!("cannot write /{directory}/{file}: Read-only")), "{said}");
+        let advice = "hushwire exec --config /etc/hushwire/hushwire.toml --no-timers --";
+        assert!(said.ends_with(advice), "{said}");
+    }
+}
+
+#[test]
+fn remove_from_that_cannot_write_leaves_no_backup() {
+    let root = Root::new();
+    root.write("etc/flags", &format!("ARGS=\"{FLAGS}\"\n"));
+    let script = "mount --bind /etc/flags /etc/flags && hushwire alertmanager-flags --remove-from /etc/flags";
+    let output = root.run(script, &[], "");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("busy"), "{output:?}");
+    assert!(!root.path("etc/flags.hushwire-backup").exists());
+}
+
 const PRERM: &str = include_str!("../config/debian/prerm");
 
 #[test]

@@ -60,11 +60,11 @@ pub(crate) fn apply(
     }
     if mode.is_some() && !service.obeys_record() {
         // The changed wrapper will call the script, perhaps before the next `attach`.
-        record::install_launch_script()?;
+        record::install_launch_script().map_err(|error| cannot_write(name, mode, &error))?;
         return Err(io::Error::other(wrapper_advice(service)));
     }
     let before = record::read(name);
-    service.set_mode(mode)?;
+    service.set_mode(mode).map_err(|error| cannot_write(name, mode, &error))?;
     let is_same = before == record::read(name);
     let mut has_restarted = false;
     let applied = prepare(service, mode, restart, is_same).and_then(|early| {
@@ -72,14 +72,39 @@ pub(crate) fn apply(
         early.map_or_else(|| restart_and_verify(service, mode, restart), Ok)
     });
     applied.or_else(|error| {
-        service.write_record(before.as_deref())?;
-        systemctl(&["daemon-reload"])?;
+        let restored = service.write_record(before.as_deref());
+        if let Err(second) = restored.and_then(|()| systemctl(&["daemon-reload"])) {
+            return Err(io::Error::other(format!("{error}\nThe rollback failed too: {second}")));
+        }
         if !has_restarted {
             return Err(io::Error::other(format!("{error}\nNothing was changed.")));
         }
         let _ = service.restart();
         Err(io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`.")))
     })
+}
+
+/// Returns the error for a record or script that cannot be written, with the way to the overlay that needs neither.
+fn cannot_write(name: &str, mode: Option<Mode<'_>>, error: &io::Error) -> io::Error {
+    let mut message = format!("{error}\nNothing was changed.");
+    if let Some(Mode::Overlay { config, migration, adds_timers, .. }) = mode {
+        let binary = std::env::current_exe().unwrap_or_else(|_| "hushwire".into());
+        let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+        message += &format!(
+            " If that path must stay read-only, put this in front of Alertmanager's binary in {name}:\n    \
+             {} exec --config {}",
+            shell_line(&[binary]),
+            shell_line(&[config]),
+        );
+        if let Some(step) = migration {
+            message += &format!(" --migrate {}", step.name());
+        }
+        if !adds_timers {
+            message += " --no-timers";
+        }
+        message += " --";
+    }
+    io::Error::other(message)
 }
 
 /// Makes systemd use the new record. Returns `None` if the service must be restarted now, and can be.

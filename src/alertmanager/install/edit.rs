@@ -36,7 +36,11 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
         backup.as_mut_os_string().push("~");
     }
     file::replace_like(&backup, &bytes, &original)?;
-    file::replace_like(&path, rest.as_bytes(), &original)?;
+    if let Err(error) = file::replace_like(&path, rest.as_bytes(), &original) {
+        // An uninstall takes a backup as a sign that the flags are gone. The first error is the one to report.
+        let _ = std::fs::remove_file(&backup);
+        return Err(error);
+    }
     Ok(Some((removed, backup)))
 }
 

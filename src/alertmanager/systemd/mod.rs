@@ -299,10 +299,12 @@ impl Service {
 
     /// Does the same with the text of a record.
     pub(crate) fn write_record(&self, text: Option<&str>) -> io::Result<()> {
-        let is_script_needed = || Self::all().iter().any(Self::calls_launch_script);
-        record::write(self.name(), text, is_script_needed).map_err(|error| {
-            io::Error::other(format!("cannot write to {}: {error}", record::DIRECTORY))
-        })
+        match text {
+            Some(text) => record::write(self.name(), text),
+            None => {
+                record::delete(self.name(), || Self::all().iter().any(Self::calls_launch_script))
+            }
+        }
     }
 
     /// Restarts it, also after it has hit its start limit.

@@ -2,6 +2,7 @@
 //!
 //! None of these files belongs to the package, or lies in `/etc/hushwire`: they must outlive a rollback and a purge.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,10 +12,11 @@ use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::shell_line;
 use crate::sys::file;
 
-pub(crate) const DIRECTORY: &str = "/etc/systemd/hushwire";
+const DIRECTORY: &str = "/etc/systemd/hushwire";
 pub(crate) const LAUNCH: &str = "/etc/systemd/hushwire/launch";
 const GENERATOR: &str = "/etc/systemd/system-generators/hushwire";
 const LAUNCH_SCRIPT: &str = include_str!("launch.sh");
+const GENERATOR_SCRIPT: &str = include_str!("generator.sh");
 
 /// The cluster flags with which a unit starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,24 +74,33 @@ pub(crate) fn is_attached(unit: &str) -> bool {
     read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
 }
 
-/// Writes or deletes a record. The scripts go with the last one, unless a wrapper still calls the launch script.
-pub(super) fn write(
-    unit: &str,
-    text: Option<&str>,
-    is_script_needed: impl FnOnce() -> bool,
-) -> io::Result<()> {
-    match text {
-        Some(text) => file::replace(&path(unit), text.as_bytes(), 0o644)?,
-        None if path(unit).exists() => fs::remove_file(path(unit))?,
-        None => {}
+/// Writes a record, and the scripts that act on it.
+pub(super) fn write(unit: &str, text: &str) -> io::Result<()> {
+    // The record comes last, because the scripts change no unit without it.
+    install(&[
+        (Path::new(LAUNCH), LAUNCH_SCRIPT, 0o755),
+        (Path::new(GENERATOR), GENERATOR_SCRIPT, 0o755),
+        (&path(unit), text, 0o644),
+    ])
+}
+
+/// Deletes a record. The scripts go with the last one, unless a wrapper still calls the launch script.
+pub(super) fn delete(unit: &str, is_script_needed: impl FnOnce() -> bool) -> io::Result<()> {
+    let record = path(unit);
+    if record.exists() {
+        fs::remove_file(&record).map_err(|error| failure("delete", &record, &error))?;
     }
+
+    // The unit is restored whatever fails below: without a record the scripts do nothing, and older ones still work.
     if units().is_empty() {
         let _ = fs::remove_file(GENERATOR);
         if !is_script_needed() {
-            let _ = [fs::remove_file(LAUNCH), fs::remove_dir(DIRECTORY)];
+            let _ = fs::remove_file(LAUNCH);
+            let _ = fs::remove_dir(DIRECTORY);
         }
     }
-    update_scripts()
+    let _ = update_scripts();
+    Ok(())
 }
 
 /// Installs the scripts of this version where they are needed.
@@ -98,12 +109,33 @@ pub(crate) fn update_scripts() -> io::Result<()> {
         return if Path::new(LAUNCH).exists() { install_launch_script() } else { Ok(()) };
     }
     install_launch_script()?;
-    file::replace(Path::new(GENERATOR), include_bytes!("generator.sh"), 0o755)
+    install(&[(Path::new(GENERATOR), GENERATOR_SCRIPT, 0o755)])
 }
 
 /// Installs the launch script. For a unit without a record, it changes no flag.
 pub(crate) fn install_launch_script() -> io::Result<()> {
-    file::replace(Path::new(LAUNCH), LAUNCH_SCRIPT.as_bytes(), 0o755)
+    install(&[(Path::new(LAUNCH), LAUNCH_SCRIPT, 0o755)])
+}
+
+/// Writes files, each with its text and mode. After a failure, no new file or directory is left.
+fn install(files: &[(&Path, &str, u32)]) -> io::Result<()> {
+    let mut created = BTreeSet::new();
+    for &(path, text, mode) in files {
+        created.extend(path.ancestors().take_while(|part| !part.exists() && !part.is_symlink()));
+
+        if let Err(error) = file::replace(path, text.as_bytes(), mode) {
+            // In this order, each directory follows its files. Some of them were never created.
+            for path in created.iter().rev() {
+                let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
+            }
+            return Err(failure("write", path, &error));
+        }
+    }
+    Ok(())
+}
+
+fn failure(action: &str, path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("cannot {action} {}: {error}", path.display()))
 }
 
 /// Returns the units that have a record.
