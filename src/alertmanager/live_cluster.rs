@@ -2,21 +2,48 @@
 //!
 //! A cluster is live if a local Alertmanager lists another member now. An open port or a peer flag shows none: a new
 //! Alertmanager has the one, and the last member of a cluster has both. Only commands may ask, since the answers are untrusted.
+//! They ask only an Alertmanager that may be this machine's member, or whose gossip `strict` would block.
 
-use std::iter::successors;
+use std::iter::{once_with, successors};
 use std::net::SocketAddr;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
 
-use super::flags::{Flags, LISTEN};
+use super::flags::{ADVERTISE, Flags, LISTEN};
 use super::membership;
 use super::observe::api::Api;
 use super::observe::discover::{self, Process};
+use super::observe::listeners;
 use super::observe::observed::{self, Observed};
-use super::observe::sockets::{self, Sockets};
+use super::observe::sockets::{self, Socket, Sockets};
 use super::strict::{self, is_outside_overlays};
+use super::systemd::record;
 use crate::config::Config;
 use crate::config::strict::Strict;
 use crate::health::warning::switch_advice;
 use crate::overlay::{self, Users};
+
+/// How long a finished `systemctl reload` waits for its warning. systemd gives the whole command 10 s.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How to proceed with a live cluster.
+pub(crate) enum Advice {
+    /// The member of this machine is in one.
+    Member(String),
+    /// A container is in one, and may be another team's. This may follow a finding's own fix, and never replaces it.
+    Guess(String),
+}
+
+/// A [`warning`] that another thread determines, so that a frozen Alertmanager cannot hold up a reload.
+pub(crate) struct PendingWarning(Receiver<Option<String>>);
+
+/// An Alertmanager outside the overlay that may be this machine's member.
+struct Candidate {
+    process: Process,
+    /// True for a container that only its flags tie to this machine.
+    is_guess: bool,
+}
 
 /// The gossip port of an Alertmanager on this machine, and its cluster.
 struct Local {
@@ -49,18 +76,23 @@ pub(crate) fn is_cut_off(process: Process, config: &Config) -> bool {
 }
 
 /// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and none is on the overlay.
-pub(crate) fn advice(config: &Config) -> Option<String> {
-    let processes = processes();
-    if processes.iter().any(|process| is_on_overlay(*process, config)) {
-        return None;
-    }
-    let mut all = processes.into_iter().filter_map(|process| Local::of(process, config));
-    let Local { others, .. } = all.find(|local| !local.others.is_empty() && !local.is_cut_off)?;
-    Some(format!(
-        "Alertmanager is in a live cluster with {}, outside the overlay. {}",
-        others.join(" and "),
-        switch_advice()
-    ))
+pub(crate) fn advice(config: &Config) -> Option<Advice> {
+    candidates(config).into_iter().find_map(|Candidate { process, is_guess }| {
+        let local = Local::of(process, config)?;
+        if local.others.is_empty() || local.is_cut_off {
+            return None;
+        }
+
+        let finding = format!("is in a live cluster with {}, outside the overlay", local.others.join(" and "));
+        let switch = switch_advice();
+        Some(match process.container() {
+            Some((_, id)) if is_guess => Advice::Guess(format!(
+                "The Alertmanager in container {id:.12} {finding}. If that is this machine's member, do the \
+                 following instead. {switch}"
+            )),
+            _ => Advice::Member(format!("Alertmanager {finding}. {switch}")),
+        })
+    })
 }
 
 /// Returns a warning if `strict` is on beside a live cluster.
@@ -68,38 +100,156 @@ pub(crate) fn warning(strict: &Strict, config: &Config) -> Option<String> {
     if *strict == Strict::Off {
         return None;
     }
+    warning_among(&candidates(config), strict, config)
+}
+
+impl PendingWarning {
+    /// Starts the requests. None goes to a container that is only a guess, since `strict` does not reach it.
+    pub(crate) fn start(strict: &Strict, config: &Config) -> Self {
+        let (sender, receiver) = mpsc::channel();
+        if *strict != Strict::Off {
+            let (strict, config) = (strict.clone(), config.clone());
+            // Without a thread, the reload only lacks its warning.
+            let _ = thread::Builder::new().spawn(move || {
+                let mut candidates = candidates(&config);
+                candidates.retain(|candidate| !candidate.is_guess);
+                sender.send(warning_among(&candidates, &strict, &config))
+            });
+        }
+        Self(receiver)
+    }
+
+    /// Returns the warning. Under systemd, a late one is given up, because a timeout would fail the reload.
+    pub(crate) fn finish(self) -> Option<String> {
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "systemd sets it for ExecReload=, and nothing else reads it"
+        )]
+        let has_deadline = std::env::var_os("MAINPID").is_some();
+        if has_deadline {
+            self.0.recv_timeout(WARNING_TIMEOUT).ok()?
+        } else {
+            self.0.recv().ok()?
+        }
+    }
+}
+
+fn warning_among(candidates: &[Candidate], strict: &Strict, config: &Config) -> Option<String> {
     let here = strict::in_own_namespace(strict, config, discover::is_in_sidecar());
     let users = strict::confined_now(&here, config).map(|rules| rules.users);
     let is_named = |uid| users.as_ref().is_none_or(|users| users.contains(uid));
-    let (members, rest): (Vec<_>, Vec<_>) =
-        processes().into_iter().partition(|process| is_on_overlay(*process, config));
-    let lacks_member = config.interface.has_alertmanager && members.is_empty();
+    let is_covered =
+        |uid, gossip| users.as_ref().is_some_and(|users| covers(users, uid, gossip, config));
 
-    let by_process = rest.into_iter().filter_map(|process| Local::of(process, config));
-    // The process is hidden from an ordinary user, and from a container.
-    let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
-    let sockets = strict::outside_overlays(&sockets, config);
-    let by_socket = sockets.iter().filter(|socket| is_named(socket.uid)).filter_map(|socket| {
-        let gossip = socket.address;
-        Local::observe(&Observed::at(&[gossip.ip()], gossip.port()), config)
-    });
-    let mut live = by_process.chain(by_socket).filter(|local| !local.others.is_empty());
-    live.find_map(|Local { gossip, uid, others, .. }| {
-        let is_covered = users.as_ref().is_some_and(|users| covers(users, uid, gossip, config));
-        let effect = if is_covered {
+    // Whoever `strict` would cut off is asked too, by its socket, since the process may be hidden.
+    let covered = once_with(|| other_gossip_ports(candidates, config))
+        .flatten()
+        .filter(|socket| is_covered(Some(socket.uid), socket.address))
+        .map(|socket| Observed::at(&[socket.address.ip()], socket.address.port()))
+        .filter_map(|observed| Local::observe(&observed, config));
+    let members = candidates.iter().filter_map(|candidate| Local::of(candidate.process, config));
+
+    for Local { gossip, uid, others, .. } in members.chain(covered) {
+        if others.is_empty() {
+            continue;
+        }
+        let effect = if is_covered(uid, gossip) {
             "strict cuts it off, which causes duplicate notifications"
-        } else if lacks_member && uid.is_none_or(is_named) && is_outside_overlays(gossip, config) {
+        } else if config.interface.has_alertmanager
+            && uid.is_none_or(is_named)
+            && is_outside_overlays(gossip, config)
+        {
             "strict does not reach that port, and attaching one member would split the cluster"
         } else {
-            return None;
+            continue;
         };
+
         let place = if uid.is_none() { " in a container" } else { "" };
-        Some(format!(
+        return Some(format!(
             "an Alertmanager gossips on {gossip}{place}, outside the overlay, in a live cluster with {}: {effect}. {}",
             others.join(" and "),
             switch_advice()
-        ))
-    })
+        ));
+    }
+    None
+}
+
+/// Returns the listeners on the gossip port that gossip outside every overlay, and belong to none of the candidates.
+fn other_gossip_ports(candidates: &[Candidate], config: &Config) -> Vec<Socket> {
+    let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
+    let mut ports = sockets.tcp.clone();
+    ports.retain(|socket| {
+        socket.address.port() == config.gossip_port() && is_outside_overlays(socket.address, config)
+    });
+    if ports.is_empty() {
+        return ports;
+    }
+
+    let listeners = listeners::all();
+    ports.retain(|socket| {
+        let listener =
+            listeners.iter().find(|listener| listener.is_tcp && listener.address == socket.address);
+        match listener.and_then(|listener| listener.process) {
+            Some(owner) if candidates.iter().any(|candidate| candidate.process == owner) => false,
+            // With TLS, it has no UDP socket.
+            Some(owner) if owner.is_alertmanager() => true,
+            _ => sockets.gossiping().any(|gossiping| gossiping == socket),
+        }
+    });
+    ports
+}
+
+/// Returns the Alertmanagers that may be the member, with the guesses last. It asks only the kernel.
+fn candidates(config: &Config) -> Vec<Candidate> {
+    let processes = processes();
+    if processes.iter().any(|process| is_on_overlay(*process, config)) {
+        return Vec::new();
+    }
+    if let Some(&process) = processes.iter().find(|process| has_the_interface(**process, config)) {
+        return vec![Candidate { process, is_guess: false }];
+    }
+
+    let attached = record::attached_with(&config.path);
+    let mut candidates = Vec::new();
+    for process in processes {
+        let is_here = process.is_in_this_namespace();
+        let has_gossip_port =
+            is_here && process.flags().gossip_port() == Some(config.gossip_port());
+        let may_be_member = if attached.is_empty() {
+            is_here || advertises_published_port(process, config)
+        } else {
+            has_gossip_port || process.unit().is_some_and(|unit| attached.contains(&unit))
+        };
+        if may_be_member {
+            let is_guess = !has_gossip_port && process.other_container().is_some();
+            candidates.push(Candidate { process, is_guess });
+        }
+    }
+    candidates.sort_by_key(|candidate| candidate.is_guess);
+    candidates
+}
+
+/// Returns true if the overlay interface has been moved into the container of a process.
+fn has_the_interface(process: Process, config: &Config) -> bool {
+    if process.is_in_this_namespace() {
+        return false;
+    }
+    let addresses = process.in_its_netns(|| {
+        overlay::addresses_of_others(|_, group| {
+            !overlay::is_hushwires(&config.interface.name, group)
+        })
+    });
+    addresses.is_some_and(|addresses| !addresses.is_empty())
+}
+
+/// Returns true if a container advertises the gossip port at an address outside it, as members on other machines need.
+fn advertises_published_port(process: Process, config: &Config) -> bool {
+    let Some(Ok(address)) = process.flags().value(ADVERTISE).map(|text| text.parse::<SocketAddr>())
+    else {
+        return false;
+    };
+    address.port() == config.gossip_port()
+        && process.in_its_netns(|| membership::is_assigned(address)) == Some(false)
 }
 
 impl Local {

@@ -14,7 +14,7 @@ use super::peers::PeerResult;
 use super::{latency, paging, parallel, stray, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
-use crate::alertmanager::live_cluster;
+use crate::alertmanager::live_cluster::{self, Advice};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::observe::listeners::{self, Listener};
@@ -144,10 +144,13 @@ impl<'a> LocalAlertmanager<'a> {
                 check.fix = Some(format!("restart the container. If that does not help, {fix}"));
             }
         }
-        if !self.is_listening()
-            && self.launch.is_none()
-            && let Some(advice) = live_cluster::advice(self.config)
-        {
+        let is_outside = !self.is_listening() && self.launch.is_none();
+        let advice = is_outside.then(|| live_cluster::advice(self.config)).flatten();
+        if let Some(Advice::Guess(guess)) = &advice {
+            for fix in checks.iter_mut().filter_map(|check| check.fix.as_mut()) {
+                *fix += &format!("\n{guess}");
+            }
+        } else if let Some(Advice::Member(advice)) = advice {
             // All members are outside, and attaching them one by one would split the cluster.
             strays.clear();
             let advice = match &self.container_fix {

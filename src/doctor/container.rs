@@ -8,6 +8,7 @@ use std::path::Path;
 use super::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
+use crate::alertmanager::install::attach;
 use crate::alertmanager::live_cluster;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::cause::Cause;
@@ -30,7 +31,7 @@ pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) ->
         (Some(netns), _) => netns.starts_with("docker:"),
         // On the host network, only the process tells.
         (None, OverlayNetns::Own) => {
-            !processes.is_empty()
+            !attach::possible_members().is_empty()
                 && processes.iter().all(|process| process.other_container().is_some())
         }
         (None, _) => is_driver(interface),

@@ -9,6 +9,7 @@
 //! - [`wrappers`]: other programs in front of Alertmanager; [`restart`]: the launcher's own restart
 //! - [`leave`]: the peers learn at once that an Alertmanager has died; [`removal`]: or soon, that its machine was removed
 //! - [`stray`]: a member outside the overlay is detected; [`strict`]: it gets no plaintext, and no page is blocked
+//! - [`neighbours`]: commands leave the Alertmanagers of other teams alone
 //! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
@@ -81,6 +82,7 @@ mod metrics;
 mod migration;
 mod migration_guard;
 mod names;
+mod neighbours;
 mod netns;
 mod networks;
 mod offload;

@@ -307,9 +307,19 @@ pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
     address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
 }
 
+/// Returns the Alertmanagers of this network namespace. If a unit is attached, containers without the launcher are omitted.
+pub(crate) fn possible_members() -> Vec<Process> {
+    let mut here: Vec<_> =
+        discover::alertmanagers().filter(Process::is_in_this_namespace).collect();
+    if record::is_any_attached() {
+        here.retain(|process| !process.may_be_neighbour());
+    }
+    here
+}
+
 /// Explains why no Alertmanager of this machine is on the overlay, with the command or the line that fixes it.
 pub(crate) fn explain() -> Option<String> {
-    let here: Vec<_> = discover::alertmanagers().filter(Process::is_in_this_namespace).collect();
+    let here = possible_members();
     if let Some(advice) = here.iter().find_map(Process::wrapper_advice) {
         return Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"));
     }

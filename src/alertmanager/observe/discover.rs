@@ -86,6 +86,11 @@ impl Process {
         self.container().filter(|container| Some(container) != own.as_ref())
     }
 
+    /// Returns true if it runs in another container, without the launcher, and so may be another team's.
+    pub(crate) fn may_be_neighbour(&self) -> bool {
+        self.other_container().is_some() && self.launch_mode().is_none()
+    }
+
     /// Returns the process that runs Alertmanager's binary: this one, or one that it has started.
     pub(crate) fn find_alertmanager(self) -> Option<Self> {
         if command::is_binary(&self.binary().ok()?) {

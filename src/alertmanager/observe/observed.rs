@@ -66,7 +66,13 @@ impl Observed {
         let may_be_api = |listener: &&Listener| {
             let is_its = match process {
                 Some(_) => listener.process == process,
-                None => listener.address.port() == DEFAULT_API_PORT,
+                // While the member is stopped, a neighbour's container may have that port, or publish it.
+                None => {
+                    listener.address.port() == DEFAULT_API_PORT
+                        && listener
+                            .process
+                            .is_none_or(|owner| owner.may_gossip() && !owner.may_be_neighbour())
+                }
             };
             listener.is_tcp && is_its && Some(listener.address) != gossip
         };

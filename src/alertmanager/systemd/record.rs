@@ -74,6 +74,20 @@ pub(crate) fn is_attached(unit: &str) -> bool {
     read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
 }
 
+/// Returns true if any unit is attached.
+pub(crate) fn is_any_attached() -> bool {
+    units().iter().any(|unit| is_attached(unit))
+}
+
+/// Returns the units that are attached with a configuration file.
+pub(crate) fn attached_with(config: &Path) -> Vec<String> {
+    let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+    let line = format!("\nconfig={}\n", shell_line(&[config]));
+    let mut units = units();
+    units.retain(|unit| read(unit).is_some_and(|text| text.contains(&line)));
+    units
+}
+
 /// Writes a record, and the scripts that act on it.
 pub(super) fn write(unit: &str, text: &str) -> io::Result<()> {
     // The record comes last, because the scripts change no unit without it.

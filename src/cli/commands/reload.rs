@@ -58,13 +58,13 @@ pub(super) fn run(
         )));
     }
     // Once strict is on, the members soon stop listing each other.
-    if let Ok((_, additions)) =
-        config::read(path).and_then(|text| config::parse_with_additions(&text, path))
-        && let Some(warning) = live_cluster::warning(&additions.strict, &config)
-    {
+    let parsed = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
+    let pending = parsed
+        .map(|(_, additions)| live_cluster::PendingWarning::start(&additions.strict, &config));
+    let outcome = request_reload(&before).map_err(Failure::failed)?;
+    if let Some(warning) = pending.ok().and_then(live_cluster::PendingWarning::finish) {
         remark(format_args!("warning: {warning}"));
     }
-    let outcome = request_reload(&before).map_err(Failure::failed)?;
     let name = match &outcome {
         ReloadOutcome::Done => &config.interface.name,
         ReloadOutcome::Refused(_) => &before,

@@ -147,7 +147,14 @@ fn outside_fix(status: &Status) -> Option<String> {
     // While the interface has no container, a live cluster may be a neighbour's.
     let switch =
         config.as_ref().filter(|_| status.interface.attached).and_then(live_cluster::advice);
-    switch.or_else(|| container::launcher_fix(&status.interface, &netns)).or_else(attach::explain)
+    let fix = || container::launcher_fix(&status.interface, &netns).or_else(attach::explain);
+    match switch {
+        Some(live_cluster::Advice::Member(advice)) => Some(advice),
+        Some(live_cluster::Advice::Guess(guess)) => {
+            Some(fix().map(|fix| format!("{fix}. {guess}")).unwrap_or(guess))
+        }
+        None => fix(),
+    }
 }
 
 /// Returns a warning if the file has changed since it was loaded.
