@@ -99,7 +99,7 @@
 //! | what counts as a wrapper, and which flags it may set itself | `alertmanager/launch/wrapper.rs` |
 //! | when `exec --migrate` refuses a step, and how long it asks the members | `alertmanager/launch/migration_guard.rs` |
 //! | the restart by `attach`, its wait for the API, noticing a crash loop, and its rollback | `alertmanager/install/attach.rs` |
-//! | its wait for the peers to join | `alertmanager/install/started.rs` |
+//! | its wait for the peers to join | `alertmanager/install/verify.rs` |
 //! | reading Alertmanager's unit | `alertmanager/systemd/mod.rs` |
 //! | an attached unit's record | `alertmanager/systemd/record.rs` |
 //! | an attached unit's drop-in | `alertmanager/systemd/generator.sh` |

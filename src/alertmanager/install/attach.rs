@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::debian;
-use super::started::{Peers, Started};
+use super::verify::{Peers, Started};
 use crate::alertmanager::flags::{self, LISTEN};
 use crate::alertmanager::launch::launcher::shell_line;
 use crate::alertmanager::live_cluster;

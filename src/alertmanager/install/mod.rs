@@ -1,6 +1,6 @@
 //! Changes how an Alertmanager starts, and undoes that. It runs as root, from a command or a package script.
 //!
-//! - [`attach`]: makes a service use the launcher; [`started`]: whether it has come up and joined
+//! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
 //! - [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file
@@ -8,5 +8,5 @@
 pub(crate) mod attach;
 pub(crate) mod debian;
 pub(crate) mod edit;
-pub(crate) mod started;
 pub(crate) mod uninstall;
+pub(crate) mod verify;

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::{Environment, Failure, enable_command, read_or_last_known_good, remark, running_with};
 use crate::alertmanager::install::attach::{self, Applied, Restart};
 use crate::alertmanager::install::debian;
-use crate::alertmanager::install::started::Peers;
+use crate::alertmanager::install::verify::Peers;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cli::additions::{Attach, Detach, UnitChoice};
