@@ -121,16 +121,16 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
 }
 
 /// A decoding process. Dropping this kills it.
-struct Process(Child);
+struct Decoder(Child);
 
-impl Drop for Process {
+impl Drop for Decoder {
     fn drop(&mut self) {
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
 /// Starts a decoder for a socket. Returns its output after [`READY`], which has the time that is `left`.
-fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Process, TimedStream)> {
+fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder, TimedStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let process = Command::new("/proc/self/exe")
         .arg0("hushwire")
@@ -140,7 +140,7 @@ fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Process,
         .stderr(OwnedFd::from(theirs.try_clone()?))
         .stdout(OwnedFd::from(theirs))
         .spawn()
-        .map(Process)?;
+        .map(Decoder)?;
     let mut output = TimedStream::new(ours.into(), START_TIMEOUT);
     if output.peek()? != Some(READY) {
         let mut message = String::new();

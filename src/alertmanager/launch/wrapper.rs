@@ -26,7 +26,7 @@ const MAX_PLAIN_FILE_LEN: usize = 256 << 10;
 const LOG_LINES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
 
 /// The environment in which the launcher's command runs.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct CommandEnvironment<'a> {
     /// The value of `$PATH`.
     pub(crate) search_path: &'a OsStr,
     pub(crate) variables: &'a [(OsString, OsString)],
@@ -59,9 +59,9 @@ struct Line {
 
 impl Invocation {
     /// Splits a command, which must not be empty.
-    pub(crate) fn parse(words: &[OsString], surroundings: &Surroundings<'_>) -> Self {
-        let binary = find_binary(words, surroundings.search_path);
-        let wrapper = Wrapper::find(words, binary, surroundings);
+    pub(crate) fn parse(words: &[OsString], environment: &CommandEnvironment<'_>) -> Self {
+        let binary = find_binary(words, environment.search_path);
+        let wrapper = Wrapper::find(words, binary, environment);
         // In `sh -c '… "$@"' --`, the last word is the name of the shell.
         let is_script = wrapper.as_ref().is_some_and(|wrapper| wrapper.may_set_flags);
         let searched = &words[..words.len() - usize::from(!is_script)];
@@ -78,7 +78,7 @@ impl Wrapper {
     fn find(
         command: &[OsString],
         binary: Option<usize>,
-        surroundings: &Surroundings<'_>,
+        environment: &CommandEnvironment<'_>,
     ) -> Option<Self> {
         let first_flag = || command.iter().position(|word| is_for_alertmanager(word));
         let words = &command[..binary.or_else(first_flag).unwrap_or(command.len())];
@@ -86,10 +86,10 @@ impl Wrapper {
         let mut wrapper = Self { refuses_flags, ..Self::default() };
         let mut scripts = Vec::new();
         for word in words {
-            scripts.extend(wrapper.read_word(word, binary.is_some(), surroundings.search_path));
+            scripts.extend(wrapper.read_word(word, binary.is_some(), environment.search_path));
         }
         if wrapper.may_set_flags {
-            wrapper.read_included(&scripts, surroundings);
+            wrapper.read_included(&scripts, environment);
         }
         (wrapper.may_set_flags || binary.is_none()).then_some(wrapper)
     }
@@ -190,10 +190,10 @@ impl Wrapper {
     }
 
     /// Adds the variables that the text names, and the files that it includes or calls.
-    fn read_included(&mut self, scripts: &[PathBuf], surroundings: &Surroundings<'_>) {
+    fn read_included(&mut self, scripts: &[PathBuf], environment: &CommandEnvironment<'_>) {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
         let mut files = BTreeSet::from_iter(scripts.iter().cloned());
-        let mut variables = Vec::from_iter(surroundings.variables);
+        let mut variables = Vec::from_iter(environment.variables);
         let mut next = 0;
         while let Some(line) = self.lines.get(next) {
             next += 1;
@@ -207,7 +207,7 @@ impl Wrapper {
                 let value = value.to_string_lossy();
                 added.extend(value.split_whitespace().map(|word| Line::new(&place, word)));
             }
-            for path in line.included(directory, surroundings.search_path) {
+            for path in line.included(directory, environment.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
                     added.extend(read_lines(&path));
                 }

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use super::{Environment, Failure, remark};
 use crate::alertmanager::command::is_missing;
 use crate::alertmanager::launch::launcher::{Launcher, shell_line};
-use crate::alertmanager::launch::wrapper::{Invocation, Surroundings};
+use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::additions::Exec;
 use crate::process::LastKnownGood;
@@ -25,7 +25,7 @@ pub(super) fn run(
     let search_path =
         std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
     let variables: Vec<_> = std::env::vars_os().collect();
-    let surroundings = Surroundings { search_path: &search_path, variables: &variables };
+    let inherited = CommandEnvironment { search_path: &search_path, variables: &variables };
     let own_words: Vec<_> = std::env::args_os().filter(|word| word != "--dry-run").collect();
     let own_words = &own_words[..own_words.len().saturating_sub(arguments.command.len())];
     let config = arguments.file.path();
@@ -37,7 +37,7 @@ pub(super) fn run(
     let published =
         |directory| Membership::path_beside(LastKnownGood::of(config, directory).path());
     let launcher = Launcher {
-        invocation: Invocation::parse(&arguments.command, &surroundings),
+        invocation: Invocation::parse(&arguments.command, &inherited),
         own_line: shell_line(own_words),
         sources: Sources {
             name: arguments.name.clone(),
