@@ -5,44 +5,29 @@
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command};
-use std::thread::sleep;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
-
+use super::log::log;
 use super::migration_guard::{self, Refusal};
+use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
-use super::{leave_opt_out, rehearsal, timers};
+use super::{leave_opt_out, timers};
 use crate::alertmanager::flags::{self, Migration};
 use crate::alertmanager::membership::{Membership, Sources};
-use crate::alertmanager::observe::discover::{
-    ADVICE_VARIABLE, MODE_VARIABLE, Process, REFUSAL_VARIABLE,
-};
+use crate::alertmanager::observe::discover::{ADVICE_VARIABLE, MODE_VARIABLE, REFUSAL_VARIABLE};
 use crate::overlay::{self, JoinSignal};
-use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
 use crate::text::shell;
 
-/// How often to check the overlay before the start, and while Alertmanager runs alone.
+/// How often to check the overlay before the start.
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
-const ALONE_INTERVAL: Duration = Duration::from_millis(500);
-/// How often to check whether an Alertmanager that could not start again has been fixed.
-const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
-/// The wait for a signal once nothing is left to check.
-const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The time for Alertmanager to save its state before the restart.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 const SHELL: &str = "/bin/sh";
-
-/// The signals that stop Alertmanager.
-const STOPPING: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
-const OTHERS: [Signal; 4] = [Signal::HUP, Signal::USR1, Signal::USR2, Signal::CHILD];
 
 /// One start of an Alertmanager.
 pub(crate) struct Launcher {
@@ -59,111 +44,146 @@ pub(crate) struct Launcher {
     pub(crate) is_socket_activated: bool,
 }
 
-#[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
 impl Launcher {
     /// Becomes Alertmanager, after waiting at most this long for the overlay. Returns only if it cannot be executed.
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
-        let signals = Blocked::new(STOPPING.into_iter().chain(OTHERS))?;
-        let started = Instant::now();
-        while self.check_live().is_err() && started.elapsed() < wait {
-            // A request to reload needs no action: Alertmanager has yet to read its configuration.
-            if let Some(signal) = signals.wait(WAIT_INTERVAL).filter(|it| STOPPING.contains(it)) {
-                signals::die_of(signal);
-            }
-        }
+        let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
+        self.wait_for_overlay(wait, &signals);
+
+        // Each pass is one start, and ends only if the launcher has stopped Alertmanager for a restart.
         loop {
             // Before the check, or an overlay that comes up in between would be neither used nor awaited.
             let had_overlay = self.has_overlay();
             let checked = self.check();
-            let is_live = checked.as_ref().is_ok_and(Membership::is_assigned);
-            let refusal = self.refusal(&checked).or_else(|| self.refusal_by_peers(&checked));
-            if let Some(Refusal { instead: None, .. }) = &refusal {
-                // The other members will go on to the next step, so this one is taken as soon as the overlay is up.
-                let stays = !had_overlay && self.can_restart();
-                let mut command = self.command(stays, &signals);
-                let Invocation { prefix, flags, .. } = &self.invocation;
-                command.args(&prefix[1..]).args(flags.with_addresses(&flags.addresses()));
-                self.report(command.env(MODE_VARIABLE, "unchanged"), refusal.as_ref());
-                if !stays {
-                    return Err(command.exec());
+
+            match self.refusal(&checked).or_else(|| self.refusal_by_peers(&checked)) {
+                Some(refusal) if refusal.instead.is_none() => {
+                    self.start_unchanged(&refusal, had_overlay, &signals)?
                 }
-                let mut child = end_with_starter(&mut command).spawn()?;
-                self.supervise(&mut child, None, &signals, || self.has_overlay())?;
-                continue;
+                refusal => self.start_rewritten(&checked, refusal.as_ref(), &signals)?,
             }
-            let stays = !is_live && self.can_restart();
-            let mut command = self.command(stays, &signals);
-            self.report(&mut command, refusal.as_ref());
-            let step = refusal.and_then(|refusal| refusal.instead).or(self.migration);
-            self.prepare(&mut command, &checked, step);
-            let _no_leave = checked.as_ref().ok().and_then(|it| self.turn_leave_off(it));
-            // A table of an older version would pass the signal on to the gossip port.
-            if let (Ok(membership), true) = (&checked, is_live && self.survives_reset())
-                && overlay::protects([membership.own.ip()])
-            {
-                JoinSignal::Starting.send(membership.own);
-            }
-            if !stays {
-                return Err(command.exec());
-            }
-            let mut child = end_with_starter(&mut command).spawn()?;
-            self.supervise(&mut child, checked.ok(), &signals, || self.check_live().is_ok())?;
         }
     }
 
     /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the overlay now.
     pub(crate) fn dry_run(&self) -> (String, Vec<String>) {
         let membership = self.sources.find();
-        if let Some(refusal) = self.refusal(&membership) {
-            let Invocation { prefix, flags, .. } = &self.invocation;
-            let words = [prefix.clone(), flags.with_addresses(&flags.addresses())].concat();
-            let Refusal { cause, fix, .. } = refusal;
-            return (
-                shell_line(&words),
-                vec![format!("the flags would be unchanged, because {cause}: {fix}")],
-            );
+        let mut words = vec![self.program().to_owned()];
+        if let Some(Refusal { cause, fix, .. }) = self.refusal(&membership) {
+            words.extend(self.unchanged_arguments());
+            let warning = format!("the flags would be unchanged, because {cause}: {fix}");
+            return (shell_line(&words), vec![warning]);
         }
-        let arguments = self.arguments(membership.as_ref().ok(), self.migration);
-        let words = [vec![self.program().to_owned()], arguments];
+        words.extend(self.arguments(membership.as_ref().ok(), self.migration));
+
+        let mut warnings = Vec::new();
         // No bind here: the running Alertmanager has the port.
-        let problem = match membership {
-            Ok(membership) => (!membership.is_assigned()).then(|| unassigned(&membership)),
-            Err(reason) => Some(reason),
-        };
-        let alone =
-            problem.map(|problem| format!("for now, Alertmanager would run alone: {problem}"));
-        let wrapper = self.invocation.wrapper.iter().map(|wrapper| {
-            format!(
-                "the flags may not reach Alertmanager. To be safe, {}",
-                wrapper.advice(&self.own_line)
-            )
-        });
-        (shell_line(&words.concat()), alone.into_iter().chain(wrapper).collect())
+        if let Err(problem) = membership.and_then(require_assigned) {
+            warnings.push(format!("for now, Alertmanager would run alone: {problem}"));
+        }
+        if let Some(wrapper) = &self.invocation.wrapper {
+            let advice = wrapper.advice(&self.own_line);
+            warnings.push(format!("the flags may not reach Alertmanager. To be safe, {advice}"));
+        }
+        (shell_line(&words), warnings)
     }
 
     pub(crate) fn program(&self) -> &OsStr {
         &self.invocation.prefix[0]
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
+    fn wait_for_overlay(&self, timeout: Duration, signals: &Blocked) {
+        let started = Instant::now();
+        while !self.is_live() && started.elapsed() < timeout {
+            // A request to reload needs no action: Alertmanager has yet to read its configuration.
+            if let Some(signal) = signals.wait(WAIT_INTERVAL)
+                && STOP_SIGNALS.contains(&signal)
+            {
+                signals::die_of(signal);
+            }
+        }
+    }
+
+    /// Starts Alertmanager with its old flags, because a step of a migration was refused.
+    fn start_unchanged(
+        &self,
+        refusal: &Refusal,
+        had_overlay: bool,
+        signals: &Blocked,
+    ) -> io::Result<()> {
+        // The other members will go on to the next step, so this one is taken as soon as the overlay is up.
+        let stays = !had_overlay && self.can_restart();
+        let mut command = self.command(stays, signals);
+        command.args(self.unchanged_arguments()).env(MODE_VARIABLE, "unchanged");
+        self.report(&mut command, Some(refusal));
+
+        if !stays {
+            return Err(command.exec());
+        }
+        supervisor::run(&mut command, None, signals, || self.has_overlay())
+    }
+
+    /// Starts Alertmanager on the overlay, at a step of a migration, or alone.
+    fn start_rewritten(
+        &self,
+        checked: &Result<Membership, String>,
+        refusal: Option<&Refusal>,
+        signals: &Blocked,
+    ) -> io::Result<()> {
+        let membership = checked.as_ref().ok();
+        let is_live = membership.is_some_and(Membership::is_assigned);
+        let stays = !is_live && self.can_restart();
+        let step = refusal.and_then(|refusal| refusal.instead).or(self.migration);
+
+        let mut command = self.command(stays, signals);
+        self.report(&mut command, refusal);
+        self.prepare(&mut command, checked, step);
+
+        let _no_leave = membership.and_then(|membership| self.turn_leave_off(membership));
+        // A table of an older version would pass the signal on to the gossip port.
+        if let Some(membership) = membership
+            && is_live
+            && self.survives_reset()
+            && overlay::protects([membership.own.ip()])
+        {
+            JoinSignal::Starting.send(membership.own);
+        }
+
+        if !stays {
+            return Err(command.exec());
+        }
+        supervisor::run(&mut command, membership, signals, || self.is_live())
+    }
+
     /// Returns the arguments of the program. Without a membership, Alertmanager runs alone.
     fn arguments(&self, membership: Option<&Membership>, step: Option<Migration>) -> Vec<OsString> {
         let Invocation { prefix, flags, .. } = &self.invocation;
-        let name = membership.and_then(|it| it.name.as_ref()).filter(|_| self.replaces_peer_name);
-        let renamed = name.map(|name| flags.renamed(name));
-        let flags = renamed.as_ref().unwrap_or(flags);
+        let flags = match membership.and_then(|membership| membership.name.as_ref()) {
+            Some(name) if self.replaces_peer_name => &flags.renamed(name),
+            _ => flags,
+        };
         [&prefix[1..], &flags.with_addresses(&self.cluster_flags(membership, step))].concat()
+    }
+
+    fn unchanged_arguments(&self) -> Vec<OsString> {
+        let Invocation { prefix, flags, .. } = &self.invocation;
+        [&prefix[1..], &flags.with_addresses(&flags.addresses())].concat()
     }
 
     /// Returns why the settings rule out the step of a migration. A wrapper that gets no flag has its own warning.
     fn refusal(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
-        let step = self.migration.filter(|_| self.objection().is_none())?;
-        migration_guard::check_settings(step, &self.invocation, membership)
+        if self.objection().is_some() {
+            return None;
+        }
+        migration_guard::check_settings(self.migration?, &self.invocation, membership)
     }
 
     /// Returns why the other members are not ready for the second step.
     fn refusal_by_peers(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
-        self.migration
-            .filter(|step| *step == Migration::Advertise && self.objection().is_none())?;
+        if self.migration != Some(Migration::Advertise) || self.objection().is_some() {
+            return None;
+        }
         migration_guard::check_peers(&self.invocation.flags, membership.as_ref().ok()?)
     }
 
@@ -173,6 +193,7 @@ impl Launcher {
             command.env_remove(REFUSAL_VARIABLE);
             return;
         };
+
         let outcome = if instead.is_some() { "stays at step 1" } else { "has its old flags" };
         let message =
             format!("Alertmanager {outcome} despite --migrate {}, because {cause}", step.name());
@@ -206,8 +227,16 @@ impl Launcher {
 
     /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager inherits it.
     fn turn_leave_off(&self, membership: &Membership) -> Option<UnixDatagram> {
-        let socket = (!self.adds_timers).then(|| leave_opt_out::turn_off(membership.own))?;
-        socket.inspect_err(|error| log(&format!("cannot turn the leave message off: {error}"))).ok()
+        if self.adds_timers {
+            return None;
+        }
+        match leave_opt_out::turn_off(membership.own) {
+            Ok(socket) => Some(socket),
+            Err(error) => {
+                log(&format!("cannot turn the leave message off: {error}"));
+                None
+            }
+        }
     }
 
     /// Returns the flags that the launcher sets: timers, then addresses.
@@ -221,11 +250,16 @@ impl Launcher {
             return flags.addresses();
         }
         let Some(membership) = membership else { return flags::alone() };
-        let adds_timers =
-            self.adds_timers && !wrapper.as_ref().is_some_and(Wrapper::may_set_timers);
-        let timers = if adds_timers { timers::missing(flags) } else { Vec::new() };
-        let migrating = step.map(|step| flags.migrating(step, membership));
-        [timers, migrating.unwrap_or_else(|| membership.flags())].concat()
+
+        let mut cluster_flags = Vec::new();
+        if self.adds_timers && !wrapper.as_ref().is_some_and(Wrapper::may_set_timers) {
+            cluster_flags.extend(timers::missing(flags));
+        }
+        cluster_flags.extend(match step {
+            Some(step) => flags.migrating(step, membership),
+            None => membership.flags(),
+        });
+        cluster_flags
     }
 
     /// Returns the membership if Alertmanager can safely start with it, else the reason.
@@ -235,15 +269,16 @@ impl Launcher {
         if !membership.is_assigned() && !overlay::protects(membership.addresses()) {
             return Err(format!("{}, and no firewall table protects it", unassigned(&membership)));
         }
+
         membership
             .try_bind()
             .map_err(|error| format!("cannot bind {}: {error}", membership.own))?;
         Ok(membership)
     }
 
-    /// Returns the membership if the overlay interface exists as well.
-    fn check_live(&self) -> Result<Membership, String> {
-        self.check().and_then(|it| if it.is_assigned() { Ok(it) } else { Err(unassigned(&it)) })
+    /// Returns true if Alertmanager can start on the overlay, and its interface exists.
+    fn is_live(&self) -> bool {
+        self.check().is_ok_and(|membership| membership.is_assigned())
     }
 
     /// Returns the command without its arguments, to exec it or to run it as a child.
@@ -254,6 +289,7 @@ impl Launcher {
             command = Command::new(SHELL);
             command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(self.program());
         }
+
         // Alertmanager handles a reload only after its join, and would die of an earlier one. A shell, though, cannot
         // trap a signal that it inherits as ignored.
         if self.invocation.wrapper.is_none() {
@@ -261,53 +297,6 @@ impl Launcher {
         }
         signals.unblock_in(&mut command);
         command
-    }
-
-    /// Forwards signals to Alertmanager, and exits with it. Returns once it has been stopped for a restart.
-    ///
-    /// `given` is the membership that it was started with; `None` if it runs without one. It is restarted once `is_ready`.
-    fn supervise(
-        &self,
-        child: &mut Child,
-        given: Option<Membership>,
-        signals: &Blocked,
-        is_ready: impl Fn() -> bool,
-    ) -> io::Result<()> {
-        let (pid, process) = (Pid::from_child(child), Process { pid: child.id() });
-        let (mut restarting_since, mut is_stopping) = (None::<Instant>, false);
-        let (mut interval, mut refused) = (ALONE_INTERVAL, None::<(Instant, String)>);
-        loop {
-            if let Some(signal) = signals.wait(interval).filter(|it| *it != Signal::CHILD) {
-                is_stopping |= STOPPING.contains(&signal);
-                kill_process(pid, signal)?;
-            }
-            let is_due = refused.as_ref().is_none_or(|(at, _)| at.elapsed() > REHEARSAL_INTERVAL);
-            match (child.try_wait()?, restarting_since) {
-                (Some(_), Some(_)) if !is_stopping => return Ok(()),
-                (Some(status), _) => signals::exit_like(status),
-                (None, Some(since)) if since.elapsed() > STOP_TIMEOUT => child.kill()?,
-                (None, None) if is_stopping || interval == IDLE_INTERVAL => {}
-                (None, None) if given.as_ref().is_some_and(Membership::is_assigned) => {
-                    interval = IDLE_INTERVAL
-                }
-                (None, None) if is_due && is_ready() => {
-                    if let Some(error) = rehearsal::obstacle(process, None, true) {
-                        if refused.is_none_or(|(_, logged)| logged != error) {
-                            log(&format!(
-                                "the overlay is up, but Alertmanager is not restarted until it would start again: {error}"
-                            ));
-                        }
-                        refused = Some((Instant::now(), error));
-                        continue;
-                    }
-                    log("the overlay is up: restarting Alertmanager");
-                    stop_descendant(process);
-                    kill_process(pid, Signal::TERM)?;
-                    restarting_since = Some(Instant::now());
-                }
-                (None, _) => {}
-            }
-        }
     }
 
     /// Gives a command the rewritten arguments, and logs what has changed.
@@ -330,11 +319,11 @@ impl Launcher {
                 ("alone", format!("{news} ({reason})"))
             }
         };
+
         let membership = checked.as_ref().ok();
         command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode);
+
         let set = self.cluster_flags(membership, step);
-        let mut removed = self.invocation.flags.addresses();
-        removed.retain(|flag| !set.contains(flag));
         let mut line = format!("{news}: set {}", shell_line(&set));
         if let Some(wrapper) = &self.invocation.wrapper {
             let advice = wrapper.advice(&self.own_line);
@@ -349,6 +338,9 @@ impl Launcher {
         } else {
             command.env_remove(ADVICE_VARIABLE);
         }
+
+        let mut removed = self.invocation.flags.addresses();
+        removed.retain(|flag| !set.contains(flag));
         if !removed.is_empty() {
             line += &format!("; removed {}", shell_line(&removed));
         }
@@ -356,26 +348,12 @@ impl Launcher {
     }
 }
 
-/// Stops an Alertmanager that a wrapper has started as its child. A shell would exit alone, and leave the ports taken.
-#[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
-fn stop_descendant(wrapper: Process) {
-    let Some(process) = wrapper.find_alertmanager().filter(|it| *it != wrapper) else { return };
-    let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return };
-    let since = Instant::now();
-    let _ = kill_process(pid, Signal::TERM);
-    while process.is_running() && since.elapsed() < STOP_TIMEOUT {
-        sleep(WAIT_INTERVAL);
-    }
+fn require_assigned(membership: Membership) -> Result<Membership, String> {
+    if membership.is_assigned() { Ok(membership) } else { Err(unassigned(&membership)) }
 }
 
 fn unassigned(membership: &Membership) -> String {
     format!("no interface has {}", membership.own.ip())
-}
-
-/// Writes one line to Alertmanager's log. A closed log must not prevent the start.
-fn log(line: &str) {
-    let line = line.replace(char::is_control, " ");
-    let _ = io::stderr().write_all(format!("hushwire: {line}\n").as_bytes());
 }
 
 /// Joins words into one line that a shell reads back unchanged.

@@ -1,6 +1,7 @@
 //! Starts an Alertmanager with the overlay's flags. It runs with Alertmanager's user, and without a key.
 //!
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
+//! - [`supervisor`]: stays as the parent until then; [`log`]: the messages of both
 //! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
 //! - [`timers`]: the default flags that it adds
 //! - [`leave_opt_out`]: how it turns the leave message off
@@ -9,7 +10,9 @@
 
 pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
+mod log;
 mod migration_guard;
 pub(crate) mod rehearsal;
+mod supervisor;
 pub(crate) mod timers;
 pub(crate) mod wrapper;

@@ -1,0 +1,140 @@
+//! The launcher as Alertmanager's parent: forwards signals, and stops it for one restart when the overlay is up.
+//!
+//! That restart is ours, so it never stops an Alertmanager that would not start again.
+#![expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
+
+use std::io;
+use std::process::{Child, Command, ExitStatus};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::log::log;
+use super::rehearsal;
+use crate::alertmanager::membership::Membership;
+use crate::alertmanager::observe::discover::Process;
+use crate::sys::end_with_starter;
+use crate::sys::signals::{self, Blocked};
+
+/// The signals that stop Alertmanager, and the others that the parent handles.
+pub(super) const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+pub(super) const OTHER_SIGNALS: [Signal; 4] =
+    [Signal::HUP, Signal::USR1, Signal::USR2, Signal::CHILD];
+
+/// How often to check the overlay.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often to check whether an Alertmanager that could not start again has been fixed.
+const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The wait for a signal once nothing is left to check.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+/// The time for Alertmanager to save its state before the restart.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often to check whether a wrapper's child has exited. No signal tells.
+const EXIT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs Alertmanager, and exits with it. Returns once it has been stopped for a restart.
+///
+/// `given` is the membership in its flags, if any. Unless that address appears, it is restarted once `is_ready`.
+pub(super) fn run(
+    command: &mut Command,
+    given: Option<&Membership>,
+    signals: &Blocked,
+    is_ready: impl Fn() -> bool,
+) -> io::Result<()> {
+    let child = end_with_starter(command).spawn()?;
+    let mut supervisor = Supervisor { child, signals, is_stopping: false, failed_rehearsal: None };
+
+    let mut needs_restart = true;
+    loop {
+        let interval = if needs_restart { POLL_INTERVAL } else { IDLE_INTERVAL };
+        if let Some(status) = supervisor.wait(interval)? {
+            signals::exit_like(status);
+        }
+
+        if supervisor.is_stopping || given.is_some_and(Membership::is_assigned) {
+            needs_restart = false;
+        }
+        if needs_restart && supervisor.is_rehearsal_due() && is_ready() && supervisor.rehearse() {
+            return supervisor.stop_for_restart();
+        }
+    }
+}
+
+struct Supervisor<'a> {
+    child: Child,
+    signals: &'a Blocked,
+    /// True once the launcher itself has been told to stop.
+    is_stopping: bool,
+    /// When the last rehearsal failed, and Alertmanager's error.
+    failed_rehearsal: Option<(Instant, String)>,
+}
+
+impl Supervisor<'_> {
+    /// Waits for a signal, and forwards it. Returns the child's status if it has exited.
+    fn wait(&mut self, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+        if let Some(signal) = self.signals.wait(timeout)
+            && signal != Signal::CHILD
+        {
+            self.is_stopping |= STOP_SIGNALS.contains(&signal);
+            kill_process(Pid::from_child(&self.child), signal)?;
+        }
+        self.child.try_wait()
+    }
+
+    fn is_rehearsal_due(&self) -> bool {
+        self.failed_rehearsal.as_ref().is_none_or(|(time, _)| time.elapsed() > REHEARSAL_INTERVAL)
+    }
+
+    /// Tries a copy of Alertmanager, and returns true if it starts. Each new error is logged.
+    fn rehearse(&mut self) -> bool {
+        let has_cluster = true;
+        let Some(error) = rehearsal::obstacle(self.process(), None, has_cluster) else {
+            return true;
+        };
+
+        if self.failed_rehearsal.as_ref().is_none_or(|(_, logged)| *logged != error) {
+            log(&format!(
+                "the overlay is up, but Alertmanager is not restarted until it would start again: {error}"
+            ));
+        }
+        self.failed_rehearsal = Some((Instant::now(), error));
+        false
+    }
+
+    /// Stops Alertmanager. If the launcher is told to stop meanwhile, it exits instead of returning.
+    fn stop_for_restart(mut self) -> io::Result<()> {
+        log("the overlay is up: restarting Alertmanager");
+        stop_descendant(self.process());
+        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+
+        let since = Instant::now();
+        loop {
+            match self.wait(POLL_INTERVAL)? {
+                Some(status) if self.is_stopping => signals::exit_like(status),
+                Some(_) => return Ok(()),
+                None if since.elapsed() > STOP_TIMEOUT => self.child.kill()?,
+                None => {}
+            }
+        }
+    }
+
+    fn process(&self) -> Process {
+        Process { pid: self.child.id() }
+    }
+}
+
+/// Stops an Alertmanager that a wrapper has started as its child. A shell would exit alone, and leave the ports taken.
+fn stop_descendant(wrapper: Process) {
+    let Some(process) = wrapper.find_alertmanager().filter(|found| *found != wrapper) else {
+        return;
+    };
+    let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return };
+
+    let since = Instant::now();
+    // It may have exited by itself, and the wait has a limit in any case.
+    let _ = kill_process(pid, Signal::TERM);
+    while process.is_running() && since.elapsed() < STOP_TIMEOUT {
+        sleep(EXIT_INTERVAL);
+    }
+}
