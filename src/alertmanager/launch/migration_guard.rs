@@ -26,6 +26,11 @@ impl Refusal {
     fn new(cause: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { cause: cause.into(), fix: fix.into(), instead: None }
     }
+
+    fn without_overlay(reason: &str) -> Self {
+        let fix = "start hushwire, and give a container its network and /var/lib/hushwire";
+        Self::new(format!("the overlay is not up here ({reason})"), fix)
+    }
 }
 
 /// Checks a step against the flags and the configuration. `membership` may be the reason why there is none.
@@ -35,14 +40,11 @@ pub(super) fn check_settings(
     membership: &Result<Membership, String>,
 ) -> Option<Refusal> {
     let Invocation { flags, wrapper, .. } = invocation;
-    let no_overlay = |reason: &str| {
-        let fix = "start hushwire, and give a container its network and /var/lib/hushwire";
-        Some(Refusal::new(format!("the overlay is not up here ({reason})"), fix))
-    };
     let membership = match membership {
         Ok(membership) => membership,
-        Err(reason) => return no_overlay(reason),
+        Err(reason) => return Some(Refusal::without_overlay(reason)),
     };
+
     let own = membership.own;
     if let Some(port) = flags.gossip_port().filter(|port| *port != own.port()) {
         return Some(Refusal::new(
@@ -52,6 +54,7 @@ pub(super) fn check_settings(
             ),
         ));
     }
+
     // Step 1 advertises a specific listen address too.
     if flags.migrating(step, membership).iter().any(|flag| flag.starts_with(ADVERTISE))
         && let Some(place) = wrapper.as_ref().and_then(|wrapper| wrapper.place_of(ADVERTISE))
@@ -59,9 +62,11 @@ pub(super) fn check_settings(
         let fix = "move that flag from the wrapper to the launcher's command";
         return Some(Refusal::new(format!("{place} names an advertise address"), fix));
     }
+
     if step == Migration::Advertise && !membership.is_assigned() {
-        return no_overlay(&format!("no interface has {}", own.ip()));
+        return Some(Refusal::without_overlay(&format!("no interface has {}", own.ip())));
     }
+
     // At step 2, the members gossip through the tunnel, and it is the old flags that `strict` would cut off.
     if step == Migration::Listen && membership.is_strict {
         let fix = "remove strict from the configuration on all machines, and reload";
@@ -124,20 +129,26 @@ fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> 
 fn running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> {
     let members: Vec<_> = addresses.iter().copied().map(Member::at).collect();
     let responses = memberlist::fetch_members(&members, &flags.label(), QUERY_TIMEOUT);
-    let with_list = |(address, response): (&SocketAddr, _)| match response {
-        Ok(alive) => Some((*address, alive)),
-        Err(Error::Tls | Error::Truncated(_)) => Some((*address, Alive::new())),
-        // A proxy or a published port accepts connections without a member behind it.
-        Err(_) => None,
-    };
-    addresses.iter().zip(responses).filter_map(with_list).collect()
+
+    let mut running = Vec::new();
+    for (&address, response) in addresses.iter().zip(responses) {
+        match response {
+            Ok(alive) => running.push((address, alive)),
+            Err(Error::Tls | Error::Truncated(_)) => running.push((address, Alive::new())),
+            // A proxy or a published port accepts connections without a member behind it.
+            Err(_) => {}
+        }
+    }
+    running
 }
 
 /// Returns the distinct addresses of `--cluster.peer` flags, in one address family for each name.
 fn resolve(peers: &[String]) -> Vec<SocketAddr> {
     let mut all = BTreeSet::new();
     for peer in peers {
-        let addresses: Vec<_> = peer.to_socket_addrs().into_iter().flatten().collect();
+        // A stopped container or pod has no name in DNS. Alertmanager logs the error itself.
+        let Ok(addresses) = peer.to_socket_addrs() else { continue };
+        let addresses: Vec<_> = addresses.collect();
         let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
         all.extend(addresses.into_iter().filter(|address| address.is_ipv4() == has_ipv4));
     }

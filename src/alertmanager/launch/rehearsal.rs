@@ -34,21 +34,29 @@ pub(crate) fn obstacle(
     has_cluster: bool,
 ) -> Option<String> {
     let process = process.find_alertmanager()?;
-    let directory = process.locate(Path::new(""));
-    let flags = arguments.map_or_else(|| process.flags(), |all| Flags::parse_in(all, &directory));
+    let flags = match arguments {
+        Some(arguments) => Flags::parse_in(arguments, &process.locate(Path::new(""))),
+        None => process.flags(),
+    };
+
+    // A copy that cannot be spawned says nothing about Alertmanager's files.
     let (mut copy, web) = start_copy(process, &flags, has_cluster).ok()?;
     let error = wait_for_failure(&mut copy, web);
+    // A copy that survives this ends with the calling process.
     let _ = copy.kill().and_then(|()| copy.wait());
+
     // A sandbox may allow only the original's ports.
     error.filter(|error| !error.contains("bind: "))
 }
 
+/// Returns the copy, and the address of its API.
 fn start_copy(
     process: Process,
     flags: &Flags,
     has_cluster: bool,
 ) -> io::Result<(Child, SocketAddr)> {
     let web = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+
     let replaced = ["--storage.path", WEB_LISTEN, "--web.systemd-socket", FEATURES];
     let mut changed = vec![
         format!("--storage.path={STORAGE}"),
@@ -56,16 +64,18 @@ fn start_copy(
         format!("{LISTEN}={}", if has_cluster { "127.0.0.1:0" } else { "" }),
     ];
     // The recorder reports each start to a file, a webhook or Kafka. Other features decide whether the file is valid.
-    changed.extend(flags.value(FEATURES).map(|features| {
+    if let Some(features) = flags.value(FEATURES) {
         let kept: Vec<_> = features.split(',').filter(|name| *name != "event-recorder").collect();
-        format!("{FEATURES}={}", kept.join(","))
-    }));
+        changed.push(format!("{FEATURES}={}", kept.join(",")));
+    }
+
     let mut command = process.duplicate()?;
     command.args(flags.without(&replaced).with_addresses(&changed));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     Ok((end_with_starter(&mut command).spawn()?, web))
 }
 
+/// Returns the copy's error if it exits by itself. An outcome that cannot be read is no evidence against a restart.
 fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
     for _ in 0..MAX_POLLS {
         sleep(POLL_INTERVAL);
@@ -73,9 +83,11 @@ fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
             let mut log = Vec::new();
             copy.stderr.take()?.read_to_end(&mut log).ok()?;
             let log = String::from_utf8_lossy(&log);
+
             // A sandbox may hide `/proc`.
             let lacks_storage = log.contains("create data directory");
-            return status.code().filter(|_| !lacks_storage).map(|_| first_error(&log));
+            let was_killed = status.code().is_none();
+            return (!lacks_storage && !was_killed).then(|| first_error(&log));
         }
         if is_serving(web) {
             break;
@@ -95,11 +107,15 @@ fn is_serving(web: SocketAddr) -> bool {
 
 fn first_error(log: &str) -> String {
     // On its way out, the copy fails to write its snapshots.
-    let lines = || log.lines().filter(|line| !line.contains(STORAGE));
-    let line = lines().find(|line| line.to_lowercase().contains("error"));
-    // Alertmanager 0.25 logs a broken template without a level.
-    let line = line.or_else(|| lines().find(|line| line.contains(" err=")));
-    let line = line.or(lines().next_back()).unwrap_or("it exits at once");
+    let lines: Vec<_> = log.lines().filter(|line| !line.contains(STORAGE)).collect();
+    let line = lines
+        .iter()
+        .find(|line| line.to_lowercase().contains("error"))
+        // Alertmanager 0.25 logs a broken template without a level.
+        .or_else(|| lines.iter().find(|line| line.contains(" err=")))
+        .or(lines.last())
+        .unwrap_or(&"it exits at once");
+
     let start = line.find("msg=").unwrap_or_default();
     line[start..].replace(char::is_control, " ")
 }

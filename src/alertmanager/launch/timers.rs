@@ -22,22 +22,25 @@ pub(crate) fn missing(given: &Flags) -> Vec<String> {
     // A probe ends with its interval, and needs the second half for indirect probes and TCP.
     let interval = given.duration("--cluster.probe-interval");
     let timeout = given.duration("--cluster.probe-timeout");
-    let timeout_within = interval.map_or(PROBE_TIMEOUT, |it| PROBE_TIMEOUT.min(it / 2));
+    let timeout_within = interval.map_or(PROBE_TIMEOUT, |interval| PROBE_TIMEOUT.min(interval / 2));
     let interval_around = PROBE_INTERVAL.max(timeout.unwrap_or_default().saturating_mul(2));
-    [
+
+    let timers = [
         ("--cluster.probe-interval", interval_around),
         ("--cluster.probe-timeout", timeout_within),
         ("--cluster.pushpull-interval", PUSH_PULL_INTERVAL),
         ("--cluster.reconnect-interval", RECONNECT_INTERVAL),
         ("--cluster.reconnect-timeout", RECONNECT_TIMEOUT),
-    ]
-    .into_iter()
-    .filter(|(name, _)| given.value(name).is_none())
-    .map(|(name, value)| match value.subsec_millis() {
+    ];
+    let unset = timers.into_iter().filter(|(name, _)| given.value(name).is_none());
+    unset.map(|(name, value)| flag(name, value)).collect()
+}
+
+fn flag(name: &str, value: Duration) -> String {
+    match value.subsec_millis() {
         0 => format!("{name}={}s", value.as_secs()),
         _ => format!("{name}={}ms", value.as_millis()),
-    })
-    .collect()
+    }
 }
 
 /// Returns true unless the operator has set a longer reconnect interval than ours.

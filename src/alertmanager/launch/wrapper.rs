@@ -57,15 +57,34 @@ struct Line {
     text: String,
 }
 
+/// A word of the command, in front of Alertmanager's binary.
+struct Word<'a> {
+    text: &'a OsStr,
+    /// The file that it would execute, or else the word as a path.
+    path: PathBuf,
+    is_executable: bool,
+}
+
+/// What the file behind a word holds.
+enum Content {
+    /// Nothing that runs, such as the lock of `flock`; or there is no such file.
+    Data,
+    /// A compiled program.
+    Program,
+    Script(Vec<Line>),
+}
+
 impl Invocation {
     /// Splits a command, which must not be empty.
     pub(crate) fn parse(words: &[OsString], environment: &CommandEnvironment<'_>) -> Self {
         let binary = find_binary(words, environment.search_path);
         let wrapper = Wrapper::find(words, binary, environment);
+
         // In `sh -c '… "$@"' --`, the last word is the name of the shell.
         let is_script = wrapper.as_ref().is_some_and(|wrapper| wrapper.may_set_flags);
         let searched = &words[..words.len() - usize::from(!is_script)];
         let end = binary.or(searched.iter().rposition(|word| word == "--")).unwrap_or_default();
+
         let (prefix, flags) = words.split_at(end + 1);
         Self { prefix: prefix.to_vec(), flags: Flags::parse(flags), wrapper }
     }
@@ -80,18 +99,33 @@ impl Wrapper {
         binary: Option<usize>,
         environment: &CommandEnvironment<'_>,
     ) -> Option<Self> {
-        let first_flag = || command.iter().position(|word| is_for_alertmanager(word));
-        let words = &command[..binary.or_else(first_flag).unwrap_or(command.len())];
-        let refuses_flags = binary.is_none() && refuses_flags(words);
-        let mut wrapper = Self { refuses_flags, ..Self::default() };
+        let end = binary.or_else(|| command.iter().position(|word| is_for_alertmanager(word)));
+        let words = &command[..end.unwrap_or(command.len())];
+        let hides_binary = binary.is_none();
+        let mut wrapper =
+            Self { refuses_flags: hides_binary && refuses_flags(words), ..Self::default() };
+
         let mut scripts = Vec::new();
-        for word in words {
-            scripts.extend(wrapper.read_word(word, binary.is_some(), environment.search_path));
+        for text in words {
+            let word = Word::resolve(text, environment.search_path);
+            let follows_code = wrapper.may_set_flags || hides_binary;
+            wrapper.add_word(&word, hides_binary);
+
+            match word.content(follows_code) {
+                Content::Data => {}
+                Content::Program => wrapper.read_program(&word.path),
+                Content::Script(lines) => {
+                    wrapper.may_set_flags = true;
+                    wrapper.lines.extend(lines);
+                    scripts.push(word.path);
+                }
+            }
         }
+
         if wrapper.may_set_flags {
             wrapper.read_included(&scripts, environment);
         }
-        (wrapper.may_set_flags || binary.is_none()).then_some(wrapper)
+        (wrapper.may_set_flags || hides_binary).then_some(wrapper)
     }
 
     /// Returns true if it may set a timer itself.
@@ -114,78 +148,58 @@ impl Wrapper {
 
     /// Returns the change that puts `launcher`, a shell line, directly in front of Alertmanager.
     pub(crate) fn advice(&self, launcher: &str) -> String {
-        let change = self.lines.iter().rev().find_map(|Line { place, text }| {
-            let line = text.trim();
-            let (before, command) = line.split_at(binary_in_line(line)?);
-            // A shell does not pass SIGTERM on, so Alertmanager would be killed before it has saved its silences.
-            let (exec, note) = if tokens(before).any(|token| token == "exec") {
-                ("", "")
-            } else if before.is_empty() && !command.contains(['&', '|', ';']) {
-                ("exec ", ", as the last command")
-            } else {
-                ("", ". A shell must start it with `exec`, or it cannot stop cleanly")
-            };
-            Some(format!(
-                "in {place}, replace `{line}` with `{before}{exec}{launcher} {command}`{note}"
-            ))
-        });
-        let general = || format!("put `{launcher}` in front of Alertmanager's own binary");
-        let removal = self.line_with(LISTEN).map(|Line { place, text }| {
-            format!("remove the listen address from {place} (`{}`), or ", text.trim())
-        });
-        let (removal, change) = (removal.unwrap_or_default(), change.unwrap_or_else(general));
-        format!("{removal}move the launcher into the wrapper: {change}")
+        let change = self.lines.iter().rev().find_map(|line| line.advice(launcher));
+        let change = change
+            .unwrap_or_else(|| format!("put `{launcher}` in front of Alertmanager's own binary"));
+        let advice = format!("move the launcher into the wrapper: {change}");
+
+        match self.line_with(LISTEN) {
+            Some(Line { place, text }) => {
+                format!("remove the listen address from {place} (`{}`), or {advice}", text.trim())
+            }
+            None => advice,
+        }
     }
 
     fn line_with(&self, flag: &str) -> Option<&Line> {
-        let whole = self.lines.iter().find(|line| names(&line.text, flag));
-        let is_continued = |pair: &&[Line]| {
-            pair[0].text.ends_with('\\') && names(&(pair[0].text.clone() + &pair[1].text), flag)
-        };
-        let split = || self.lines.windows(2).find(is_continued).map(|pair| &pair[0]);
-        whole.or_else(split)
+        if let Some(line) = self.lines.iter().find(|line| names_flag(&line.text, flag)) {
+            return Some(line);
+        }
+
+        // A backslash may continue the flag's name in the next line.
+        for (line, next) in self.lines.iter().zip(self.lines.iter().skip(1)) {
+            if line.text.ends_with('\\') && names_flag(&format!("{}{}", line.text, next.text), flag)
+            {
+                return Some(line);
+            }
+        }
+        None
     }
 
-    /// Reads a word of the command, and the file that it names. Returns that file if it is a script.
-    fn read_word(&mut self, word: &OsStr, has_binary: bool, search: &OsStr) -> Option<PathBuf> {
-        let text = word.to_string_lossy();
+    /// Adds the text of a word, which may be a whole shell command.
+    fn add_word(&mut self, word: &Word<'_>, hides_binary: bool) {
+        let text = word.text.to_string_lossy();
         let is_phrase = text.contains(char::is_whitespace);
         let place = if is_phrase { "the shell command" } else { "the command" };
         self.lines.extend(text.lines().map(|line| Line::new(place, line)));
-        let program = executable(word, search);
-        let path = program.clone().unwrap_or_else(|| word.into());
-        let follows_code = self.may_set_flags || !has_binary;
-        // In a minimal image, `env` and `sh` are links to one file. Only the name tells them apart.
-        self.may_set_flags |= is_interpreter(&path)
-            || path.canonicalize().is_ok_and(|real| program.is_some() && is_interpreter(&real))
-            || is_phrase && !has_binary;
-        if !path.is_file() {
-            return None;
-        }
-        if is_elf(&path) {
-            self.read_program(&path);
-            return None;
-        }
-        let lines = read_lines(&path);
-        let shebang = lines.first().and_then(|line| line.text.strip_prefix("#!"));
-        // Such links may also be files of one line, as in `#!/usr/bin/coreutils --coreutils-prog-shebang=env`.
-        let is_link = lines.len() == 1
-            && shebang.is_some_and(|line| !line.split(' ').map(Path::new).any(is_interpreter));
-        // Any other file is data, such as the lock of `flock`.
-        let is_script = follows_code || !is_link && (program.is_some() || shebang.is_some());
-        is_script.then(|| {
+
+        if word.is_interpreter() || (is_phrase && hides_binary) {
             self.may_set_flags = true;
-            self.lines.extend(lines);
-            path
-        })
+        }
     }
 
+    /// Adds the address flags that a compiled program contains.
     fn read_program(&mut self, path: &Path) {
         // Alertmanager's binary may be named as a user or a container.
-        if contains(path, "--cluster.") && !is_binary(path) {
-            self.may_set_flags = true;
-            let flags = [LISTEN, ADVERTISE].into_iter().filter(|flag| contains(path, flag));
-            self.lines.extend(flags.map(|flag| Line::new(path.display(), flag)));
+        if !contains(path, "--cluster.") || is_binary(path) {
+            return;
+        }
+
+        self.may_set_flags = true;
+        for flag in [LISTEN, ADVERTISE] {
+            if contains(path, flag) {
+                self.lines.push(Line::new(path.display(), flag));
+            }
         }
     }
 
@@ -194,14 +208,17 @@ impl Wrapper {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
         let mut files = BTreeSet::from_iter(scripts.iter().cloned());
         let mut variables = Vec::from_iter(environment.variables);
+
+        // The added lines may include more, so the list grows while it is read.
         let mut next = 0;
         while let Some(line) = self.lines.get(next) {
             next += 1;
+            if line.is_shebang() {
+                continue;
+            }
+
             let mut added = Vec::new();
-            let is_named = |(name, _): &mut &(OsString, OsString)| {
-                !line.is_shebang() && tokens(&line.text).any(|token| *name == token)
-            };
-            for (name, value) in variables.extract_if(.., is_named) {
+            for (name, value) in variables.extract_if(.., |(name, _)| line.has_token(name)) {
                 let place = format!("the variable {}", name.to_string_lossy());
                 // One word at a time, so that a warning quotes no secret beside the flag.
                 let value = value.to_string_lossy();
@@ -217,6 +234,44 @@ impl Wrapper {
     }
 }
 
+impl<'a> Word<'a> {
+    fn resolve(text: &'a OsStr, search_path: &OsStr) -> Self {
+        match executable(text, search_path) {
+            Some(path) => Self { text, path, is_executable: true },
+            None => Self { text, path: text.into(), is_executable: false },
+        }
+    }
+
+    /// Returns true for an interpreter, or a link to one.
+    fn is_interpreter(&self) -> bool {
+        // In a minimal image, `env` and `sh` are links to one file. Only the name tells them apart.
+        is_interpreter(&self.path)
+            || (self.is_executable
+                && self.path.canonicalize().is_ok_and(|target| is_interpreter(&target)))
+    }
+
+    /// Reads its file. If the word `follows_code`, that code may run any text file.
+    fn content(&self, follows_code: bool) -> Content {
+        if !self.path.is_file() {
+            return Content::Data;
+        }
+        if is_elf(&self.path) {
+            return Content::Program;
+        }
+
+        let lines = read_lines(&self.path);
+        let is_script = match lines.first().and_then(|line| line.text.strip_prefix("#!")) {
+            // A file of one line may stand for a link, as in `#!/usr/bin/coreutils --coreutils-prog-shebang=env`.
+            Some(shebang) if lines.len() == 1 => {
+                shebang.split(' ').map(Path::new).any(is_interpreter)
+            }
+            Some(_) => true,
+            None => self.is_executable,
+        };
+        if is_script || follows_code { Content::Script(lines) } else { Content::Data }
+    }
+}
+
 impl Line {
     fn new(place: impl ToString, text: &str) -> Self {
         Self { place: place.to_string(), text: without_comment(text).to_owned() }
@@ -226,50 +281,92 @@ impl Line {
         self.text.starts_with("#!")
     }
 
+    fn has_token(&self, name: &OsStr) -> bool {
+        tokens(&self.text).any(|token| name == token)
+    }
+
+    /// Returns how to put `launcher` into this line; `None` unless it seems to start Alertmanager.
+    fn advice(&self, launcher: &str) -> Option<String> {
+        let (place, line) = (&self.place, self.text.trim());
+        let (before, command) = line.split_at(binary_in_line(line)?);
+
+        // A shell does not pass SIGTERM on, so Alertmanager would be killed before it has saved its silences.
+        let (exec, note) = if tokens(before).any(|token| token == "exec") {
+            ("", "")
+        } else if before.is_empty() && !command.contains(['&', '|', ';']) {
+            ("exec ", ", as the last command")
+        } else {
+            ("", ". A shell must start it with `exec`, or it cannot stop cleanly")
+        };
+        Some(format!(
+            "in {place}, replace `{line}` with `{before}{exec}{launcher} {command}`{note}"
+        ))
+    }
+
     /// Returns the text files that it executes or reads. A path with a variable is looked for in `directory`.
     fn included(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
         // A file that it writes may hold the flags of the last start.
-        let code = self.text.split('>').next().filter(|_| !self.is_shebang()).unwrap_or_default();
-        let is_reader = |token| [".", "source", "cat"].contains(&token);
-        let reads = code.replace("$@", "").contains(['<', '@'])
-            || tokens(code).any(|token| is_reader(token) || is_interpreter(Path::new(token)));
+        let code = self.text.split('>').next().unwrap_or_default();
+        let reads_files =
+            code.replace("$@", "").contains(['<', '@']) || tokens(code).any(is_reader);
+
         let mut files = Vec::new();
         for token in tokens(code) {
             let path = Path::new(token.trim_start_matches('@'));
             let beside = directory.join(path.file_name().unwrap_or_default());
             for path in [path, &beside] {
                 files.extend(executable(path.as_os_str(), search_path));
-                files.extend(reads.then(|| path.to_owned()));
+                if reads_files {
+                    files.push(path.to_owned());
+                }
             }
         }
+
         files.retain(|path| path.is_file() && !is_elf(path));
         files
     }
 }
 
 /// Returns true if a text names an address flag, however it is quoted or put together.
-fn names(text: &str, flag: &str) -> bool {
+fn names_flag(text: &str, flag: &str) -> bool {
     let text = text.replace(['"', '\'', '\\'], "");
+
+    // An entrypoint may turn a variable such as `CLUSTER_LISTEN_ADDRESS` into the flag.
     let variable = flag.trim_start_matches('-').replace(['.', '-'], "_");
-    let is_cluster_flag = |(at, _)| {
-        let mut words = text[..at].rsplit(|c: char| !c.is_alphanumeric() && c != '.' && c != '-');
-        let start = words.next().unwrap_or_default();
-        // In `--cluster.$name`, the name stands elsewhere. Only another flag's start rules that out.
-        start.ends_with("cluster.") || !start.starts_with('-') && !start.ends_with("web.")
-    };
-    text.to_lowercase().contains(&variable)
-        || text.match_indices(flag.trim_start_matches("--cluster.")).any(is_cluster_flag)
+    if text.to_lowercase().contains(&variable) {
+        return true;
+    }
+
+    // In `--cluster.$name`, the name stands elsewhere. So it counts unless it completes another flag.
+    let name = flag.trim_start_matches("--cluster.");
+    text.match_indices(name).any(|(at, _)| !ends_in_another_flag(&text[..at]))
+}
+
+/// Returns true if a text ends in the start of a flag that is not the cluster's, such as `--web.`.
+fn ends_in_another_flag(text: &str) -> bool {
+    let mut words = text.rsplit(|c: char| !c.is_alphanumeric() && c != '.' && c != '-');
+    let last = words.next().unwrap_or_default();
+    !last.ends_with("cluster.") && (last.starts_with('-') || last.ends_with("web."))
 }
 
 /// Returns true if the words end in a command for `su`, `flock -c` or the like, which parse all later options.
 fn refuses_flags(words: &[OsString]) -> bool {
-    let is_su = |word: &OsString| ["su", "runuser"].iter().any(|su| Path::new(word).ends_with(su));
-    let is_line = |pair: &[OsString]| {
-        (pair[0] == "-c" || pair[0] == "--command") && pair[1].to_string_lossy().contains(' ')
-    };
+    let last_command = words.rsplit(|word| word == "--").next().unwrap_or_default();
+    let mut programs = last_command.iter().map(Path::new);
+    if programs.any(|program| program.ends_with("su") || program.ends_with("runuser")) {
+        return true;
+    }
+
     let has_shell = words.iter().map(Path::new).any(is_interpreter);
-    let last = words.rsplit(|word| word == "--").next().unwrap_or_default();
-    last.iter().any(is_su) || !has_shell && last.windows(2).any(is_line)
+    let has_shell_line = last_command.windows(2).any(|pair| {
+        (pair[0] == "-c" || pair[0] == "--command") && pair[1].to_string_lossy().contains(' ')
+    });
+    has_shell_line && !has_shell
+}
+
+/// Returns true for a command that reads or runs the files among its arguments.
+fn is_reader(command: &str) -> bool {
+    [".", "source", "cat"].contains(&command) || is_interpreter(Path::new(command))
 }
 
 /// Returns true for an `@file`, or a flag with a dot in its name.
