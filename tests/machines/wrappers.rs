@@ -164,6 +164,30 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
     assert_eq!(start(&tunnels[0], &[&script], &[]).cluster().1, ["10.99.0.1:9094"]);
 }
 
+/// Behind `sudo`, such a script runs, and may add a listen address. `echo` stands for `sudo` here.
+#[test]
+fn unreadable_script_gets_no_flag_and_is_named() {
+    let (machine, scratch) = (Machine::new("machine"), Scratch::new("wrapper"));
+    let script = script(&scratch, "exec \"$@\" --cluster.listen-address=:9094");
+    let run = |launcher: &[&str]| {
+        let command = ["/bin/echo", &script, "prometheus-alertmanager"];
+        let unprivileged = ["--bounding-set=-all", "--inh-caps=-all"];
+        machine.attempt("setpriv", &[&unprivileged, launcher, &command].concat())
+    };
+
+    // Red Hat's `sudo` has the second mode, and another user's lock file may look like the third.
+    for (mode, is_script) in [(0o111, true), (0o4111, false), (0o200, false)] {
+        fs::set_permissions(&script, fs::Permissions::from_mode(mode))
+            .expect("cannot change a mode");
+        let output = run(&[HUSHWIRE, "exec", "--wait=0", "--config=/missing", "--"]);
+        let [flags, log] =
+            [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+        assert_eq!(flags.contains("--cluster."), !is_script, "{mode:o}: {output:?}");
+        assert_eq!(log.contains("start cannot be read (Permission denied"), is_script, "{log}");
+        assert_eq!(run(&["sh", LAUNCH, "--find"]).status.success(), !is_script, "{mode:o}");
+    }
+}
+
 /// Builds a program that runs its arguments with one more.
 fn compiled(machine: &Machine, scratch: &Scratch, flag: &str) -> String {
     let path = scratch.path().join("compiled").display().to_string();

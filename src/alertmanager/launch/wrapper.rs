@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::alertmanager::command::{
@@ -48,6 +49,8 @@ pub(crate) struct Wrapper {
     may_set_flags: bool,
     /// True if it would take another flag as its own, and fail.
     refuses_flags: bool,
+    /// The error for a script that the launcher cannot read. Behind `sudo`, it may run nonetheless.
+    unreadable: Option<String>,
     lines: Vec<Line>,
 }
 
@@ -106,19 +109,26 @@ impl Wrapper {
             Self { refuses_flags: hides_binary && refuses_flags(words), ..Self::default() };
 
         let mut scripts = Vec::new();
-        for text in words {
+        for (index, text) in words.iter().enumerate() {
             let word = Word::resolve(text, environment.search_path);
             let follows_code = wrapper.may_set_flags || hides_binary;
             wrapper.add_word(&word, hides_binary);
 
             match word.content(follows_code) {
-                Content::Data => {}
-                Content::Program => wrapper.read_program(&word.path),
-                Content::Script(lines) => {
+                Ok(Content::Data) => {}
+                Ok(Content::Program) => wrapper.read_program(&word.path),
+                Ok(Content::Script(lines)) => {
                     wrapper.may_set_flags = true;
                     wrapper.lines.extend(lines);
                     scripts.push(word.path);
                 }
+                Err(error) if word.may_run_as_script(&words[..index]) => {
+                    wrapper.may_set_flags = true;
+                    wrapper.unreadable =
+                        Some(format!("{} cannot be read ({error})", word.path.display()));
+                }
+                // It is data, or a program that may only be executed.
+                Err(_) => {}
             }
         }
 
@@ -137,7 +147,8 @@ impl Wrapper {
     pub(crate) fn objection(&self) -> Option<String> {
         match self.place_of(LISTEN) {
             Some(place) => Some(format!("{place} names a listen address")),
-            None => self.refuses_flags.then(|| "it takes no further flags".to_owned()),
+            None if self.refuses_flags => Some("it takes no further flags".to_owned()),
+            None => self.unreadable.clone(),
         }
     }
 
@@ -226,7 +237,9 @@ impl Wrapper {
             }
             for path in line.included(directory, environment.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
-                    added.extend(read_lines(&path));
+                    // A script often reads a file only if it can, so an error here is no reason to withhold the flags.
+                    let lines = File::open(&path).and_then(|file| read_lines(file, &path));
+                    added.extend(lines.unwrap_or_default());
                 }
             }
             self.lines.extend(added);
@@ -251,15 +264,16 @@ impl<'a> Word<'a> {
     }
 
     /// Reads its file. If the word `follows_code`, that code may run any text file.
-    fn content(&self, follows_code: bool) -> Content {
+    fn content(&self, follows_code: bool) -> io::Result<Content> {
         if !self.path.is_file() {
-            return Content::Data;
+            return Ok(Content::Data);
         }
+        let file = File::open(&self.path)?;
         if is_elf(&self.path) {
-            return Content::Program;
+            return Ok(Content::Program);
         }
 
-        let lines = read_lines(&self.path);
+        let lines = read_lines(file, &self.path)?;
         let is_script = match lines.first().and_then(|line| line.text.strip_prefix("#!")) {
             // A file of one line may stand for a link, as in `#!/usr/bin/coreutils --coreutils-prog-shebang=env`.
             Some(shebang) if lines.len() == 1 => {
@@ -268,7 +282,16 @@ impl<'a> Word<'a> {
             Some(_) => true,
             None => self.is_executable,
         };
-        if is_script || follows_code { Content::Script(lines) } else { Content::Data }
+        Ok(if is_script || follows_code { Content::Script(lines) } else { Content::Data })
+    }
+
+    /// Returns true if its file, which the launcher cannot read, may be a script that the words `before` it run.
+    fn may_run_as_script(&self, before: &[OsString]) -> bool {
+        // The first word runs as the launcher's user, and no script is setuid.
+        let Some(previous) = before.last() else { return false };
+        let is_setuid =
+            self.path.metadata().is_ok_and(|metadata| metadata.mode() & libc::S_ISUID != 0);
+        !is_setuid && (self.is_executable || is_interpreter(Path::new(previous)))
     }
 }
 
@@ -389,12 +412,12 @@ fn tokens(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the lines of a file that may be code.
-fn read_lines(path: &Path) -> Vec<Line> {
+fn read_lines(file: File, path: &Path) -> io::Result<Vec<Line>> {
     let mut bytes = Vec::new();
-    let _ = File::open(path).and_then(|file| file.take(MAX_FILE_LEN).read_to_end(&mut bytes));
+    file.take(MAX_FILE_LEN).read_to_end(&mut bytes)?;
     let has_shebang = bytes.starts_with(b"#!");
     if !has_shebang && bytes.len() > MAX_PLAIN_FILE_LEN {
-        return Vec::new();
+        return Ok(Vec::new());
     }
 
     let mut lines = Vec::new();
@@ -407,7 +430,7 @@ fn read_lines(path: &Path) -> Vec<Line> {
             lines.push(Line::new(place, text));
         }
     }
-    lines
+    Ok(lines)
 }
 
 /// Returns true for a line of the launcher's log, also behind a timestamp.

@@ -143,20 +143,29 @@ included() (
   done
 )
 
+# is_unreadable_script FILE PREVIOUS_WORD: succeeds for a file that may run behind `sudo`, and may then set any flag.
+is_unreadable_script() {
+  [ -n "$2" ] && [ -f "$1" ] && [ ! -r "$1" ] && [ ! -u "$1" ] || return 1
+  stat -L -c %A -- "$1" | grep -q x || printf '%s\n' "$2" | grep -qE "(^|/)$interpreter\$"
+}
+
 # wrapper_text COMMAND...: prints the text of a wrapper in front of $position, and nothing for a plain prefix.
 wrapper_text() (
-  count=0 is_wrapper='' directory=. text=''
+  count=0 is_wrapper='' directory=. text='' before=''
   for word; do
     [ $((count += 1)) -lt "$position" ] || break
     file=$(resolve "$word") || file=$word
     text=$(printf '%s\n' "$text" && printf '%s\n' "$word" | without_comments)
-    if ! is_text "$file"; then
+    if is_unreadable_script "$file" "$before"; then
+      is_wrapper=yes text="$text --cluster.listen-address"
+    elif ! is_text "$file"; then
       [ ! -f "$file" ] || ! grep -qsF -e --cluster.listen-address -- "$file" || is_binary NAME "$word" ||
         is_binary CONTENT "$word" || is_wrapper=yes text="$text --cluster.listen-address"
     elif [ -n "$is_wrapper" ] || [ -x "$file" ] || [ "$(head -c 2 -- "$file")" = '#!' ]; then
       is_wrapper=yes directory=$(dirname -- "$file") text=$(printf '%s\n' "$text" && code_of "$file")
     fi
     ! printf '%s\n' "$word" "$(readlink -f -- "$file")" | grep -qE "(^|/)$interpreter\$" || is_wrapper=yes
+    before=$word
   done
   [ -n "$is_wrapper" ] || exit 0
   for _ in 1 2 3; do
@@ -260,7 +269,7 @@ if ! find_alertmanager "$@"; then
     [ ! -f "$word" ] || ! grep -qsIF -e "$0" -- "$word" || run '' "$@"
   done
   printf 'hushwire: %s\n' "the cluster flags are unchanged, so gossip may be in plaintext: a wrapper hides \
-Alertmanager's binary, or names a listen address. Put \`$0 $unit\` directly in front of that binary, in: $*" >&2
+Alertmanager's binary, cannot be read, or names a listen address. Put \`$0 $unit\` directly in front of that binary, in: $*" >&2
   run '' "$@"
 fi
 
