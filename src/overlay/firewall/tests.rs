@@ -1,11 +1,14 @@
+use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::process::Command;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
 
+use super::allowed::UdpReplies;
 use super::*;
 use crate::config::Rule;
+use crate::overlay::group;
 
 fn run(command: &str) {
     assert!(Command::new("sh").args(["-ec", command]).status().unwrap().success(), "{command}");
