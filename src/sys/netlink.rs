@@ -19,6 +19,9 @@ use crate::sys;
 /// Length of the first header.
 const HEADER: usize = 16;
 
+/// Length of `struct nfgenmsg`, the second header of nftables.
+pub(crate) const NFGENMSG_LEN: usize = 4;
+
 /// Length of the longest datagram that the kernel sends.
 const DATAGRAM: usize = 32 << 10;
 
@@ -215,6 +218,11 @@ pub fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> 
 /// Returns a NUL-terminated name.
 pub fn text(name: &str) -> Vec<u8> {
     [name.as_bytes(), &[0]].concat()
+}
+
+/// Returns a name without its terminating NUL.
+pub(crate) fn parse_text(value: &[u8]) -> String {
+    String::from_utf8_lossy(value).trim_end_matches('\0').to_owned()
 }
 
 /// Returns the bytes of an address in network order.

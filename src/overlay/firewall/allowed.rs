@@ -33,7 +33,14 @@ use crate::overlay::Overlay;
 
 /// The sets of UDP requests that left through the interface, and how long a reply is accepted.
 const ASKED: &str = "asked";
-const ANSWER_TIME: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Types of ICMP and ICMPv6 messages, each range with its protocol.
+type IcmpTypes = [(i32, RangeInclusive<u8>)];
+const ECHO_REQUESTS: &IcmpTypes = &[(ICMP, 8..=8), (ICMP6, 128..=128)];
+const ECHO_REPLIES: &IcmpTypes = &[(ICMP, 0..=0), (ICMP6, 129..=129)];
+/// Destination unreachable, packet too big, time exceeded and parameter problem.
+const ERRORS: &IcmpTypes = &[(ICMP, 3..=3), (ICMP, 11..=12), (ICMP6, 1..=4)];
 
 /// All ports, for hosts that may only reply.
 const EVERYTHING: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
@@ -51,30 +58,36 @@ pub(super) enum UdpReplies {
 
 /// Adds the chain `gossip` and its dependencies. `clear` must already exist.
 pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], replies: UdpReplies) {
-    add_question_chains(table, group, replies);
-    let networks = || overlay.networks.iter().copied();
+    add_request_chains(table, group, replies);
     if !overlay.networks.is_empty() {
-        // `answers`: accepts only replies to allowed traffic.
-        add_chain(table, overlay, "answers", |_| {}, allow_answers);
-        let members = overlay.routes.iter().filter(|it| is_single(it)).copied();
-        let members: Vec<_> = members.chain(own_addresses(overlay)).collect();
-        // `host`: returns for a packet from an overlay address. A host in a subnet gets `answers`.
-        table.chain("host", None);
-        table.rules_for(SADDR, members.clone(), RETURN);
-        table.rule(&[], goto("answers"));
-        // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a subnet.
-        table.chain("to_host", None);
-        table.rules_to(members, RETURN);
-        table.rule(&[], jump("clear"));
+        add_subnet_chains(table, overlay);
     }
-    let check_networks = |table: &mut Table| {
-        table.rules_for(SADDR, networks(), jump("host"));
-        table.rules_to(networks(), jump("to_host"));
-    };
+
     // `gossip`: accepts all that `[filter]` allows through the tunnel, not only gossip. The caller drops the rest.
-    add_chain(table, overlay, "gossip", check_networks, |table, rules| {
-        allow(table, rules, overlay);
-    });
+    let check_subnets = |table: &mut Table| {
+        table.rules_for(SADDR, overlay.networks.iter().copied(), jump("host"));
+        table.rules_to(overlay.networks.iter().copied(), jump("to_host"));
+    };
+    add_chain(table, overlay, "gossip", check_subnets, |table, rules| allow(table, rules, overlay));
+}
+
+/// Adds the chains that let the hosts in a subnet behind a machine only reply.
+fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
+    let mut members: Vec<_> = overlay.routes.iter().copied().filter(is_single).collect();
+    members.extend(own_addresses(overlay));
+
+    // `answers`: accepts only replies to allowed traffic.
+    add_chain(table, overlay, "answers", |_| {}, allow_replies);
+
+    // `host`: returns for a packet from an overlay address. A host in a subnet gets `answers`.
+    table.chain("host", None);
+    table.rules_for(SADDR, members.clone(), RETURN);
+    table.rule(&[], goto("answers"));
+
+    // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a subnet.
+    table.chain("to_host", None);
+    table.rules_to(members, RETURN);
+    table.rule(&[], jump("clear"));
 }
 
 /// Adds a chain with the filter's rules, and one for each group of peers with their own.
@@ -87,11 +100,13 @@ fn add_chain(
     begin: impl Fn(&mut Table),
     add_rules: impl Fn(&mut Table, Option<&[Rule]>),
 ) {
-    let chains: Vec<_> = (0..overlay.exceptions.len()).map(|n| format!("{name}{n}")).collect();
+    let chains: Vec<_> =
+        (0..overlay.exceptions.len()).map(|index| format!("{name}{index}")).collect();
     for (chain, (_, allow)) in chains.iter().zip(&overlay.exceptions) {
         table.chain(chain, None);
         add_rules(table, Some(allow));
     }
+
     table.chain(name, None);
     begin(table);
     for (chain, (networks, _)) in chains.iter().zip(&overlay.exceptions) {
@@ -106,18 +121,20 @@ fn add_chain(
 ///
 /// A reply passes only if its request left through the interface: matching the source port alone would let a peer reach
 /// any port.
-fn add_question_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
+fn add_request_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     let leaves = is(OIFGROUP, group);
+
     // `ask`: accepts a UDP request, and remembers one that leaves through the tunnel.
     table.chain("ask", None);
     if replies == UdpReplies::Set {
-        table.memory(ASKED, ANSWER_TIME);
+        table.memory(ASKED, REPLY_TIMEOUT);
         for is_ipv6 in [false, true] {
-            let question = remember(ASKED, is_ipv6, DADDR, [DPORT, SPORT]);
-            table.rule(&[leaves.clone(), question], ACCEPT);
+            let request = remember(ASKED, is_ipv6, DADDR, [DPORT, SPORT]);
+            table.rule(&[leaves.clone(), request], ACCEPT);
         }
     }
     table.rule(&[], ACCEPT);
+
     // `answer`: accepts a UDP reply that leaves, or whose request has left.
     table.chain("answer", None);
     // The peer tracks its own requests.
@@ -145,22 +162,20 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
                 }
                 table.rule(&[], ACCEPT);
             }
-            // Echo requests. The replies are allowed below.
-            Rule::Icmp => [(ICMP, 8, 8), (ICMP6, 128, 128)]
-                .into_iter()
-                .for_each(|(protocol, first, last)| allow_icmp(table, protocol, first, last)),
+            Rule::Icmp => allow_icmp(table, ECHO_REQUESTS),
             Rule::Tcp(ports) => {
                 table.rule(&[is(L4PROTO, &[TCP as u8]), is_in(DPORT, ports)], ACCEPT);
-                allow_tcp_answers(table, ports);
+                allow_tcp_replies(table, ports);
             }
             Rule::Udp(ports) => allow_udp(table, ports, &overlay.gossip_ports),
         }
     }
+
     // Replies come last, so that gossip traverses fewer rules.
     for rule in rules {
         match rule {
-            Rule::Icmp => allow_echo_replies(table),
-            Rule::Udp(ports) => allow_udp_answers(table, ports),
+            Rule::Icmp => allow_icmp(table, ECHO_REPLIES),
+            Rule::Udp(ports) => allow_udp_replies(table, ports),
             Rule::All | Rule::Tcp(_) => {}
         }
     }
@@ -168,23 +183,24 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
 }
 
 /// Accepts replies to what these rules allow, and drops all other packets.
-fn allow_answers(table: &mut Table, rules: Option<&[Rule]>) {
+fn allow_replies(table: &mut Table, rules: Option<&[Rule]>) {
     let rules = rules.filter(|rules| !rules.contains(&Rule::All)).unwrap_or(&EVERYTHING);
     for rule in rules {
         match rule {
             Rule::All => {}
-            Rule::Icmp => allow_echo_replies(table),
-            Rule::Tcp(ports) => allow_tcp_answers(table, ports),
-            Rule::Udp(ports) => allow_udp_answers(table, ports),
+            Rule::Icmp => allow_icmp(table, ECHO_REPLIES),
+            Rule::Tcp(ports) => allow_tcp_replies(table, ports),
+            Rule::Udp(ports) => allow_udp_replies(table, ports),
         }
     }
+
     allow_errors(table);
     table.rule(&[], DROP);
 }
 
-fn allow_tcp_answers(table: &mut Table, ports: &RangeInclusive<u16>) {
-    let answer = [is(L4PROTO, &[TCP as u8]), is_in(SPORT, ports), opens_no_connection()];
-    table.rule(&answer, ACCEPT);
+fn allow_tcp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
+    let is_reply = [is(L4PROTO, &[TCP as u8]), is_in(SPORT, ports), opens_no_connection()];
+    table.rule(&is_reply, ACCEPT);
 }
 
 fn allow_udp(table: &mut Table, ports: &RangeInclusive<u16>, gossip_ports: &[u16]) {
@@ -197,26 +213,22 @@ fn allow_udp(table: &mut Table, ports: &RangeInclusive<u16>, gossip_ports: &[u16
     table.rule(&[udp, is_in(DPORT, ports)], jump("ask"));
 }
 
-fn allow_udp_answers(table: &mut Table, ports: &RangeInclusive<u16>) {
+fn allow_udp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
     table.rule(&[is(L4PROTO, &[UDP as u8]), is_in(SPORT, ports)], jump("answer"));
-}
-
-fn allow_echo_replies(table: &mut Table) {
-    allow_icmp(table, ICMP, 0, 0);
-    allow_icmp(table, ICMP6, 129, 129);
 }
 
 /// Accepts ICMP errors, which path MTU discovery always needs.
 fn allow_errors(table: &mut Table) {
-    for (protocol, first, last) in [(ICMP, 3, 3), (ICMP, 11, 12), (ICMP6, 1, 4)] {
-        allow_icmp(table, protocol, first, last);
-    }
+    allow_icmp(table, ERRORS);
     // Only the first fragment has ports, and the others are useless without it.
     table.rule(&[is_later_fragment()], ACCEPT);
 }
 
-fn allow_icmp(table: &mut Table, protocol: i32, first: u8, last: u8) {
-    table.rule(&[is(L4PROTO, &[protocol as u8]), is_between(ICMP_TYPE, &[first], &[last])], ACCEPT);
+fn allow_icmp(table: &mut Table, types: &IcmpTypes) {
+    for (protocol, range) in types {
+        let has_type = is_between(ICMP_TYPE, &[*range.start()], &[*range.end()]);
+        table.rule(&[is(L4PROTO, &[*protocol as u8]), has_type], ACCEPT);
+    }
 }
 
 fn is_in(field: Field, ports: &RangeInclusive<u16>) -> Vec<u8> {

@@ -44,7 +44,7 @@ use super::nftables::{
     SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
 use super::strict::Confined;
-use super::{REFUSED, allowed, fast_start, own_addresses, probe, single};
+use super::{REFUSED_IN, REFUSED_OUT, allowed, fast_start, own_addresses, probe, single};
 use crate::net::ip::is_single;
 use crate::overlay::{Overlay, group};
 
@@ -78,120 +78,187 @@ pub(super) fn table(
     confined: Option<&Confined>,
     features: Features,
 ) -> Table {
-    let Features { has_fib, can_reject, udp_replies } = features;
-    let group = group(&overlay.interface).to_ne_bytes();
+    let builder = Builder {
+        overlay,
+        present,
+        features,
+        group: group(&overlay.interface).to_ne_bytes(),
+        ours: own_addresses(overlay),
+        closed: closed_networks(overlay, present),
+    };
+    let Builder { group, ours, closed, .. } = &builder;
+    let Features { can_reject, udp_replies, .. } = features;
+
     let mut table = Table::new(name);
-    REFUSED.iter().for_each(|name| table.counter(name));
+    table.counter(REFUSED_IN);
+    table.counter(REFUSED_OUT);
 
-    // Packets that do not pass through the interface. They are dropped, not rejected: an error would quote the
-    // packet, perhaps unencrypted.
-    let ours = own_addresses(overlay);
-    let addresses = present.iter().chain(&overlay.addresses).map(single);
-    // Until the machine's network is up, it is unknown which of the subnets will be local.
-    let is_certain = |route: &&IpNet| !overlay.addresses.is_empty() || is_single(route);
-    let others = overlay.routes.iter().filter(is_certain).chain(&overlay.closed).copied();
-    let closed: BTreeSet<IpNet> = addresses.chain(others).collect();
-    let networks = closed.clone().into_iter().filter(|closed| !is_single(closed));
-    let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
     if let Some(&port) = overlay.gossip_ports.first() {
-        let (group, ours, closed) = (&group, &ours, &closed);
         let egress = Egress { port, group, ours, closed, confined, can_reject };
+        let has_sets = udp_replies == UdpReplies::Set;
         egress.add_chains(&mut table);
-        fast_start::add_chains(&mut table, &egress, udp_replies == UdpReplies::Set);
+        fast_start::add_chains(&mut table, &egress, has_sets);
     }
-    probe::add_chain(&mut table, closed.iter().filter(|it| is_single(it)).map(IpNet::addr));
-    // `beside`: accepts a packet that is not for the overlay, and so ends the check. Returns for one that is.
-    table.chain("beside", None);
-    table.rules_to(closed, RETURN);
-    table.rule(&[], ACCEPT);
-    // `clear`: drops gossip that would travel in plaintext ("in the clear").
-    table.chain("clear", None);
-    for port in &overlay.gossip_ports {
-        for protocol in [TCP, UDP] {
-            let port = is(DPORT, &port.to_be_bytes());
-            table.rule(&[is(L4PROTO, &[protocol as u8]), port], DROP);
-        }
-    }
-    // `onward`: accepts a packet for a peer, which this machine forwards into the tunnel.
-    table.chain("onward", None);
-    table.rules_to(overlay.routes.iter().filter(|it| is_single(it)).copied(), ACCEPT);
-    // `enter`: checks a packet from another interface. One for the overlay passes only if that interface has its address.
-    table.chain("enter", None);
-    table.rule(&[], jump("beside"));
-    table.rule(&[], jump("clear"));
-    if has_fib {
-        table.rule(&[is(DADDR_OF_IIF, &local)], ACCEPT);
-    }
-    // Replies bound for the overlay, which `forward` checks.
-    table.rules_for(SADDR, overlay.behind.iter().copied(), jump("onward"));
-    table.rule(&[], DROP);
-    // `own`: drops a packet from our overlay address, unless it is no gossip and its interface has that address too.
-    table.chain("own", None);
-    table.rule(&[], jump("clear"));
-    if has_fib {
-        table.rule(&[is(SADDR_OF_OIF, &local)], RETURN);
-    }
-    table.rule(&[], DROP);
-    // `home`: accepts a packet whose source is an address of its interface, in a subnet that overlaps the overlay.
-    table.chain("home", None);
-    if has_fib {
-        table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
-    }
-    // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in the tunnel.
-    table.chain("exit", None);
-    table.rules_for(SADDR, present.iter().map(single).chain(ours.clone()), jump("own"));
-    table.rule(&[], jump("beside"));
-    table.rule(&[], jump("clear"));
-    table.rules_for(SADDR, networks, jump("home"));
-    table.rule(&[], DROP);
+    probe::add_chain(
+        &mut table,
+        closed.iter().filter(|network| is_single(network)).map(IpNet::addr),
+    );
 
-    // Packets through the interface, in both directions.
-    allowed::add_chains(&mut table, overlay, &group, udp_replies);
+    builder.add_checks_of_other_interfaces(&mut table);
+    allowed::add_chains(&mut table, overlay, group, udp_replies);
 
-    // `arrive`: the prerouting hook. Sends packets from other interfaces to `enter`.
-    table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
-    table.rule(&[is_not(IIFGROUP, &group), is_not(IIF, LOOPBACK)], jump("enter"));
-
-    // `deliver`: the input hook. Repeats `enter`, and lets in from the tunnel only what `gossip` accepts.
-    // Source routing and NAT change the destination after `arrive`.
-    table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
-    table.rule(&[is_not(IIFGROUP, &group), is_not(IIF, LOOPBACK)], jump("enter"));
-    table.rule(&[is_not(IIFGROUP, &group)], ACCEPT);
-    // Peers may reach the overlay addresses and the subnets behind the machine, but none of its other addresses.
-    let behind = || overlay.behind.iter().copied();
-    table.rules_to(ours.into_iter().chain(behind()), jump("gossip"));
-    table.rule(&[counter(REFUSED[0])], DROP);
-
-    // `inward`: forwards from the tunnel only to the subnets behind this machine.
-    table.chain("inward", None);
-    table.rules_to(behind(), jump("gossip"));
-    table.rules_to(behind(), DROP);
-    // Docker forwards a published port from every address, also from ours. Silence would look like a host firewall.
-    for port in overlay.gossip_ports.iter().filter(|_| can_reject) {
-        table.reset(&[is(L4PROTO, &[TCP as u8]), is(DPORT, &port.to_be_bytes())].concat());
-    }
-    table.rule(&[], DROP);
-    // `outward`: forwards into the tunnel only from those subnets.
-    table.chain("outward", None);
-    // Keep neighbours from spoofing this machine's overlay addresses.
-    table.rules_for(SADDR, own_addresses(overlay), DROP);
-    table.rules_for(SADDR, behind(), jump("gossip"));
-    table.rule(&[], DROP);
-    // `forward`: the forward hook. Chooses one of the two by the direction.
-    table.chain("forward", Some(libc::NF_INET_FORWARD));
-    table.rule(&[is(IIFGROUP, &group)], jump("inward"));
-    table.rule(&[is(OIFGROUP, &group)], jump("outward"));
-
-    // `leave`: the postrouting hook, unrelated to the leave message. Applies `exit` to other interfaces, `gossip` to ours.
-    // Not in the `output` hook: after it, a mark can still choose another interface.
-    table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
-    table.rule(&[is_not(OIFGROUP, &group), is_not(OIF, LOOPBACK)], jump("exit"));
-    table.rule(&[is_not(OIFGROUP, &group)], ACCEPT);
-    table.rule(&[], jump("gossip"));
-    // The kernel sends multicast reports on every interface: not worth counting.
-    table.rules_to(multicast(), DROP);
-    table.rule(&[counter(REFUSED[1])], DROP);
+    builder.add_incoming_hooks(&mut table);
+    builder.add_forward_hook(&mut table);
+    builder.add_outgoing_hook(&mut table);
     table
+}
+
+/// Returns the addresses and subnets that may be reached only through the interface.
+fn closed_networks(overlay: &Overlay, present: &[IpNet]) -> BTreeSet<IpNet> {
+    let mut closed = overlay.closed.clone();
+    closed.extend(present.iter().chain(&overlay.addresses).map(single));
+
+    // Until the machine's network is up, it is unknown which of the subnets will be local.
+    let is_up = !overlay.addresses.is_empty();
+    closed.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
+    closed
+}
+
+/// The inputs that several chains share.
+struct Builder<'a> {
+    overlay: &'a Overlay,
+    /// The addresses that the interface has now, including former ones.
+    present: &'a [IpNet],
+    features: Features,
+    /// The interface's group, as a rule compares it.
+    group: [u8; 4],
+    ours: Vec<IpNet>,
+    closed: BTreeSet<IpNet>,
+}
+
+impl Builder<'_> {
+    /// Adds `enter` and `exit`. They drop instead of rejecting: an error would quote the packet, perhaps unencrypted.
+    fn add_checks_of_other_interfaces(&self, table: &mut Table) {
+        let Self { overlay, present, ours, closed, .. } = self;
+        let has_fib = self.features.has_fib;
+        let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
+
+        // `beside`: accepts a packet that is not for the overlay, and so ends the check. Returns for one that is.
+        table.chain("beside", None);
+        table.rules_to(closed.iter().copied(), RETURN);
+        table.rule(&[], ACCEPT);
+
+        // `clear`: drops gossip that would travel in plaintext ("in the clear").
+        table.chain("clear", None);
+        for port in &overlay.gossip_ports {
+            for protocol in [TCP, UDP] {
+                let port = is(DPORT, &port.to_be_bytes());
+                table.rule(&[is(L4PROTO, &[protocol as u8]), port], DROP);
+            }
+        }
+
+        // `onward`: accepts a packet for a peer, which this machine forwards into the tunnel.
+        table.chain("onward", None);
+        table.rules_to(overlay.routes.iter().copied().filter(is_single), ACCEPT);
+
+        // `enter`: checks a packet from another interface. One for the overlay passes only if that interface has its address.
+        table.chain("enter", None);
+        table.rule(&[], jump("beside"));
+        table.rule(&[], jump("clear"));
+        if has_fib {
+            table.rule(&[is(DADDR_OF_IIF, &local)], ACCEPT);
+        }
+        // Replies bound for the overlay, which `forward` checks.
+        table.rules_for(SADDR, self.behind(), jump("onward"));
+        table.rule(&[], DROP);
+
+        // `own`: drops a packet from our overlay address, unless it is no gossip and its interface has that address too.
+        table.chain("own", None);
+        table.rule(&[], jump("clear"));
+        if has_fib {
+            table.rule(&[is(SADDR_OF_OIF, &local)], RETURN);
+        }
+        table.rule(&[], DROP);
+
+        // `home`: accepts a packet whose source is an address of its interface, in a subnet that overlaps the overlay.
+        table.chain("home", None);
+        if has_fib {
+            table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
+        }
+
+        // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in the tunnel.
+        table.chain("exit", None);
+        table.rules_for(SADDR, present.iter().map(single).chain(ours.clone()), jump("own"));
+        table.rule(&[], jump("beside"));
+        table.rule(&[], jump("clear"));
+        let subnets = closed.iter().filter(|network| !is_single(network));
+        table.rules_for(SADDR, subnets.copied(), jump("home"));
+        table.rule(&[], DROP);
+    }
+
+    fn add_incoming_hooks(&self, table: &mut Table) {
+        let Self { group, ours, .. } = self;
+
+        // `arrive`: the prerouting hook. Sends packets from other interfaces to `enter`.
+        table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
+        table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
+
+        // `deliver`: the input hook. Repeats `enter`, and lets in from the tunnel only what `gossip` accepts.
+        // Source routing and NAT change the destination after `arrive`.
+        table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
+        table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
+        table.rule(&[is_not(IIFGROUP, group)], ACCEPT);
+        // Peers may reach the overlay addresses and the subnets behind the machine, but none of its other addresses.
+        table.rules_to(ours.iter().copied().chain(self.behind()), jump("gossip"));
+        table.rule(&[counter(REFUSED_IN)], DROP);
+    }
+
+    fn add_forward_hook(&self, table: &mut Table) {
+        let Self { overlay, group, ours, .. } = self;
+
+        // `inward`: forwards from the tunnel only to the subnets behind this machine.
+        table.chain("inward", None);
+        table.rules_to(self.behind(), jump("gossip"));
+        table.rules_to(self.behind(), DROP);
+        // Docker forwards a published port from every address, also from ours. Silence would look like a host firewall.
+        if self.features.can_reject {
+            for port in &overlay.gossip_ports {
+                table.reset(&[is(L4PROTO, &[TCP as u8]), is(DPORT, &port.to_be_bytes())].concat());
+            }
+        }
+        table.rule(&[], DROP);
+
+        // `outward`: forwards into the tunnel only from those subnets.
+        table.chain("outward", None);
+        // Keep neighbours from spoofing this machine's overlay addresses.
+        table.rules_for(SADDR, ours.iter().copied(), DROP);
+        table.rules_for(SADDR, self.behind(), jump("gossip"));
+        table.rule(&[], DROP);
+
+        // `forward`: the forward hook. Chooses one of the two by the direction.
+        table.chain("forward", Some(libc::NF_INET_FORWARD));
+        table.rule(&[is(IIFGROUP, group)], jump("inward"));
+        table.rule(&[is(OIFGROUP, group)], jump("outward"));
+    }
+
+    fn add_outgoing_hook(&self, table: &mut Table) {
+        let group = &self.group;
+
+        // `leave`: the postrouting hook, unrelated to the leave message. Applies `exit` to other interfaces, `gossip` to ours.
+        // Not in the `output` hook: after it, a mark can still choose another interface.
+        table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
+        table.rule(&[is_not(OIFGROUP, group), is_not(OIF, LOOPBACK)], jump("exit"));
+        table.rule(&[is_not(OIFGROUP, group)], ACCEPT);
+        table.rule(&[], jump("gossip"));
+        // The kernel sends multicast reports on every interface: not worth counting.
+        table.rules_to(multicast(), DROP);
+        table.rule(&[counter(REFUSED_OUT)], DROP);
+    }
+
+    /// Returns the subnets behind this machine.
+    fn behind(&self) -> impl Iterator<Item = IpNet> {
+        self.overlay.behind.iter().copied()
+    }
 }
 
 fn multicast() -> [IpNet; 2] {

@@ -17,15 +17,19 @@ use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
 use super::STRAY;
 use super::nftables::{
-    ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN, SADDR, SPORT, Table, counter,
-    goto, is, jump,
+    ACCEPT, DPORT, DROP, Field, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN, SADDR, SPORT, Table,
+    counter, goto, is, jump,
 };
 use super::strict::{self, Confined};
 
+/// The inputs of the rules for outgoing gossip.
 pub(crate) struct Egress<'a> {
     pub(crate) port: u16,
+    /// The interface's group, as a rule compares it.
     pub(crate) group: &'a [u8],
+    /// This machine's overlay addresses.
     pub(crate) ours: &'a [IpNet],
+    /// The addresses and subnets that may be reached only through the interface.
     pub(crate) closed: &'a BTreeSet<IpNet>,
     pub(crate) confined: Option<&'a Confined>,
     /// False if the kernel has no `reject` expression. The packets are then dropped.
@@ -34,14 +38,10 @@ pub(crate) struct Egress<'a> {
 
 impl Egress<'_> {
     pub(crate) fn add_chains(&self, table: &mut Table) {
-        let port = |protocol, field| {
-            [is(L4PROTO, &[protocol as u8]), is(field, &self.port.to_be_bytes())].concat()
-        };
-
         table.counter(STRAY);
         // `stray`: counts and drops a gossip datagram for a member outside the overlay.
         table.chain("stray", None);
-        table.rule(&[port(UDP, SPORT), counter(STRAY)], DROP);
+        table.rule(&[self.has_gossip_port(UDP, SPORT), counter(STRAY)], DROP);
 
         // `outside`: picks the gossip from our overlay address to an address outside the overlay.
         table.chain("outside", None);
@@ -57,10 +57,14 @@ impl Egress<'_> {
         table.rule(&[is(OIFGROUP, self.group)], ACCEPT);
         table.rule(&[is(OIF, LOOPBACK)], ACCEPT);
         for (protocol, field) in [(TCP, DPORT), (TCP, SPORT), (UDP, DPORT), (UDP, SPORT)] {
-            table.rule(&[port(protocol, field)], jump("outside"));
+            table.rule(&[self.has_gossip_port(protocol, field)], jump("outside"));
         }
         if self.confined.is_some() {
             table.rule(&[], goto(strict::OUTGOING));
         }
+    }
+
+    fn has_gossip_port(&self, protocol: i32, field: Field) -> Vec<u8> {
+        [is(L4PROTO, &[protocol as u8]), is(field, &self.port.to_be_bytes())].concat()
     }
 }

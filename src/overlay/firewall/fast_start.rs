@@ -31,6 +31,8 @@ const GRACE_PERIOD: Duration = Duration::from_millis(2900);
 const START_TIMEOUT: Duration = Duration::from_secs(7);
 /// After connection tracking, which would otherwise mark the reset as invalid, for a host firewall to drop it.
 const PRIORITY: i32 = libc::NF_IP_PRI_CONNTRACK + 10;
+/// The length of the word that precedes the member's address in a signal.
+const MARK_LEN: usize = 8;
 
 /// A message to the table about a member's start.
 #[derive(Clone, Copy)]
@@ -44,14 +46,15 @@ pub(crate) enum JoinSignal {
 impl JoinSignal {
     /// Sends it as a datagram on loopback, which the table of the member's overlay consumes.
     pub(crate) fn send(self, member: SocketAddr) {
-        let datagram = [self.mark(), &encode(member.ip())].concat();
-        let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        // The kernel reports the drop as an error.
-        let _ =
-            UdpSocket::bind(local(0)).and_then(|it| it.send_to(&datagram, local(member.port())));
+        let datagram = [self.mark().as_slice(), &encode(member.ip())].concat();
+
+        // Without the signal, a start is only slower.
+        let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) else { return };
+        // The kernel reports the table's drop as an error.
+        let _ = socket.send_to(&datagram, (Ipv4Addr::LOCALHOST, member.port()));
     }
 
-    fn mark(self) -> &'static [u8] {
+    fn mark(self) -> &'static [u8; MARK_LEN] {
         match self {
             Self::Starting => b"starting",
             Self::Watching => b"watching",
@@ -67,6 +70,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.port_memory("starting");
         table.port_memory("patient");
     }
+
     // `signal`: consumes a `JoinSignal`, and starts its timers.
     table.chain("signal", None);
     for (signal, timers) in [
@@ -74,9 +78,9 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         (JoinSignal::Watching, &[("patient", START_TIMEOUT)]),
     ] {
         let mut rule = vec![udp.clone(), transport_has(UDP_HEADER_LEN, signal.mark())];
-        rule.extend(
-            timers.iter().filter(|_| has_timer).map(|(set, time)| remember_port(set, *time)),
-        );
+        if has_timer {
+            rule.extend(timers.iter().map(|(set, time)| remember_port(set, *time)));
+        }
         table.rule(&rule, DROP);
     }
 
@@ -106,9 +110,10 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     // `dial`: a second output hook, for connections to a gossip port and for the signals.
     table.base_chain("dial", libc::NF_INET_LOCAL_OUT, PRIORITY);
     table.rule(&[tcp, port.clone(), is_not(OIF, LOOPBACK)], goto("connect"));
+
     let ours: Vec<_> = egress.ours.iter().map(|own| encode(own.addr())).collect();
     if !ours.is_empty() {
-        let is_ours = table.transport_has_any(UDP_HEADER_LEN + 8, &ours);
+        let is_ours = table.transport_has_any(UDP_HEADER_LEN + MARK_LEN, &ours);
         table.rule(&[is(OIF, LOOPBACK), udp, port, is_ours], jump("signal"));
     }
 }

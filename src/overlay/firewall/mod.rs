@@ -46,10 +46,11 @@ const OLD_TABLE: &str = "hushwire";
 const OLD_PREFIX: &str = "hushwire-";
 
 /// The maximum number of installation attempts while another program changes its own tables.
-const INSTALLATIONS: usize = 3;
+const MAX_INSTALLATIONS: usize = 3;
 
 /// The two counters of packets through the interface that no rule allows.
-const REFUSED: [&str; 2] = ["refused_in", "refused_out"];
+const REFUSED_IN: &str = "refused_in";
+const REFUSED_OUT: &str = "refused_out";
 
 /// The counter of gossip packets that are blocked because a member is outside the overlay.
 const STRAY: &str = "stray";
@@ -88,6 +89,7 @@ impl Firewall {
         if self.installed.is_some() && self.generation == Some(generation) {
             return Ok(false);
         }
+
         let was_there = self.installed.is_some();
         let is_intact = match nftables::listing(kernel, &self.table) {
             // Other programs are changing their tables continuously. The next call retries.
@@ -98,6 +100,7 @@ impl Firewall {
             // A table that was deleted cannot be listed.
             listing => was_there && listing.ok() == self.installed,
         };
+
         self.generation = Some(generation);
         if !is_intact {
             let (name, present) = (self.table.clone(), present());
@@ -106,7 +109,8 @@ impl Firewall {
                 table(&name, overlay, &present, confined.as_ref(), features)
             })?;
         }
-        // Delete stale tables last, so that no packet can leave unencrypted in between.
+
+        // Delete stale tables last, so that no packet can leave unencrypted in between. After an error, the next call retries.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
             self.generation = None;
         }
@@ -120,20 +124,12 @@ impl Firewall {
 
     fn install(&mut self, kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {
         self.installed = None;
-        for _ in 0..INSTALLATIONS {
+        for _ in 0..MAX_INSTALLATIONS {
             let before = nftables::generation(kernel)?;
-            let mut installed = Ok(());
-            for features in Features::all() {
-                installed = table(features).install(kernel);
-                // The errors for an expression that the kernel lacks, and for a set that it rejects.
-                let code = installed.as_ref().err().and_then(io::Error::raw_os_error);
-                if !matches!(code, Some(libc::ENOENT | libc::EOPNOTSUPP)) {
-                    break;
-                }
-            }
-            installed?;
+            install_best(kernel, &table)?;
             let listing = nftables::listing(kernel, &self.table);
             let generation = nftables::generation(kernel)?;
+
             // The listing is valid only if no other program has changed a table in the meantime.
             if generation == before.wrapping_add(1) {
                 (self.installed, self.generation) = (Some(listing?), Some(generation));
@@ -166,9 +162,26 @@ impl Firewall {
     /// # Errors
     /// The kernel's error.
     pub fn refused(&self, kernel: &Netlink) -> io::Result<Refused> {
-        let [incoming, outgoing] = REFUSED.map(|name| nftables::packets(kernel, &self.table, name));
-        Ok(Refused { incoming: incoming?, outgoing: outgoing? })
+        Ok(Refused {
+            incoming: nftables::packets(kernel, &self.table, REFUSED_IN)?,
+            outgoing: nftables::packets(kernel, &self.table, REFUSED_OUT)?,
+        })
     }
+}
+
+/// Installs the table with the best features that the kernel has.
+fn install_best(kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {
+    let mut result = Ok(());
+    for features in Features::all() {
+        result = table(features).install(kernel);
+
+        // The errors for an expression that the kernel lacks, and for a set that it rejects.
+        let code = result.as_ref().err().and_then(io::Error::raw_os_error);
+        if !matches!(code, Some(libc::ENOENT | libc::EOPNOTSUPP)) {
+            break;
+        }
+    }
+    result
 }
 
 /// Deletes the table of one interface, or of all. Returns the names of the tables.
@@ -187,20 +200,24 @@ pub fn remove(
         Some(interface) => *table == table_name(interface),
         None => is_ours(table) || is_old(table),
     });
+
     let mut result = Ok(());
     for table in &tables {
-        let deleted = match is_managed(&interface_of(table)) {
-            true => Err(io::Error::from_raw_os_error(libc::EPERM)),
-            false => nftables::delete(kernel, table),
+        let deleted = if is_managed(&interface_of(table)) {
+            Err(io::Error::from_raw_os_error(libc::EPERM))
+        } else {
+            nftables::delete(kernel, table)
         };
-        result = match deleted {
+        match deleted {
+            Ok(()) => {}
             // The table of a running hushwire 0.2 has an owner.
-            Err(error) if error.raw_os_error() == Some(libc::EPERM) => Err(io::Error::other(
-                format!("inet {table} belongs to a running hushwire; stop that first"),
-            )),
-            Err(error) => Err(error),
-            Ok(()) => result,
-        };
+            Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
+                let message =
+                    format!("inet {table} belongs to a running hushwire; stop that first");
+                result = Err(io::Error::other(message));
+            }
+            Err(error) => result = Err(error),
+        }
     }
     result.map(|()| tables)
 }
@@ -230,10 +247,10 @@ pub fn interface_of(table: &str) -> String {
 
 /// Returns the overlay addresses of this machine, or of all machines if its block is unknown.
 pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
-    match overlay.addresses.is_empty() {
-        true => overlay.routes.iter().filter(|route| is_single(route)).copied().collect(),
-        false => overlay.addresses.iter().map(single).collect(),
+    if overlay.addresses.is_empty() {
+        return overlay.routes.iter().copied().filter(is_single).collect();
     }
+    overlay.addresses.iter().map(single).collect()
 }
 
 /// Returns the address as a host prefix, /32 or /128.

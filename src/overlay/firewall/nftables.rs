@@ -11,7 +11,10 @@ use std::time::Duration;
 use ipnet::IpNet;
 use libc::{NFT_PAYLOAD_NETWORK_HEADER as NETWORK, NFT_PAYLOAD_TRANSPORT_HEADER as TRANSPORT};
 
-use crate::sys::netlink::{Netlink, attribute, attributes, bytes_at, message, octets, text, value};
+use crate::sys::netlink::{
+    NFGENMSG_LEN, Netlink, attribute, attributes, bytes_at, message, octets, parse_text, text,
+    value,
+};
 
 /// The priority of the chains: before defragmentation, which reassembles fragments across interfaces.
 const PRIORITY: i32 = -450;
@@ -30,6 +33,34 @@ const COUNTER: i32 = 1;
 
 /// The maximum number of elements in a dynamic set, which is `nft`'s default.
 const MAX_SET_SIZE: i32 = 65_535;
+
+/// The data types of set elements. The kernel only stores them, for `nft list`.
+const TYPE_INTEGER: i32 = 4;
+const TYPE_IPV4: i32 = 7;
+const TYPE_IPV6: i32 = 8;
+const TYPE_PORT: i32 = 13;
+
+// From `linux/netfilter/nf_tables.h`; the `libc` crate lacks them.
+const NFTA_LIST_ELEM: u16 = 1;
+const NFTA_TABLE_NAME: u16 = 1;
+const NFTA_TABLE_FLAGS: u16 = 2;
+/// Also `NFTA_CHAIN_TABLE`.
+const NFTA_RULE_TABLE: u16 = 1;
+const NFTA_RULE_EXPRESSIONS: u16 = 4;
+const NFTA_SET_NAME: u16 = 2;
+const NFTA_EXPR_NAME: u16 = 1;
+const NFTA_EXPR_DATA: u16 = 2;
+const NFTA_CMP_OP: u16 = 2;
+const NFTA_CMP_DATA: u16 = 3;
+const NFTA_DATA_VALUE: u16 = 1;
+const NFTA_GEN_ID: u16 = 1;
+const NFTA_OBJ_DATA: u16 = 4;
+const NFTA_COUNTER_PACKETS: u16 = 2;
+const NFT_FIB_RESULT_ADDRTYPE: i32 = 3;
+const NFTA_FIB_F_SADDR: i32 = 0x1;
+const NFTA_FIB_F_DADDR: i32 = 0x2;
+const NFTA_FIB_F_IIF: i32 = 0x8;
+const NFTA_FIB_F_OIF: i32 = 0x10;
 
 /// A packet field: the expression that loads it, and the attributes that follow the register.
 pub type Field = (&'static str, &'static [i32]);
@@ -53,9 +84,11 @@ pub type Address = [Field; 2];
 pub const SADDR: Address = [("payload", &[NETWORK, 12, 4]), ("payload", &[NETWORK, 8, 16])];
 pub const DADDR: Address = [("payload", &[NETWORK, 16, 4]), ("payload", &[NETWORK, 24, 16])];
 /// The address type of the destination, as seen from the ingress interface: `fib daddr . iif type`.
-pub const DADDR_OF_IIF: Field = ("fib", &[3, 0x2 | 0x8]);
+pub const DADDR_OF_IIF: Field =
+    ("fib", &[NFT_FIB_RESULT_ADDRTYPE, NFTA_FIB_F_DADDR | NFTA_FIB_F_IIF]);
 /// The address type of the source, as seen from the egress interface: `fib saddr . oif type`.
-pub const SADDR_OF_OIF: Field = ("fib", &[3, 0x1 | 0x10]);
+pub const SADDR_OF_OIF: Field =
+    ("fib", &[NFT_FIB_RESULT_ADDRTYPE, NFTA_FIB_F_SADDR | NFTA_FIB_F_OIF]);
 /// `ct direction`: 1 for a reply. Using it enables connection tracking in the namespace.
 pub const CT_DIRECTION: Field = ("ct", &[libc::NFT_CT_DIRECTION]);
 const TCP_HEADER_LEN: Field = ("payload", &[TRANSPORT, 12, 1]);
@@ -118,7 +151,9 @@ impl Table {
     /// Adds a rule: `verdict` for a packet that all expressions match.
     pub fn rule(&mut self, expressions: &[Vec<u8>], (code, target): Verdict<'_>) {
         let verdict = list(&[&number(code), &target.map(text).unwrap_or_default()]);
-        let verdict = expression("immediate", &[&number(0), &list(&[&[], &verdict])]);
+        let verdict =
+            expression("immediate", &[&number(libc::NFT_REG_VERDICT), &list(&[&[], &verdict])]);
+
         let (chain, expressions) = (self.chain.clone(), expressions.concat());
         self.add(libc::NFT_MSG_NEWRULE, &[&chain, &[], &[expressions, verdict].concat()]);
     }
@@ -147,13 +182,14 @@ impl Table {
             let key = (network.addr().is_ipv6(), network.prefix_len());
             sets.entry(key).or_default().push(octets(network.network()));
         }
+
         for ((is_ipv6, length), networks) in sets {
-            // `nft list` needs the data type of the addresses: 7 or 8.
             let (family, address, kind, width) =
-                if is_ipv6 { (IPV6, ipv6, 8, 16) } else { (IPV4, ipv4, 7, 4) };
+                if is_ipv6 { (IPV6, ipv6, TYPE_IPV6, 16) } else { (IPV4, ipv4, TYPE_IPV4, 4) };
             let mask = u128::MAX.checked_shl(128 - u32::from(length)).unwrap_or(0).to_be_bytes();
             let is_single = usize::from(length) == 8 * width;
             let mask = mask.get(..width).filter(|_| !is_single).map(and).unwrap_or_default();
+
             let is_in_set = self.set(kind, width, &networks);
             self.rule(&[is(NFPROTO, &[family]), load(address), mask, is_in_set], verdict);
         }
@@ -162,23 +198,25 @@ impl Table {
     /// Returns the expressions that match a packet with one of these values at an offset from its transport header.
     pub(super) fn transport_has_any(&mut self, offset: usize, values: &[Vec<u8>]) -> Vec<u8> {
         let width = values.first().map_or(0, Vec::len);
-        // For `nft list`, 4 is the data type of a plain integer.
-        [load_transport(offset, width), self.set(4, width, values)].concat()
+        [load_transport(offset, width), self.set(TYPE_INTEGER, width, values)].concat()
     }
 
     /// Adds a set. Returns the expression that looks up the loaded value in it.
     fn set(&mut self, kind: i32, width: usize, elements: &[Vec<u8>]) -> Vec<u8> {
-        // The kernel chooses the name. The identifier only has to be unique.
-        let (name, id) = (b"__set%d\0", number(self.messages.len() as i32));
+        // The kernel chooses the name.
+        let (name, id) = (b"__set%d\0", self.next_set_id());
         let flags = number(libc::NFT_SET_ANONYMOUS | libc::NFT_SET_CONSTANT);
         let (kind, width) = (number(kind), number(width as i32));
         // With a size, the kernel chooses a fixed hash table, which is faster and has no garbage collector.
         let size = list(&[&number(elements.len() as i32)]);
         self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &size, &id]);
+
         // An attribute holds less than 64 KiB.
-        for elements in elements.chunks(1000) {
-            let element = |value: &Vec<u8>| attribute(1, &list(&[&list(&[value])]));
-            let elements: Vec<u8> = elements.iter().flat_map(element).collect();
+        for chunk in elements.chunks(1000) {
+            let mut elements = Vec::new();
+            for value in chunk {
+                elements.extend(attribute(NFTA_LIST_ELEM, &list(&[&list(&[value])])));
+            }
             self.add(libc::NFT_MSG_NEWSETELEM, &[name, &elements, &id]);
         }
         expression("lookup", &[name, &number(REGISTER), &[], &id])
@@ -189,12 +227,14 @@ impl Table {
         for is_ipv6 in [false, true] {
             let name = text(&of_family(name, is_ipv6));
             let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
-            // `nft list` needs the data types: an address and two ports, with 6 bits for each.
-            let (address, width) = if is_ipv6 { (8, 16) } else { (7, 4) };
-            let kind = number(address << 12 | 13 << 6 | 13);
-            let (width, id) = (number(width + 8), number(self.messages.len() as i32));
+
+            // An element is an address and two ports. Its type has 6 bits for each.
+            let (address, width) = if is_ipv6 { (TYPE_IPV6, 16) } else { (TYPE_IPV4, 4) };
+            let kind = number(address << 12 | TYPE_PORT << 6 | TYPE_PORT);
+            let (width, id) = (number(width + 8), self.next_set_id());
             let size = list(&[&number(MAX_SET_SIZE)]);
             let time = (time.as_millis() as u64).to_be_bytes();
+
             let values: [&[u8]; 10] =
                 [&name, &flags, &kind, &width, &[], &[], &[], &size, &id, &time];
             self.add(libc::NFT_MSG_NEWSET, &values);
@@ -204,10 +244,9 @@ impl Table {
     /// Adds a set for [`remember_port`].
     pub(super) fn port_memory(&mut self, name: &str) {
         let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
-        let (size, id) = (list(&[&number(MAX_SET_SIZE)]), number(self.messages.len() as i32));
-        // For `nft list`, 13 is the data type of a port.
+        let (size, id) = (list(&[&number(MAX_SET_SIZE)]), self.next_set_id());
         let values: [&[u8]; 9] =
-            [&text(name), &flags, &number(13), &number(2), &[], &[], &[], &size, &id];
+            [&text(name), &flags, &number(TYPE_PORT), &number(2), &[], &[], &[], &size, &id];
         self.add(libc::NFT_MSG_NEWSET, &values);
     }
 
@@ -222,10 +261,16 @@ impl Table {
         let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[name]);
         let empty = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
         let refilled = [&add[..], &empty, &self.messages].concat();
+
         // Refilling fails if another program has changed a chain's hook. Recreating the table resets its counters.
         let plain = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
         let renewed = [&plain[..], &delete, &add, &self.messages].concat();
         commit(kernel, &refilled).or_else(|_| commit(kernel, &renewed))
+    }
+
+    /// Returns an identifier for a set, which only has to be unique within the transaction.
+    fn next_set_id(&self) -> [u8; 4] {
+        number(self.messages.len() as i32)
     }
 
     fn add(&mut self, kind: i32, values: &[&[u8]]) {
@@ -246,11 +291,7 @@ pub fn delete(kernel: &Netlink, table: &str) -> io::Result<()> {
 /// Returns the names of all tables of this family.
 pub fn tables(kernel: &Netlink) -> io::Result<Vec<String>> {
     let all = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, libc::NLM_F_DUMP, &[]))?;
-    let name = |values: &Vec<u8>| {
-        let name = String::from_utf8_lossy(value(values, 1)?).into_owned();
-        Some(name.trim_end_matches('\0').to_owned())
-    };
-    Ok(all.iter().filter_map(name).collect())
+    Ok(all.iter().filter_map(|table| value(table, NFTA_TABLE_NAME)).map(parse_text).collect())
 }
 
 fn commit(kernel: &Netlink, messages: &[u8]) -> io::Result<()> {
@@ -274,7 +315,7 @@ pub fn is_between(field: Field, first: &[u8], last: &[u8]) -> Vec<u8> {
     if first == last {
         return is(field, first);
     }
-    let (equal, first, last) = (number(0), list(&[first]), list(&[last]));
+    let (equal, first, last) = (number(libc::NFT_RANGE_EQ), list(&[first]), list(&[last]));
     [load(field), expression("range", &[&number(REGISTER), &equal, &first, &last])].concat()
 }
 
@@ -302,7 +343,9 @@ pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
 
 /// `tcp flags & (syn | ack) != syn`
 pub fn opens_no_connection() -> Vec<u8> {
-    [load(TCP_FLAGS), and(&[0x12]), cmp(libc::NFT_CMP_NEQ, &[0x02])].concat()
+    const SYN: u8 = 0x02;
+    const ACK: u8 = 0x10;
+    [load(TCP_FLAGS), and(&[SYN | ACK]), cmp(libc::NFT_CMP_NEQ, &[SYN])].concat()
 }
 
 /// `frag frag-off != 0`
@@ -314,7 +357,7 @@ pub fn is_later_fragment() -> Vec<u8> {
 
 /// Returns the expressions that add a UDP packet's address and ports to a set. They match unless it is full.
 pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
-    let (set, update) = (text(&of_family(set, is_ipv6)), number(1));
+    let (set, update) = (text(&of_family(set, is_ipv6)), number(libc::NFT_DYNSET_OP_UPDATE));
     let update = expression("dynset", &[&set, &[], &update, &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), update].concat()
 }
@@ -327,7 +370,8 @@ pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 
 
 /// Returns the expressions that keep a packet's destination port in a set for this long, from now on.
 pub(super) fn remember_port(set: &str, time: Duration) -> Vec<u8> {
-    let (update, time) = (number(1), (time.as_millis() as u64).to_be_bytes());
+    let (update, time) =
+        (number(libc::NFT_DYNSET_OP_UPDATE), (time.as_millis() as u64).to_be_bytes());
     let values: [&[u8]; 6] = [&text(set), &[], &update, &number(REGISTER), &[], &time];
     [load(DPORT), expression("dynset", &values)].concat()
 }
@@ -377,8 +421,9 @@ fn load_into(register: i32, (name, numbers): (&str, &[i32])) -> Vec<u8> {
 }
 
 fn and(mask: &[u8]) -> Vec<u8> {
-    let (one, length, zeros) = (number(REGISTER), number(mask.len() as i32), vec![0; mask.len()]);
-    expression("bitwise", &[&one, &one, &length, &list(&[mask]), &list(&[&zeros])])
+    let (register, length, zeros) =
+        (number(REGISTER), number(mask.len() as i32), vec![0; mask.len()]);
+    expression("bitwise", &[&register, &register, &length, &list(&[mask]), &list(&[&zeros])])
 }
 
 fn cmp(how: i32, value: &[u8]) -> Vec<u8> {
@@ -386,7 +431,7 @@ fn cmp(how: i32, value: &[u8]) -> Vec<u8> {
 }
 
 fn expression(name: &str, values: &[&[u8]]) -> Vec<u8> {
-    attribute(1, &list(&[&text(name), &list(values)]))
+    attribute(NFTA_LIST_ELEM, &list(&[&text(name), &list(values)]))
 }
 
 /// Returns attributes numbered from 1.
@@ -405,12 +450,16 @@ pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let table = text(table);
     let about = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
     // The lowest bit of the flags. The others depend on whether the owner's socket is open.
-    let is_dormant = value(&about, 2).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
+    let is_dormant =
+        value(&about, NFTA_TABLE_FLAGS).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
+
     let mut listing = vec![vec![is_dormant]];
     for kind in [libc::NFT_MSG_GETCHAIN, libc::NFT_MSG_GETRULE] {
         let answers = request(kernel, &nft_message(kind, libc::NLM_F_DUMP, &[&table]))?;
         // The kernel lists the chains of all tables.
-        listing.extend(answers.into_iter().filter(|values| value(values, 1) == Some(&table)));
+        listing.extend(
+            answers.into_iter().filter(|values| value(values, NFTA_RULE_TABLE) == Some(&table)),
+        );
     }
     Ok(listing)
 }
@@ -418,10 +467,11 @@ pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
 /// Returns the kernel's listing of a table's chains, rules and set elements.
 pub fn contents(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let mut contents = listing(kernel, table)?;
+
     let table = text(table);
     let sets = nft_message(libc::NFT_MSG_GETSET, libc::NLM_F_DUMP, &[&table]);
     for set in request(kernel, &sets)? {
-        let name = value(&set, 2).unwrap_or_default();
+        let name = value(&set, NFTA_SET_NAME).unwrap_or_default();
         let elements = &[&table, name];
         let elements = nft_message(libc::NFT_MSG_GETSETELEM, libc::NLM_F_DUMP, elements);
         contents.extend(request(kernel, &elements)?);
@@ -436,6 +486,19 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
+    /// Returns `None` for another kind of expression.
+    fn parse(expression: &[u8]) -> Option<Self> {
+        if value(expression, NFTA_EXPR_NAME)? != b"cmp\0" {
+            return None;
+        }
+
+        let data = value(expression, NFTA_EXPR_DATA)?;
+        Some(Self {
+            is_equal: value(data, NFTA_CMP_OP)? == number(libc::NFT_CMP_EQ),
+            constant: value(value(data, NFTA_CMP_DATA)?, NFTA_DATA_VALUE)?.to_vec(),
+        })
+    }
+
     /// Returns the constant if it has this length.
     pub(super) fn value<const N: usize>(&self) -> Option<[u8; N]> {
         self.constant.as_slice().try_into().ok()
@@ -449,29 +512,28 @@ pub(super) fn comparisons(
     chain: &str,
 ) -> io::Result<Vec<Comparison>> {
     let dump = nft_message(libc::NFT_MSG_GETRULE, libc::NLM_F_DUMP, &[&text(table), &text(chain)]);
-    let comparison = |(_, expression): (_, &[u8])| {
-        let values = value(expression, 2).filter(|_| value(expression, 1) == Some(b"cmp\0"))?;
-        let is_equal = value(values, 2)? == number(libc::NFT_CMP_EQ);
-        Some(Comparison { is_equal, constant: value(value(values, 3)?, 1)?.to_vec() })
-    };
-    let rules = request(kernel, &dump)?;
-    // `NFTA_RULE_EXPRESSIONS`.
-    let expressions = rules.iter().filter_map(|rule| value(rule, 4)).flat_map(attributes);
-    Ok(expressions.filter_map(comparison).collect())
+
+    let mut comparisons = Vec::new();
+    for rule in request(kernel, &dump)? {
+        let expressions = attributes(value(&rule, NFTA_RULE_EXPRESSIONS).unwrap_or_default());
+        comparisons.extend(expressions.filter_map(|(_, expression)| Comparison::parse(expression)));
+    }
+    Ok(comparisons)
 }
 
 /// Returns the generation of nftables, which increases with every change to any table.
 pub fn generation(kernel: &Netlink) -> io::Result<u32> {
     let answers = request(kernel, &nft_message(libc::NFT_MSG_GETGEN, 0, &[]))?.concat();
-    Ok(u32::from_be_bytes(bytes_at(value(&answers, 1).unwrap_or_default(), 0)?))
+    Ok(u32::from_be_bytes(bytes_at(value(&answers, NFTA_GEN_ID).unwrap_or_default(), 0)?))
 }
 
 /// Returns the packet count of a counter.
 pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> {
     let values: [&[u8]; 3] = [&text(table), &text(counter), &number(COUNTER)];
     let answers = request(kernel, &nft_message(libc::NFT_MSG_GETOBJ, 0, &values))?.concat();
-    // `NFTA_OBJ_DATA`, which contains `NFTA_COUNTER_PACKETS`.
-    let count = value(&answers, 4).and_then(|data| value(data, 2)).unwrap_or_default();
+    let count = value(&answers, NFTA_OBJ_DATA)
+        .and_then(|data| value(data, NFTA_COUNTER_PACKETS))
+        .unwrap_or_default();
     Ok(u64::from_be_bytes(bytes_at(count, 0)?))
 }
 
@@ -482,7 +544,7 @@ fn request(kernel: &Netlink, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         Some(libc::EINVAL) => io::Error::from_raw_os_error(libc::EOPNOTSUPP),
         _ => error,
     })?;
-    Ok(answers.iter().filter_map(|body| body.get(4..)).map(<[u8]>::to_vec).collect())
+    Ok(answers.iter().filter_map(|body| body.get(NFGENMSG_LEN..)).map(<[u8]>::to_vec).collect())
 }
 
 fn nft_message(kind: i32, flags: i32, values: &[&[u8]]) -> Vec<u8> {

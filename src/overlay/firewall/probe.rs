@@ -17,6 +17,7 @@ pub(super) const UDP_HEADER_LEN: usize = 8;
 
 pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
     let addresses: Vec<_> = addresses.map(encode).collect();
+
     // `probe`: an output hook that drops the datagram of `protects` if it names a protected address.
     table.chain("probe", Some(libc::NF_INET_LOCAL_OUT));
     if !addresses.is_empty() {
@@ -32,17 +33,21 @@ pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAdd
 
 /// Returns true if an installed table keeps packets to all of these addresses from leaving outside the tunnel.
 pub(crate) fn protects(addresses: impl IntoIterator<Item = IpAddr>) -> bool {
-    let probe = || -> io::Result<bool> {
-        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-        socket.connect(socket.local_addr()?)?;
-        // This one must pass, or another firewall causes the errors.
-        socket.send(MARK)?;
-        Ok(addresses.into_iter().all(|address| {
-            let sent = socket.send(&[MARK, &encode(address)].concat());
-            sent.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
-        }))
-    };
-    probe().unwrap_or(false)
+    // A probe that cannot be sent proves no protection.
+    let Ok(socket) = open_probe_socket() else { return false };
+    addresses.into_iter().all(|address| {
+        let sent = socket.send(&[MARK, &encode(address)].concat());
+        sent.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    })
+}
+
+/// Returns a socket that can send to itself.
+fn open_probe_socket() -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    socket.connect(socket.local_addr()?)?;
+    // This datagram must pass, or another firewall causes the errors.
+    socket.send(MARK)?;
+    Ok(socket)
 }
 
 /// Returns an address of either family as 16 bytes.

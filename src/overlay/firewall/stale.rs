@@ -37,15 +37,21 @@ fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> 
     if name == overlay.interface || overlay.addresses.is_empty() {
         return Ok(false);
     }
+
     let addresses = overlay.addresses.iter().chain(&overlay.routes);
     let addresses: BTreeSet<_> = addresses.map(|network| octets(network.addr())).collect();
-    // The kernel aligns all values in a listing.
-    let has = |values: &Vec<u8>, length| {
-        values.windows(length).step_by(4).any(|value| addresses.contains(value))
-    };
-    if !nftables::contents(kernel, table)?.iter().any(|values| has(values, 4) || has(values, 16)) {
+    let contents = nftables::contents(kernel, table)?;
+    if !contents.iter().any(|listing| has_any_address(listing, &addresses)) {
         return Ok(false);
     }
+
     let others = interface::all(&Netlink::route()?);
     Ok(!others.iter().any(|(_, group, _)| is_hushwires(&name, *group)))
+}
+
+/// Returns true if the kernel's listing of a rule or set contains one of these IPv4 or IPv6 addresses.
+fn has_any_address(listing: &[u8], addresses: &BTreeSet<Vec<u8>>) -> bool {
+    // The kernel aligns all values to four bytes.
+    let mut values = listing.windows(4).step_by(4).chain(listing.windows(16).step_by(4));
+    values.any(|value| addresses.contains(value))
 }

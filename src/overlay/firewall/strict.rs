@@ -82,6 +82,7 @@ impl Confined {
     ) {
         let [tcp, udp] = [TCP, UDP].map(|protocol| is(L4PROTO, &[protocol as u8]));
         let has_port = |field| is(field, &port.to_be_bytes());
+
         self.add_refusal(table, can_reject);
         // `memberlist`: refuses a TCP segment that begins like gossip.
         add_signatures(table, "memberlist", &MEMBERLIST);
@@ -134,9 +135,12 @@ impl Confined {
                 table.rule(&is_other.collect::<Vec<_>>(), ACCEPT);
             }
             Users::AllBut(uids) => {
-                uids.iter().for_each(|uid| table.rule(&[is(SKUID, &uid.to_ne_bytes())], ACCEPT));
+                for uid in uids {
+                    table.rule(&[is(SKUID, &uid.to_ne_bytes())], ACCEPT);
+                }
             }
         }
+
         // `refuse`: counts any other packet, and resets its connection or drops it.
         table.chain("refuse", None);
         table.rule(&[], jump(SPARED));
@@ -177,8 +181,10 @@ pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<Users>> {
     if nftables::comparisons(kernel, table, OUTGOING)?.is_empty() {
         return Ok(None);
     }
+
     let spared = nftables::comparisons(kernel, table, SPARED)?;
-    let uids = spared.iter().filter_map(|it| Some(u32::from_ne_bytes(it.value()?))).collect();
+    let uids =
+        spared.iter().filter_map(|comparison| comparison.value()).map(u32::from_ne_bytes).collect();
     let lists_others = spared.iter().all(|comparison| comparison.is_equal);
     Ok(Some(if lists_others { Users::AllBut(uids) } else { Users::Only(uids) }))
 }

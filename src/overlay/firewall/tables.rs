@@ -31,8 +31,8 @@ pub(crate) fn install_confining(
     let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
     let mut firewall = Firewall::new(&overlay.interface);
     firewall.confine(confined);
-    let installed = firewall.correct(&kernel, overlay, Vec::new);
-    installed.map(|_| ()).map_err(Error::Firewall)
+    firewall.correct(&kernel, overlay, Vec::new).map_err(Error::Firewall)?;
+    Ok(())
 }
 
 /// Returns true if the firewall table of an interface exists.
@@ -40,8 +40,11 @@ pub(crate) fn install_confining(
 /// # Errors
 /// The kernel's error.
 pub fn has_firewall(interface: &str) -> Result<bool, Error> {
-    let tables = Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel));
-    tables.map(|all| all.contains(&table_name(interface))).map_err(Error::Firewall)
+    Ok(installed_tables()?.contains(&table_name(interface)))
+}
+
+fn installed_tables() -> Result<Vec<String>, Error> {
+    Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel)).map_err(Error::Firewall)
 }
 
 /// Returns the users whom the installed table confines; `None` without `strict`.
@@ -54,15 +57,11 @@ pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<Users>> {
 /// # Errors
 /// The kernel's error.
 pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
-    let tables = Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel));
     // The table of a running hushwire is more precise; this one would cut off its peers.
-    if tables
-        .map_err(Error::Firewall)?
-        .iter()
-        .any(|table| firewall::is_ours(table) || firewall::is_old(table))
-    {
+    if installed_tables()?.iter().any(|table| firewall::is_ours(table) || firewall::is_old(table)) {
         return Ok(());
     }
+
     install_firewall(&Overlay {
         interface: String::new(),
         mtu: 0,
@@ -85,7 +84,10 @@ pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
 /// The kernel's error.
 pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
     let remove = || legacy::remove().and_then(|()| remove_unused_rules());
-    let there = elsewhere(place).map_or(Ok(()), |it| it.inside(remove).and_then(|it| it));
+    let there = match elsewhere(place) {
+        Some(namespace) => namespace.inside(remove).and_then(|result| result),
+        None => Ok(()),
+    };
     remove().and(there).map_err(Error::Firewall)
 }
 
@@ -105,8 +107,12 @@ fn remove_unused_rules() -> io::Result<()> {
 /// Deletes the firewall table of an interface, in hushwire's own namespace and the interface's. Errors are ignored.
 pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
+
+    // A table that stays only keeps addresses closed. If it blocks a running overlay, that deletes it as stale.
     let _ = remove();
-    let _ = elsewhere(place).map(|there| there.inside(remove));
+    if let Some(namespace) = elsewhere(place) {
+        let _ = namespace.inside(remove);
+    }
 }
 
 /// Deletes all firewall tables of hushwire, in this namespace and in that of the interface. Returns their names.
@@ -124,6 +130,7 @@ pub fn remove_firewalls(
         remove_unused_rules()?;
         removed
     };
+
     let mut removed = remove().map_err(Error::Firewall)?;
     if let Some(there) = there {
         removed.extend(there.inside(remove).and_then(|removed| removed).unwrap_or_default());
