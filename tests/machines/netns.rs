@@ -135,3 +135,22 @@ fn start_that_cannot_succeed_says_what_to_do() {
     std::fs::write(&config, shared_file("", &identities)).unwrap();
     assert_refused(&machine.attempt(HUSHWIRE, &up[1..]), "cannot open /dev/net/tun: ");
 }
+
+#[test]
+fn removal_fails_if_the_table_stays_in_the_namespace() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    add_namespace(machine);
+    let (mut first, _second) = pair(&lab);
+    first.wait_until_attached();
+    first.terminate();
+
+    let config = first.config_path().display().to_string();
+    for (capabilities, is_removed) in [("-sys_admin", false), ("-chown", true)] {
+        let limit = ["--inh-caps=-all", "--bounding-set", capabilities];
+        let remove = [HUSHWIRE, "firewall", "--remove", "--config", &config];
+        let output = machine.attempt("setpriv", &[&limit[..], &remove].concat());
+        assert_eq!(machine.ip("netns exec am nft list tables").is_empty(), is_removed);
+        assert_eq!(output.status.success(), is_removed, "{output:?}");
+    }
+}

@@ -120,7 +120,7 @@ pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
 /// `is_running` returns true if a hushwire is running for an interface.
 ///
 /// # Errors
-/// Fails if a table belongs to a running hushwire; the others are still deleted.
+/// Fails if a table belongs to a running hushwire, or that namespace cannot be entered; the others are still deleted.
 pub fn remove_firewalls(
     there: Option<Namespace>,
     is_running: impl Fn(&str) -> bool + Sync,
@@ -133,7 +133,8 @@ pub fn remove_firewalls(
 
     let mut removed = remove().map_err(Error::Firewall)?;
     if let Some(there) = there {
-        removed.extend(there.inside(remove).and_then(|removed| removed).unwrap_or_default());
+        let result = there.inside(remove).and_then(|result| result);
+        removed.extend(result.map_err(Error::Firewall)?);
     }
     Ok(removed)
 }
