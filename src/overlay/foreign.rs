@@ -3,13 +3,17 @@
 //! The firewall never blocks a prefix that another interface uses.
 
 use std::io;
+use std::mem::offset_of;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
 use crate::config::network::is_specific;
 use crate::overlay::{group, interface};
-use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets, value};
+use crate::sys::kernel_structs::{IfInfoMsg, RtMsg};
+use crate::sys::netlink::{
+    Netlink, attribute, bytes_at, message, number, octets, parse_text, put_at, value,
+};
 
 // The name of version 0.3.
 #[doc(hidden)]
@@ -80,7 +84,7 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
     let find = || {
         let kernel = Netlink::route()?;
         let route = route_to(&kernel, address, RTM_F_FIB_MATCH)?;
-        let [_, length] = bytes_at(&route, 0)?;
+        let [length] = bytes_at(&route, offset_of!(RtMsg, dst_len))?;
         if !IpNet::new(address, length).is_ok_and(|prefix| is_specific(&prefix)) {
             return Ok(false);
         }
@@ -106,9 +110,11 @@ pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     let find = |address| {
         let route = route_to(&kernel, address, 0).ok()?;
-        // Byte 7 is the type. Packets to an address of the machine itself do not leave.
-        let (name, its_group) =
-            egress_interface(&kernel, &route).filter(|_| route.get(7) != Some(&libc::RTN_LOCAL))?;
+        // Packets to an address of the machine itself do not leave.
+        if route.get(offset_of!(RtMsg, kind)) == Some(&libc::RTN_LOCAL) {
+            return None;
+        }
+        let (name, its_group) = egress_interface(&kernel, &route)?;
         (!is_hushwires(overlay, its_group)).then_some((address, name))
     };
     addresses.filter_map(find).collect()
@@ -117,19 +123,26 @@ pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<
 fn route_to(kernel: &Netlink, address: IpAddr, flags: u32) -> io::Result<Vec<u8>> {
     let (family, length) =
         if address.is_ipv4() { (libc::AF_INET, 32) } else { (libc::AF_INET6, 128) };
-    let header = [&[family as u8, length, 0, 0, 0, 0, 0, 0][..], &flags.to_ne_bytes()].concat();
+    let mut header = [0; size_of::<RtMsg>()];
+    header[offset_of!(RtMsg, family)] = family as u8;
+    header[offset_of!(RtMsg, dst_len)] = length;
+    put_at(&mut header, offset_of!(RtMsg, flags), &flags.to_ne_bytes());
+
     let wanted = attribute(libc::RTA_DST, &octets(address));
     Ok(kernel.request(&message(libc::RTM_GETROUTE, 0, &[&header, &wanted]))?.concat())
 }
 
 /// Returns the name and group of a route's interface.
 fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
-    let index = number(route.get(12..)?, libc::RTA_OIF)?;
-    let link = [[0; 4], index.to_ne_bytes(), [0; 4], [0; 4]].concat();
-    let link = kernel.request(&message(libc::RTM_GETLINK, 0, &[&link])).ok()?.concat();
-    let attributes = link.get(16..)?;
-    let name = String::from_utf8_lossy(value(attributes, libc::IFLA_IFNAME)?);
-    Some((name.trim_end_matches('\0').to_owned(), number(attributes, libc::IFLA_GROUP)?))
+    let index = number(route.get(size_of::<RtMsg>()..)?, libc::RTA_OIF)?;
+    let mut header = [0; size_of::<IfInfoMsg>()];
+    put_at(&mut header, offset_of!(IfInfoMsg, index), &index.to_ne_bytes());
+
+    // The interface may have been deleted since the route was read.
+    let link = kernel.request(&message(libc::RTM_GETLINK, 0, &[&header])).ok()?.concat();
+    let attributes = link.get(size_of::<IfInfoMsg>()..)?;
+    let name = parse_text(value(attributes, libc::IFLA_IFNAME)?);
+    Some((name, number(attributes, libc::IFLA_GROUP)?))
 }
 
 /// Returns true if the group is that of one of these interfaces.

@@ -4,10 +4,11 @@
 //! number and a value, which can consist of attributes itself. Nothing here depends on the meaning of a message.
 
 use std::io::{self, ErrorKind};
-use std::mem::MaybeUninit;
+use std::mem::{MaybeUninit, offset_of};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 
+use libc::{nlattr, nlmsgerr, nlmsghdr};
 use rustix::io::Errno;
 use rustix::net::netlink::{NETFILTER, SOCK_DIAG, SocketAddrNetlink, XFRM};
 use rustix::net::{
@@ -15,9 +16,10 @@ use rustix::net::{
 };
 
 use crate::sys;
+use crate::sys::kernel_structs::{IfInfoMsg, InetDiagMsg};
 
 /// Length of the first header.
-const HEADER: usize = 16;
+const HEADER: usize = size_of::<nlmsghdr>();
 
 /// Length of `struct nfgenmsg`, the second header of nftables.
 pub(crate) const NFGENMSG_LEN: usize = 4;
@@ -125,6 +127,17 @@ struct Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
+    /// Parses the `struct nlmsghdr` at the start of these bytes, and takes the body that it announces.
+    fn parse(bytes: &'a [u8]) -> io::Result<Self> {
+        let length = u32::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_len))?);
+        Ok(Self {
+            kind: u16::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_type))?).into(),
+            flags: u16::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_flags))?).into(),
+            request: u32::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_seq))?),
+            body: bytes.get(HEADER..length as usize).ok_or(ErrorKind::InvalidData)?,
+        })
+    }
+
     /// Returns the body, `None` at the end of a dump, or the error in the message.
     fn check(self) -> io::Result<Option<&'a [u8]>> {
         if self.flags & libc::NLM_F_DUMP_INTR != 0 {
@@ -132,7 +145,7 @@ impl<'a> Answer<'a> {
         }
         match self.kind {
             libc::NLMSG_DONE | libc::NLMSG_ERROR => {
-                match i32::from_ne_bytes(bytes_at(self.body, 0)?) {
+                match i32::from_ne_bytes(bytes_at(self.body, offset_of!(nlmsgerr, error))?) {
                     0 => Ok(None),
                     code => Err(io::Error::from_raw_os_error(-code)),
                 }
@@ -148,17 +161,11 @@ fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<Answer<'_>>> 
         if rest.is_empty() {
             return None;
         }
-        let message = (|| {
-            let length = u32::from_ne_bytes(bytes_at(rest, 0)?) as usize;
-            let kind = u16::from_ne_bytes(bytes_at(rest, 4)?).into();
-            let flags = u16::from_ne_bytes(bytes_at(rest, 6)?).into();
-            let request = u32::from_ne_bytes(bytes_at(rest, 8)?);
-            let body = rest.get(HEADER..length).ok_or(ErrorKind::InvalidData)?;
-            Ok((Answer { kind, flags, request, body }, length))
-        })();
-        let length = message.as_ref().map_or(rest.len(), |(_, length)| *length);
+
+        let message = Answer::parse(rest);
+        let length = message.as_ref().map_or(rest.len(), |message| HEADER + message.body.len());
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some(message.map(|(message, _)| message))
+        Some(message)
     })
 }
 
@@ -182,7 +189,7 @@ pub fn message(kind: u16, flags: i32, parts: &[&[u8]]) -> Vec<u8> {
 
 /// Returns an attribute, padded for the next one.
 pub fn attribute(number: u16, value: &[u8]) -> Vec<u8> {
-    let length = (4 + value.len()) as u16;
+    let length = (size_of::<nlattr>() + value.len()) as u16;
     let mut attribute = [&length.to_ne_bytes(), &number.to_ne_bytes(), value].concat();
     attribute.resize(attribute.len().next_multiple_of(4), 0);
     attribute
@@ -196,11 +203,12 @@ pub fn value(list: &[u8], number: u16) -> Option<&[u8]> {
 /// Returns the number and the value of each attribute in a list.
 pub(crate) fn attributes(mut list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
-        let length = usize::from(u16::from_ne_bytes(bytes_at(list, 0).ok()?));
-        let number = u16::from_ne_bytes(bytes_at(list, 2).ok()?) & libc::NLA_TYPE_MASK as u16;
-        let value = list.get(4..length)?;
-        list = list.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some((number, value))
+        let length = u16::from_ne_bytes(bytes_at(list, offset_of!(nlattr, nla_len)).ok()?);
+        let kind = u16::from_ne_bytes(bytes_at(list, offset_of!(nlattr, nla_type)).ok()?);
+        let value = list.get(size_of::<nlattr>()..usize::from(length))?;
+
+        list = list.get(usize::from(length).next_multiple_of(4)..).unwrap_or_default();
+        Some((kind & libc::NLA_TYPE_MASK as u16, value))
     })
 }
 
@@ -213,6 +221,11 @@ pub fn number(attributes: &[u8], number: u16) -> Option<u32> {
 pub fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> {
     let found = bytes.get(at..).and_then(|rest| rest.first_chunk());
     Ok(*found.ok_or(ErrorKind::InvalidData)?)
+}
+
+/// Writes a field into a struct of a request.
+pub(crate) fn put_at(bytes: &mut [u8], at: usize, field: &[u8]) {
+    bytes[at..at + field.len()].copy_from_slice(field);
 }
 
 /// Returns a NUL-terminated name.
@@ -253,7 +266,8 @@ impl TableMonitor {
         let mut has_changed = false;
         let is_meant = |message: Answer<'_>| {
             // The first attribute of every object is the name of its table.
-            let table = message.body.get(4..).and_then(|attributes| value(attributes, 1));
+            let table =
+                message.body.get(NFGENMSG_LEN..).and_then(|attributes| value(attributes, 1));
             message.request != own_number()
                 && table.is_some_and(|name| name.starts_with(prefix.as_bytes()))
         };
@@ -327,7 +341,7 @@ impl LinkMonitor {
     }
 
     fn request_all(&self) -> io::Result<()> {
-        let all = message(libc::RTM_GETLINK, libc::NLM_F_DUMP, &[&[0; 16]]);
+        let all = message(libc::RTM_GETLINK, libc::NLM_F_DUMP, &[&[0; size_of::<IfInfoMsg>()]]);
         rustix::net::send(&self.0.0, &all, SendFlags::empty())?;
         Ok(())
     }
@@ -381,8 +395,8 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
     use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET};
     /// `SKNLGRP_INET_UDP_DESTROY` and `SKNLGRP_INET6_UDP_DESTROY`, as a mask.
     const GROUPS: u32 = 1 << 1 | 1 << 3;
-    /// The position of the local port in an `inet_diag_msg`.
-    const PORT: u32 = HEADER as u32 + 4;
+    const PORT: u32 = (HEADER + offset_of!(InetDiagMsg, id.sport)) as u32;
+
     let netlink = Netlink::sockets()?;
     // Without the filter, each DNS lookup on the host would send a message.
     let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
@@ -405,20 +419,19 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
 
 fn link(message: &Answer<'_>) -> Option<Link> {
     let is_gone = message.kind == i32::from(libc::RTM_DELLINK);
-    let [family, ..] = bytes_at::<1>(message.body, 0).ok()?;
+    let [family] = bytes_at(message.body, offset_of!(IfInfoMsg, family)).ok()?;
     // A bridge uses the same messages for its ports.
     if !is_gone && message.kind != i32::from(libc::RTM_NEWLINK) || family != libc::AF_UNSPEC as u8 {
         return None;
     }
-    let number_at = |at| bytes_at(message.body, at).ok().map(u32::from_ne_bytes);
-    let attributes = message.body.get(16..)?;
-    let text = |value: &[u8]| String::from_utf8_lossy(value).trim_end_matches('\0').to_owned();
+
+    let attributes = message.body.get(size_of::<IfInfoMsg>()..)?;
     Some(Link {
-        index: number_at(4)?,
-        name: text(value(attributes, libc::IFLA_IFNAME)?),
+        index: u32::from_ne_bytes(bytes_at(message.body, offset_of!(IfInfoMsg, index)).ok()?),
+        name: parse_text(value(attributes, libc::IFLA_IFNAME)?),
         kind: value(attributes, libc::IFLA_LINKINFO)
             .and_then(|info| value(info, libc::IFLA_INFO_KIND))
-            .map(text),
+            .map(parse_text),
         is_gone,
     })
 }

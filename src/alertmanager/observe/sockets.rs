@@ -4,10 +4,12 @@
 //! Commands fall back to `/proc/net` where the kernel or a sandbox has no sock_diag.
 
 use std::collections::BTreeSet;
+use std::mem::offset_of;
 use std::net::{IpAddr, SocketAddr};
 use std::{fs, io};
 
-use crate::sys::netlink::{Netlink, bytes_at, message};
+use crate::sys::kernel_structs::{InetDiagMsg, InetDiagReq};
+use crate::sys::netlink::{Netlink, bytes_at, message, put_at};
 
 /// From `linux/sock_diag.h` and `net/tcp_states.h`. An unconnected UDP socket is in the state `TCP_CLOSE`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -88,25 +90,35 @@ pub(crate) fn clients(port: u16) -> BTreeSet<IpAddr> {
 fn dump(kernel: &Netlink, protocol: &Protocol, port: u16) -> io::Result<Vec<Socket>> {
     let mut sockets = Vec::new();
     for family in [libc::AF_INET, libc::AF_INET6] {
-        // `inet_diag_req_v2`, of whose socket id only the source port is set.
-        let head = [family as u8, protocol.number as u8, 0, 0];
-        let parts: [&[u8]; 4] =
-            [&head, &(1u32 << protocol.listening).to_ne_bytes(), &port.to_be_bytes(), &[0; 46]];
-        // Each is an `inet_diag_msg`.
-        for socket in kernel.request(&message(SOCK_DIAG_BY_FAMILY, libc::NLM_F_DUMP, &parts))? {
-            let ip = match family {
-                libc::AF_INET => IpAddr::from(bytes_at::<4>(&socket, 8)?),
-                _ => IpAddr::from(bytes_at::<16>(&socket, 8)?).to_canonical(),
-            };
-            sockets.push(Socket {
-                address: SocketAddr::new(ip, u16::from_be_bytes(bytes_at(&socket, 4)?)),
-                uid: u32::from_ne_bytes(bytes_at(&socket, 64)?),
-                cookie: u64::from_ne_bytes(bytes_at(&socket, 44)?),
-                inode: u32::from_ne_bytes(bytes_at(&socket, 68)?),
-            });
+        let states = 1u32 << protocol.listening;
+        let mut request = [0; size_of::<InetDiagReq>()];
+        request[offset_of!(InetDiagReq, family)] = family as u8;
+        request[offset_of!(InetDiagReq, protocol)] = protocol.number as u8;
+        put_at(&mut request, offset_of!(InetDiagReq, states), &states.to_ne_bytes());
+        put_at(&mut request, offset_of!(InetDiagReq, id.sport), &port.to_be_bytes());
+
+        let request = message(SOCK_DIAG_BY_FAMILY, libc::NLM_F_DUMP, &[&request]);
+        for response in kernel.request(&request)? {
+            sockets.push(parse_response(&response, family)?);
         }
     }
     Ok(sockets)
+}
+
+fn parse_response(response: &[u8], family: i32) -> io::Result<Socket> {
+    let source = offset_of!(InetDiagMsg, id.src);
+    let ip = match family {
+        libc::AF_INET => IpAddr::from(bytes_at::<4>(response, source)?),
+        _ => IpAddr::from(bytes_at::<16>(response, source)?).to_canonical(),
+    };
+    let port = u16::from_be_bytes(bytes_at(response, offset_of!(InetDiagMsg, id.sport))?);
+
+    Ok(Socket {
+        address: SocketAddr::new(ip, port),
+        uid: u32::from_ne_bytes(bytes_at(response, offset_of!(InetDiagMsg, uid))?),
+        cookie: u64::from_ne_bytes(bytes_at(response, offset_of!(InetDiagMsg, id.cookie))?),
+        inode: u32::from_ne_bytes(bytes_at(response, offset_of!(InetDiagMsg, inode))?),
+    })
 }
 
 /// Returns the listening sockets of a protocol from `/proc/net`.
