@@ -4,7 +4,7 @@
 
 use clap::CommandFactory;
 
-use super::Arguments;
+use super::Cli;
 
 /// Commands of other programs, each with a hint to the command of hushwire.
 const FOREIGN_COMMANDS: [(&[&str], &str); 8] = [
@@ -41,7 +41,7 @@ fn similar_command(name: &str) -> Option<String> {
 }
 
 fn commands() -> impl Iterator<Item = String> {
-    let commands = Arguments::command();
+    let commands = Cli::command();
     let names: Vec<_> = commands.get_subcommands().map(|one| one.get_name().to_owned()).collect();
     // clap adds `help` only when it parses.
     names.into_iter().chain(["help".to_owned()])

@@ -4,13 +4,13 @@ use super::*;
 
 #[test]
 fn definitions_are_consistent() {
-    Arguments::command().debug_assert();
+    Cli::command().debug_assert();
 }
 
 /// clap would wrap longer lines again, leaving orphaned words.
 #[test]
 fn descriptions_of_commands_fit_80_columns() {
-    for command in Arguments::command().get_subcommands() {
+    for command in Cli::command().get_subcommands() {
         for text in [command.get_long_about(), command.get_after_long_help()].into_iter().flatten()
         {
             let text = text.to_string();
@@ -19,8 +19,8 @@ fn descriptions_of_commands_fit_80_columns() {
     }
 }
 
-fn read(words: &[&str], for_device: bool) -> Result<Arguments, clap::Error> {
-    Arguments::try_parse_from([&["hushwire"], words].concat())?.check(for_device)
+fn read(words: &[&str], for_device: bool) -> Result<Cli, clap::Error> {
+    Cli::try_parse_from([&["hushwire"], words].concat())?.check(for_device)
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn help_is_a_command_and_not_an_interface() {
         error.to_string()
     };
     assert_eq!(printed(&["help"]), printed(&["--help"]));
-    for command in Arguments::command().get_subcommands().map(clap::Command::get_name) {
+    for command in Cli::command().get_subcommands().map(clap::Command::get_name) {
         assert_eq!(printed(&["help", command]), printed(&[command, "--help"]));
     }
     let refused = |words: &[&str]| read(words, false).unwrap_err().kind();
@@ -58,7 +58,7 @@ fn command_of_other_programs_is_an_interface_only_on_request() {
 /// An interface can have any name of up to 15 characters, so that commands for hushwire itself are longer.
 #[test]
 fn hidden_commands_take_no_name_from_an_interface() {
-    let mut commands = Arguments::command();
+    let mut commands = Cli::command();
     let hidden = commands.get_subcommands_mut().filter(|one| one.is_hide_set());
     for name in hidden.map(|one| one.get_name().to_owned()) {
         // Version 0.2 has this one.

@@ -1,7 +1,10 @@
-//! The module paths and method names of version 0.3, so that code written against it keeps compiling.
+//! The paths, names and types of released versions, so that code written against them keeps compiling.
 //!
-//! Nothing in hushwire uses them, except for `state.rs`, which lets it talk to an earlier version. An old path below a
-//! module that still exists is re-exported in that module.
+//! When a public type must grow, its released form moves here, with a conversion to the private type that replaces it.
+//! An old path below a module that still exists is a hidden re-export in that module.
+//!
+//! No other module uses these items, except for `state.rs`, which lets hushwire talk to an earlier version. main.rs is
+//! a crate of its own, and enters through `cli.rs` like any other caller.
 
 #[doc(hidden)]
 pub mod members;
@@ -18,6 +21,7 @@ pub use crate::{
     text::wrap,
 };
 
+pub(crate) mod cli;
 pub(crate) mod control;
 pub(crate) mod doctor;
 pub(crate) mod history;

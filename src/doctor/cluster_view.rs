@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::facts::Facts;
 use super::finding::{Check, Subject};
 use super::host_firewall::{self, Direction};
-use super::settle::Running;
+use super::settle::Daemon;
 use crate::cause::{Cause, Rank};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::correlate::{self, Diagnosis, witness};
@@ -22,7 +22,7 @@ pub(super) struct ClusterView {
 }
 
 impl ClusterView {
-    pub(super) fn new(facts: &Facts, running: &Running) -> Self {
+    pub(super) fn new(facts: &Facts, running: &Daemon) -> Self {
         let (cluster, own, peers) = with_own_report(facts, running);
         let diagnoses = correlate::diagnoses(&cluster);
         Self { cluster, own, peers, diagnoses }
@@ -130,7 +130,7 @@ impl ClusterView {
 /// An earlier version that still runs reports nothing about the others.
 fn with_own_report(
     facts: &Facts,
-    running: &Running,
+    running: &Daemon,
 ) -> (ClusterState, usize, BTreeMap<String, usize>) {
     let status = &running.state;
     let machine = |name: &Option<String>, public_key: &String| Machine {

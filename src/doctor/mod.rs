@@ -39,7 +39,7 @@ pub use finding::{Finding, Outcome};
 pub use host::missing_forwarding;
 pub(crate) use netns::OverlayNetns;
 pub use pod::Pod;
-pub(crate) use settle::{Running, allow_for_join, fetch_settled};
+pub(crate) use settle::{Daemon, allow_for_join, fetch_settled};
 
 // Paths of version 0.3.
 #[doc(hidden)]
@@ -73,11 +73,11 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 /// `running` is the state of which `facts.status` and `facts.cluster` are views.
 pub(crate) fn run_checks(
     facts: &Facts,
-    running: Option<&Running>,
+    running: Option<&Daemon>,
     keys: Option<&AllKeys>,
     is_pod: bool,
 ) -> Vec<Check> {
-    let Some(running @ Running { state: status, .. }) = running else {
+    let Some(running @ Daemon { state: status, .. }) = running else {
         let launch = alertmanager::check_launch().map(|it| it.about(Subject::Alertmanager));
         let stopped = facts.status.as_ref().err().map(|error| host::check_stopped(facts, error));
         return stopped.into_iter().flatten().chain(launch).collect();

@@ -20,7 +20,7 @@ const MAX_POLLS: usize = 24;
 const JOIN_TIME: Duration = Duration::from_secs(2);
 
 /// The state of the running hushwire.
-pub(crate) struct Running {
+pub(crate) struct Daemon {
     pub(crate) state: DaemonState,
     /// `None` if it cannot query the other machines.
     pub(crate) cluster: Option<ClusterState>,
@@ -30,7 +30,7 @@ pub(crate) struct Running {
 ///
 /// # Errors
 /// hushwire does not respond.
-pub(crate) fn fetch_settled(interface: &str) -> Result<Running, ClientError> {
+pub(crate) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
     let (mut deadline, mut polls) = (None, 0);
     loop {
         let status = fetch_state(interface)?;
@@ -38,7 +38,7 @@ pub(crate) fn fetch_settled(interface: &str) -> Result<Running, ClientError> {
         let cluster = fetch_cluster_state(interface).ok();
         let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
         if is_late || polls == MAX_POLLS || is_settled(&status, cluster.as_deref()) {
-            return Ok(Running { state: status, cluster });
+            return Ok(Daemon { state: status, cluster });
         }
         polls += 1;
         sleep(POLL_INTERVAL);

@@ -4,16 +4,56 @@
 //! only on request, because Alertmanager before 0.30 exits with an error when it gets this flag.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
 
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::install::{debian, edit};
 use crate::alertmanager::membership::Membership;
-use crate::cli::AlertmanagerFlags;
+use crate::cli::ConfigFile;
 use crate::config::{self, Config};
 
+/// Print the Alertmanager flags for this machine
+///
+/// Prints one line with the overlay address of this machine, to listen on, and
+/// those of all peers with an Alertmanager. The port is the first one in
+/// `[gossip]`. For dual-stack machines, it uses the address family that all
+/// machines share. Debian's Alertmanager gets these flags automatically at each
+/// start.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Examples:
+  alertmanager $(hushwire alertmanager-flags) --config.file=...
+  hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager
+
+Exit codes:
+  0  done
+  1  this machine has no name for --peer-name, or the file cannot be changed
+  2  the configuration has errors"
+)]
+pub(crate) struct AlertmanagerFlagsArgs {
+    /// Add --cluster.peer-name, for Alertmanager 0.30 and later only
+    ///
+    /// Earlier versions, such as 0.25 in Debian 12, exit on an unknown flag.
+    #[arg(long)]
+    pub(crate) peer_name: bool,
+    /// Print each flag on a line of its own
+    #[arg(long)]
+    pub(crate) one_per_line: bool,
+    /// Remove the flags from this file instead of printing them
+    ///
+    /// Keeps all other flags, and a backup. A file with another cluster stays as it is.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["peer_name", "one_per_line"])]
+    pub(crate) remove_from: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+}
+
 pub(super) fn run(
-    arguments: &AlertmanagerFlags,
+    arguments: &AlertmanagerFlagsArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

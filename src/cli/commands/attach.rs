@@ -3,21 +3,88 @@
 use std::io::{self, Write};
 use std::net::SocketAddr;
 
+use clap::Args;
 use ipnet::IpNet;
 
 use super::{Environment, Failure, enable_command, read_or_last_known_good, remark, running_with};
+use crate::alertmanager::flags::Migration;
 use crate::alertmanager::install::attach::{self, Applied, Restart};
 use crate::alertmanager::install::debian;
 use crate::alertmanager::install::verify::Peers;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
-use crate::cli::additions::{Attach, Detach, UnitChoice};
+use crate::cli::ConfigFile;
 use crate::config::{self, Config, strict::Strict};
 use crate::health::warning::switch_advice;
 use crate::text::wrap;
 
+/// Put the Alertmanager of a systemd service on the overlay
+///
+/// From now on the service starts through `hushwire exec`. If it is running, it is
+/// restarted. None of its files is edited, and your later changes to them take
+/// effect. For a wrapper script, this prints the line to change.
+#[derive(Debug, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example:
+  hushwire attach alertmanager.service
+
+Exit codes:
+  0  done
+  1  refused, or rolled back because Alertmanager did not come up or join
+  2  the configuration has errors, and there is no last good one"
+)]
+pub(crate) struct AttachArgs {
+    #[command(flatten)]
+    unit: UnitChoice,
+    /// Temporarily keep plaintext gossip, while a live cluster migrates
+    #[arg(long, value_name = "STEP")]
+    migrate: Option<Migration>,
+    /// Keep Alertmanager's default timers, and send no leave after a crash
+    #[arg(long)]
+    no_timers: bool,
+    /// Attach it even if that splits a live cluster
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    file: ConfigFile,
+}
+
+/// Take the Alertmanager of a systemd service off the overlay
+///
+/// It runs alone from now on, with its gossip port closed, also after hushwire is
+/// uninstalled. If it is running, it is restarted.
+#[derive(Debug, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example, to return to the cluster that it had before:
+  hushwire detach alertmanager.service --restore
+
+Exit codes:
+  0  done
+  1  refused, or rolled back because the service did not stay up"
+)]
+pub(crate) struct DetachArgs {
+    #[command(flatten)]
+    unit: UnitChoice,
+    /// Use the service's own cluster flags again, which may mean plaintext gossip
+    #[arg(long)]
+    restore: bool,
+}
+
+#[derive(Debug, Args)]
+struct UnitChoice {
+    /// The service, such as alertmanager or prometheus-alertmanager
+    unit: String,
+    /// Do not restart it; the change takes effect at its next start
+    #[arg(long)]
+    no_restart: bool,
+}
+
 pub(super) fn attach(
-    arguments: &Attach,
+    arguments: &AttachArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -94,7 +161,7 @@ pub(super) fn attach(
     Ok(())
 }
 
-pub(super) fn detach(arguments: &Detach, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn detach(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let service = load(&arguments.unit)?;
     let is_wrapped = service.obeys_record() && !service.is_direct();
     let (mode, state) = match arguments.restore {

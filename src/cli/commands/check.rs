@@ -6,6 +6,8 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use clap::Args;
+
 use super::{Environment, Failure, remark, running_with};
 use crate::alertmanager::{live_cluster, strict};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
@@ -26,24 +28,51 @@ use crate::tunnel::PresharedKey;
 /// The column at which the values begin.
 const INDENT: usize = 12;
 
+/// Validate the configuration; changes nothing
+///
+/// Prints a summary for this machine, or every error in the file with its line.
+/// Also finds files that the systemd service cannot read. Needs no root, only
+/// permission to read the key files.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example, before a restart:
+  hushwire check && systemctl restart hushwire
+
+Exit codes:
+  0  the configuration has no errors
+  2  the configuration has errors"
+)]
+pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+}
+
 pub(super) fn run(
-    arguments: &ConfigFile,
+    arguments: &CheckArgs,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    check_file(arguments.file.path(), environment, out)
+}
+
+/// Prints the warnings and the summary of a configuration file, or fails with its errors.
+pub(super) fn check_file(
+    path: &Path,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     // The file may be a pipe, which can be read only once.
-    let text = config::read(arguments.path());
-    let is_invalid =
-        text.as_ref().is_ok_and(|text| config::parse_for_all(text, arguments.path()).is_err());
+    let text = config::read(path);
+    let is_invalid = text.as_ref().is_ok_and(|text| config::parse_for_all(text, path).is_err());
     let loaded = text.and_then(|text| {
-        let loaded = parse(&text, arguments.path(), environment)?;
-        Ok((loaded, config::parse_with_additions(&text, arguments.path())?))
+        let loaded = parse(&text, path, environment)?;
+        Ok((loaded, config::parse_with_additions(&text, path)?))
     });
-    let last_known_good =
-        LastKnownGood::of(arguments.path(), environment.state_directory.as_deref());
+    let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
     // If the copy fails as well, the cause is elsewhere: an ordinary user cannot read the key, but the service can.
-    let stands_in =
-        |copy: String| is_invalid || parse(&copy, arguments.path(), environment).is_ok();
+    let stands_in = |copy: String| is_invalid || parse(&copy, path, environment).is_ok();
     if loaded.is_err() && last_known_good.read().is_some_and(stands_in) {
         remark(format_args!(
             "hushwire: with these errors, a start falls back to the last good configuration, {}",
@@ -52,7 +81,7 @@ pub(super) fn run(
     }
     let ((config, (keys, _)), (for_all, additions)) = loaded?;
     config.warnings.iter().for_each(remark);
-    let place = place_of(arguments.path(), &config);
+    let place = place_of(path, &config);
     let mut obstacles = sandbox::obstacles(place, &additions.key_files);
     let errors: Vec<_> = obstacles.extract_if(.., |it| it.is_certain).map(|it| it.text).collect();
     if !errors.is_empty() {

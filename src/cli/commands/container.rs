@@ -2,16 +2,26 @@
 //! because it parses responses from another daemon.
 
 use std::io;
+use std::path::PathBuf;
 
+use clap::Args;
 use rustix::thread::CapabilitySet;
 
 use super::Failure;
-use crate::cli;
 use crate::config::Netns;
 use crate::container::engine;
 use crate::sys::sandbox;
 
-pub(super) fn run(arguments: &cli::Container) -> Result<(), Failure> {
+/// Follow a container; `up` runs this for `netns`
+#[derive(Debug, Default, Args)]
+pub(crate) struct ContainerArgs {
+    /// The socket of Docker or podman
+    pub(crate) socket: PathBuf,
+    /// The container, as in the configuration
+    pub(crate) netns: String,
+}
+
+pub(super) fn run(arguments: &ContainerArgs) -> Result<(), Failure> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
     sandbox::only_read().map_err(Failure::failed)?;
     // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.

@@ -3,15 +3,24 @@
 
 use std::io::Write;
 
+use clap::Args;
+
 use super::Failure;
 use crate::alertmanager::memberlist;
 use crate::alertmanager::observe::api;
 use crate::sys::sandbox;
 
-pub(super) fn run(format: &str, out: &mut dyn Write) -> Result<(), Failure> {
+/// Decode a response of Alertmanager; other commands run this for each one
+#[derive(Debug, Args)]
+pub(crate) struct DecodeInSandboxArgs {
+    format: String,
+}
+
+pub(super) fn run(arguments: &DecodeInSandboxArgs, out: &mut dyn Write) -> Result<(), Failure> {
     // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.
     let _ = rustix::thread::set_name(c"hushwire");
     sandbox::only_standard_streams().map_err(Failure::failed)?;
+    let format = &arguments.format;
     let served = memberlist::STATE
         .serve(format, out)
         .or_else(|| api::STATUS.serve(format, out))

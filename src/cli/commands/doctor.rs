@@ -4,28 +4,65 @@ use std::io::Write;
 use std::ops::Not;
 use std::path::Path;
 
+use clap::Args;
 use serde::Serialize;
 
 use super::{Environment, Failure, check, history, interface_name, start_command};
-use crate::cli;
+use crate::cli::Running;
 use crate::config::{self, AllKeys};
 use crate::control::uapi::ClientError;
 use crate::doctor::{
-    Facts, Finding, Outcome, Pod, Running, allow_for_join, drift, fetch_settled, find_conflicts,
+    Daemon, Facts, Finding, Outcome, Pod, allow_for_join, drift, fetch_settled, find_conflicts,
     run_checks,
 };
 use crate::process::LastKnownGood;
 use crate::process::unit::sandbox;
 use crate::text::wrap;
 
+/// Diagnose why gossip fails, and suggest a fix
+///
+/// Checks this machine, the tunnel to each peer, and the Alertmanager here, and
+/// queries the other machines for their view. Prints a line for each check, and
+/// under each failure the fix and the paragraph of the manual that explains it. The
+/// heading names the machine to fix. Changes nothing, and takes a few seconds.
+/// Some checks need root.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Examples:
+  hushwire doctor
+  hushwire doctor --json | jq '.[] | select(.result == \"failed\")'
+  hushwire doctor --at 03:12
+
+Exit codes:
+  0  no check has failed, though there may be warnings (!); with --at, there
+     was no outage around that time
+  1  a check has failed, or this user may not query the running hushwire
+  2  --at is not a time in the past"
+)]
+pub(crate) struct DoctorArgs {
+    /// Print JSON, for scripts
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Print the outages around an earlier time, and their causes
+    ///
+    /// Such as 03:12, "yesterday 03:12", "2026-12-22 03:12", or a time as Alertmanager,
+    /// amtool, journalctl or Grafana print it. Without a zone, it is local time.
+    #[arg(long, value_name = "TIME", num_args = 1..=8, allow_negative_numbers = true)]
+    pub(crate) at: Vec<String>,
+    #[command(flatten)]
+    pub(crate) running: Running,
+}
+
 pub(super) fn run(
-    arguments: &cli::Doctor,
+    arguments: &DoctorArgs,
     environment: &Environment,
     pod: Option<&Pod>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     if !arguments.at.is_empty() {
-        return history::run(arguments, out);
+        return history::run(&arguments.at.join(" "), &arguments.running, arguments.json, out);
     }
     let (facts, mut checks) = allow_for_join(|| {
         let (facts, running, keys) = collect(arguments, environment)?;
@@ -52,9 +89,9 @@ pub(super) fn run(
 
 /// Reads the status, the configuration and the key files of the running hushwire.
 fn collect(
-    arguments: &cli::Doctor,
+    arguments: &DoctorArgs,
     environment: &Environment,
-) -> Result<(Facts, Option<Running>, Option<AllKeys>), Failure> {
+) -> Result<(Facts, Option<Daemon>, Option<AllKeys>), Failure> {
     // A file that cannot be read is one of the failures to show.
     let interface = interface_name(&arguments.running);
     let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
@@ -78,7 +115,7 @@ fn collect(
     let next = file.or_else(|| last_good.read().and_then(parse));
     let state = daemon.as_ref().map(|daemon| &daemon.state);
     let found = next.as_ref().map(|(config, _)| find_conflicts(config, state)).unwrap_or_default();
-    if let Some(Running { state, .. }) = &mut daemon {
+    if let Some(Daemon { state, .. }) = &mut daemon {
         state.warnings.retain(|warning| !found.iter().any(|it| it.repeats(warning)));
     }
     let mut conflicts: Vec<_> = found.into_iter().map(|warning| warning.text).collect();

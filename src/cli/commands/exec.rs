@@ -1,23 +1,104 @@
 //! `hushwire exec` runs Alertmanager through the launcher; `hushwire install-launcher` copies the binary for that.
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
+use clap::Args;
 use rustix::io::Errno;
 
 use super::{Environment, Failure, remark};
 use crate::alertmanager::command::is_missing;
+use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::{Launcher, shell_line};
 use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::membership::{Membership, Sources};
-use crate::cli::additions::Exec;
+use crate::cli::{ConfigFile, seconds};
 use crate::process::LastKnownGood;
 use crate::sys::file;
 
+/// Run an Alertmanager on the overlay
+///
+/// Replaces the listen, advertise and peer flags with the overlay's, adds the
+/// cluster timers for a WAN that you have not set, keeps all other arguments, and
+/// execs. Needs no privilege and no key.
+///
+/// Alertmanager always starts. If its overlay address is unknown or cannot be
+/// bound, it runs alone with the gossip port closed, and is restarted once when
+/// the overlay is up.
+#[derive(Debug, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example:
+  hushwire exec -- alertmanager --config.file=alertmanager.yml
+
+Exit codes:
+  0  with --dry-run; otherwise, the exit status is Alertmanager's
+  1  the command cannot be executed
+  2  invalid arguments"
+)]
+pub(crate) struct ExecArgs {
+    /// Print the command instead of running it
+    #[arg(long)]
+    dry_run: bool,
+    /// The name of this machine in the configuration
+    ///
+    /// By default, the launcher uses what hushwire has published in its state directory.
+    /// Without that, it finds this machine in the configuration by its overlay address or
+    /// its host name.
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Replace the value of --cluster.peer-name with this machine's name
+    ///
+    /// For pods that have the same name in two Kubernetes clusters. The flag is never added.
+    #[arg(long)]
+    replace_peer_name: bool,
+    /// Keep Alertmanager's default timers, and send no leave after a crash
+    #[arg(long)]
+    no_timers: bool,
+    /// hushwire's state directory [default: /var/lib/hushwire]
+    #[arg(long, value_name = "DIR")]
+    state_directory: Option<PathBuf>,
+    /// How long to wait for the overlay address before starting without it
+    #[arg(long, value_name = "SECONDS", default_value = "2")]
+    #[arg(value_parser = seconds, allow_negative_numbers = true)]
+    wait: Duration,
+    /// Temporarily keep plaintext gossip, while a live cluster migrates
+    #[arg(long, value_name = "STEP")]
+    migrate: Option<Migration>,
+    #[command(flatten)]
+    file: ConfigFile,
+    /// Alertmanager's binary and its flags
+    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+/// Copy this binary into a directory, for a container
+///
+/// Alertmanager's container mounts the copy and uses `hushwire exec` as its
+/// entrypoint. The copy outlives an upgrade, a rollback or a removal of hushwire.
+#[derive(Debug, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example:
+  hushwire install-launcher /opt/hushwire
+
+Exit codes:
+  0  done
+  1  the copy cannot be written"
+)]
+pub(crate) struct InstallLauncherArgs {
+    /// The directory, which is created if necessary
+    directory: PathBuf,
+}
+
 pub(super) fn run(
-    arguments: &Exec,
+    arguments: &ExecArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -68,8 +149,11 @@ pub(super) fn run(
     Err(Failure::failed(format_args!("cannot run {}: {error}", shell_line(&[launcher.program()]))))
 }
 
-pub(super) fn install_launcher(directory: &Path, out: &mut dyn Write) -> Result<(), Failure> {
-    let copy = directory.join("hushwire");
+pub(super) fn install_launcher(
+    arguments: &InstallLauncherArgs,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let copy = arguments.directory.join("hushwire");
     std::fs::read("/proc/self/exe")
         .and_then(|binary| file::replace(&copy, &binary, 0o755))
         .map_err(|error| {

@@ -8,9 +8,11 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
+use clap::Args;
+
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::strict;
-use crate::cli;
+use crate::cli::ConfigFile;
 use crate::config::{self, strict::Strict, values};
 use crate::container::engine;
 use crate::control::uapi;
@@ -22,8 +24,34 @@ use crate::process::{LastKnownGood, Removed, blocked_while_stopped, declared_for
 const REPAIR_POLLS: u32 = 50;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Install the firewall table that keeps gossip in the overlay
+///
+/// The table drops packets for overlay addresses that do not go through the
+/// overlay. `up` installs it, too, and leaves it in place when it exits.
+/// hushwire-firewall.service runs this command at boot, before the network starts.
+/// It needs no key. `nft list ruleset` shows the table.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example, when hushwire is no longer used:
+  hushwire firewall --remove
+
+Exit codes:
+  0  done
+  1  the kernel refused the change, or hushwire still runs and keeps its table
+  2  the configuration has errors, and there is no last good one"
+)]
+pub(crate) struct FirewallArgs {
+    /// Remove the tables of all interfaces
+    #[arg(long)]
+    pub(crate) remove: bool,
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+}
+
 pub(super) fn run(
-    arguments: &cli::Firewall,
+    arguments: &FirewallArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

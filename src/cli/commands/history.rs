@@ -5,7 +5,7 @@ use std::io::Write;
 use jiff::tz::TimeZone;
 
 use super::{Failure, interface_name, unanswered};
-use crate::cli;
+use crate::cli::Running;
 use crate::cli::render::outages::{render, verdict};
 use crate::control::uapi::{fetch_outages, fetch_status};
 use crate::health::history::report::{OutageReport, Window};
@@ -22,23 +22,28 @@ Most duplicates have other causes. Run `hushwire doctor`, and see \"I was paged
 twice\" in /usr/share/doc/hushwire/troubleshooting/README.md
 ";
 
-pub(super) fn run(arguments: &cli::Doctor, out: &mut dyn Write) -> Result<(), Failure> {
-    let given = arguments.at.join(" ");
+/// Prints the outages around the time that was `given` with `--at`.
+pub(super) fn run(
+    given: &str,
+    running: &Running,
+    as_json: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
     // A mistyped time is reported even if hushwire is not running.
-    TimeArg::parse(&given).map_err(invalid)?;
-    let interface = interface_name(&arguments.running)?;
-    let unanswered = |error| unanswered(error, &arguments.running);
+    TimeArg::parse(given).map_err(invalid)?;
+    let interface = interface_name(running)?;
+    let unanswered = |error| unanswered(error, running);
     let now = fetch_status(&interface).map_err(unanswered)?.time as u64;
     // A container image has no zone files, so `TZ` may name a zone that cannot be found.
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
-    let (at, last_second) = time::parse(&given, now, &zone).map_err(invalid)?.into_inner();
+    let (at, last_second) = time::parse(given, now, &zone).map_err(invalid)?.into_inner();
     let to = now.min(at + GROUP_INTERVAL + MARGIN);
     let from = at.saturating_sub(GROUP_INTERVAL);
     let window = Window { from, to, at: last_second, is_current: to == now };
     let fetch = |from, to| fetch_outages(&interface, from, to);
     let report = OutageReport::collect(window, fetch).map_err(unanswered)?;
-    let text = match arguments.json {
+    let text = match as_json {
         true => serde_json::to_string_pretty(&report).map_err(Failure::failed)? + "\n",
         false if report.is_healthy => render(&report, window, &zone) + OTHER_CAUSES,
         false => render(&report, window, &zone),

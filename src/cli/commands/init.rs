@@ -3,31 +3,100 @@
 //! The key file stays only if its block was printed. An existing key is the identity of this machine and is never
 //! changed: its block is printed again.
 
+use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::Path;
 
+use clap::Args;
+use clap::error::ErrorKind;
 use ipnet::IpNet;
 
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
 use super::{Failure, enable_command};
 use crate::alertmanager::live_cluster;
-use crate::cli::additions::InitOptions;
-use crate::cli::{DEFAULT_CONFIG, Init};
+use crate::cli::{ConfigFile, DEFAULT_CONFIG, single_address};
 use crate::config::strict::Strict;
-use crate::config::{self, PeerEndpoint, network};
+use crate::config::{self, PeerEndpoint, ValueError, network, values};
 use crate::overlay;
 use crate::process::unit::Unit;
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
 use crate::tunnel::{PrivateKey, PublicKey};
 
-pub(super) fn run(
-    arguments: &Init,
-    options: &InitOptions,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
+/// Generate this machine's key, and print its `[[peer]]` block
+///
+/// Writes private.key (mode 0600) into the directory of the configuration file.
+/// Prints a `[filter]` section that allows only gossip, and the `[[peer]]` block of
+/// this machine. Neither is secret. Put `[filter]` once and the blocks of all
+/// machines into one configuration file, the same on every machine. An existing key
+/// is never overwritten.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Examples, for the first machine and for all others:
+  hushwire init --name machine1 --address 10.99.0.1 \\
+    --endpoint machine1.example.org:51820 \\
+    --endpoint tcp:machine1.example.org:51820 > machines.toml
+  hushwire init --name machine2 --address 10.99.0.2 \\
+    --endpoint machine2.example.org:51820 \\
+    --endpoint tcp:machine2.example.org:51820 --block-only >> machines.toml
+
+Exit codes:
+  0  the key is written and the block is printed
+  1  a key exists, or key or block cannot be written; nothing was changed
+  2  invalid arguments; nothing was changed"
+)]
+pub(crate) struct InitArgs {
+    /// The name of this machine, for people and for Alertmanager
+    #[arg(long, value_name = "NAME", value_parser = values::machine_name)]
+    pub(crate) name: String,
+    /// An overlay address that no other machine has; may be repeated
+    #[arg(long, value_name = "ADDRESS", required = true, value_parser = single_address)]
+    pub(crate) address: Vec<IpNet>,
+    /// The host name or address, and the UDP port, at which peers reach this machine; may
+    /// be repeated; omit it behind NAT
+    #[arg(long, value_name = "HOST:PORT", value_parser = endpoint)]
+    pub(crate) endpoint: Vec<String>,
+    /// Print no `[filter]`, because the configuration file has one
+    #[arg(long)]
+    pub(crate) block_only: bool,
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+    /// Block gossip outside the tunnel for this user, who runs Alertmanager
+    #[arg(long, value_name = "USER", value_parser = config::strict::user)]
+    #[arg(conflicts_with = "block_only")]
+    pub(crate) strict: Option<String>,
+}
+
+impl InitArgs {
+    /// Refuses a value that is given twice, because `check` would refuse the printed block.
+    pub(crate) fn refuse_repeated(&self) -> Result<(), clap::Error> {
+        let addresses: Vec<_> = self.address.iter().map(|it| it.addr().to_string()).collect();
+        let options =
+            [("--address <ADDRESS>", &addresses), ("--endpoint <HOST:PORT>", &self.endpoint)];
+        for (option, values) in options {
+            let mut earlier = HashSet::new();
+            if let Some(value) = values.iter().find(|value| !earlier.insert(*value)) {
+                let message = format!(
+                    "invalid value '{value}' for '{option}': it is given twice\n\n\
+                     For more information, try '--help'.\n"
+                );
+                return Err(clap::Error::raw(ErrorKind::ValueValidation, message));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks an endpoint by the rules of the configuration, and returns it unchanged.
+fn endpoint(text: &str) -> Result<String, ValueError> {
+    text.parse::<PeerEndpoint>().map(|_| text.to_owned())
+}
+
+pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let config = arguments.file.path();
     let directory = parent_directory(config);
     create_readable_directory(directory).map_err(|error| {
@@ -41,7 +110,7 @@ pub(super) fn run(
     let path = directory.join("private.key");
     let file = match KeyFile::write(&path, &key.to_base64()) {
         Ok(file) => file,
-        Err(NotWritten::Exists) => return repeat(&path, arguments, options, out),
+        Err(NotWritten::Exists) => return repeat(&path, arguments, out),
         Err(NotWritten::Failed(error)) => {
             return Err(Failure::failed(format_args!(
                 "cannot write {}: {error}; run this as root, or choose another directory with --config",
@@ -49,7 +118,7 @@ pub(super) fn run(
             )));
         }
     };
-    let text = output(key.public_key(), arguments, options, !has_filter(config));
+    let text = output(key.public_key(), arguments, !has_filter(config));
     // Here a closed standard output is an error: without its block the key is of no use.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
         Failure::failed(format_args!(
@@ -61,7 +130,7 @@ pub(super) fn run(
         path.display()
     );
     let mut notes = wrap::words(String::new(), 0, &wrote);
-    if let Some(warning) = strict_warning(options, &text, config) {
+    if let Some(warning) = strict_warning(arguments, &text, config) {
         notes += &wrap::words("\nwarning: ".to_owned(), 2, &warning);
     }
     let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
@@ -72,15 +141,10 @@ pub(super) fn run(
 }
 
 /// Prints the block of an existing key, since the shell has just emptied the file with the first output. It still fails.
-fn repeat(
-    path: &Path,
-    arguments: &Init,
-    options: &InitOptions,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
-    let wants_filter = options.strict.is_some() || !has_filter(arguments.file.path());
+fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
+    let wants_filter = arguments.strict.is_some() || !has_filter(arguments.file.path());
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {
-        let text = output(key.public_key(), arguments, options, wants_filter);
+        let text = output(key.public_key(), arguments, wants_filter);
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
     let printed =
@@ -95,15 +159,15 @@ fn repeat(
 }
 
 /// Returns this machine's part of the configuration.
-fn output(key: PublicKey, arguments: &Init, options: &InitOptions, wants_filter: bool) -> String {
-    let filter = (wants_filter && !arguments.block_only).then(|| filter(arguments, options));
-    let Init { name, endpoint, address, .. } = arguments;
+fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
+    let filter = (wants_filter && !arguments.block_only).then(|| filter(arguments));
+    let InitArgs { name, endpoint, address, .. } = arguments;
     filter.unwrap_or_default() + &block(name, &[key], endpoint, address)
 }
 
 /// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
-fn strict_warning(options: &InitOptions, text: &str, path: &Path) -> Option<String> {
-    let strict = Strict::Users(vec![options.strict.clone()?]);
+fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
+    let strict = Strict::Users(vec![arguments.strict.clone()?]);
     live_cluster::warning(&strict, &config::parse_for_all(text, path).ok()?)
 }
 
@@ -141,7 +205,7 @@ The README's quick start links to the commands for Docker and Compose.
 }
 
 /// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.
-fn filter(arguments: &Init, options: &InitOptions) -> String {
+fn filter(arguments: &InitArgs) -> String {
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others = others.into_iter().map(|(address, _)| address);
     let endpoints = arguments.endpoint.iter().filter_map(|it| it.parse::<PeerEndpoint>().ok());
@@ -149,7 +213,7 @@ fn filter(arguments: &Init, options: &InitOptions) -> String {
     let others: Vec<_> = others.chain(addresses).collect();
     let networks = network::around(arguments.address.iter().copied(), &others);
     let line = if networks.is_empty() { String::new() } else { network::line(&networks) + "\n" };
-    let strict = options.strict.as_ref().map(|user| format!("strict = \"{user}\"\n"));
+    let strict = arguments.strict.as_ref().map(|user| format!("strict = \"{user}\"\n"));
     let strict = strict.unwrap_or_default();
     format!(
         "# Shared by all machines: the traffic allowed between them, and the overlay\n\

@@ -9,17 +9,66 @@ use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use ipnet::{IpAdd, IpNet};
 
 use super::init::block;
 use super::keyfile::{KeyFile, NotWritten};
 use super::keys::new_private_key;
 use super::{Failure, remark};
-use crate::cli::additions::InitSite;
+use crate::cli::single_address;
 use crate::config::{self, PeerEndpoint, Protocol};
 use crate::tunnel::{PrivateKey, PublicKey};
 
-pub(super) fn run(site: &InitSite, out: &mut dyn Write) -> Result<(), Failure> {
+/// Generate the keys and peer blocks of a Kubernetes site
+///
+/// Writes a private key for each replica to the directory NAME, which becomes the
+/// Secret "hushwire". Prints the public peer blocks, for the Helm chart at all
+/// sites. Existing keys are kept, so run it again to add a replica or to change an
+/// endpoint.
+#[derive(Debug, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example, for two replicas:
+  hushwire init-site west --address 172.29.94.10 \\
+      west.example.org:31820 west.example.org:31821 > west.toml
+
+Exit codes:
+  0  done
+  1  the arguments conflict, or a key cannot be read or written"
+)]
+pub(crate) struct InitSiteArgs {
+    /// The name of the site; its peers are NAME-0, NAME-1 and so on
+    #[arg(value_parser = site_name)]
+    name: String,
+    /// The endpoint of each replica, in order, as all peers reach it
+    #[arg(required = true, value_name = "HOST:PORT")]
+    endpoints: Vec<PeerEndpoint>,
+    /// The overlay address of the first replica; the others count up from it
+    #[arg(long, value_parser = single_address)]
+    address: IpNet,
+    /// Add no TCP fallback, for a load balancer that cannot mix UDP and TCP
+    #[arg(long)]
+    udp_only: bool,
+    /// Start a key rotation: generate new keys, and rename the current ones to *.old
+    ///
+    /// The blocks list both public keys until you delete those files.
+    #[arg(long)]
+    rotate: bool,
+}
+
+/// Checks a name that becomes part of the names of Services.
+fn site_name(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let has_valid_ends = text.starts_with(|c: char| c.is_ascii_lowercase()) && !text.ends_with('-');
+    match has_valid_ends && text.len() <= 40 && text.chars().all(is_allowed) {
+        true => Ok(text.to_owned()),
+        false => Err("use up to 40 lowercase letters, digits and inner hyphens, a letter first"),
+    }
+}
+
+pub(super) fn run(site: &InitSiteArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let replicas = (0..).zip(&site.endpoints).map(|(ordinal, it)| Replica::new(site, ordinal, it));
     let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
     DirBuilder::new().recursive(true).mode(0o700).create(&site.name).map_err(|error| {
@@ -49,7 +98,7 @@ struct Replica {
 
 impl Replica {
     /// Validates a replica, before any file is changed.
-    fn new(site: &InitSite, ordinal: u32, endpoint: &PeerEndpoint) -> Result<Self, Failure> {
+    fn new(site: &InitSiteArgs, ordinal: u32, endpoint: &PeerEndpoint) -> Result<Self, Failure> {
         if endpoint.protocol == Protocol::Tcp {
             return Err(Failure::failed(format_args!(
                 "{endpoint}: leave out tcp:, since each endpoint gets a TCP fallback on its port"

@@ -7,8 +7,9 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Args;
 use zeroize::Zeroizing;
 
 use super::keyfile::{KeyFile, NotWritten};
@@ -17,12 +18,64 @@ use crate::config;
 use crate::sys::file;
 use crate::tunnel::{KEY_BASE64_LEN, KEY_LEN, PresharedKey, PrivateKey, PublicKey};
 
-pub(super) fn genkey(file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
-    write_key(&new_private_key()?.to_base64(), file, out)
+/// Print a new private key, as `wg genkey` does
+#[derive(Debug, Default, Args)]
+#[command(after_long_help = "\
+Example:
+  hushwire genkey --out private.key
+
+Exit codes:
+  0  done
+  1  the key could not be generated or written")]
+pub(crate) struct GenkeyArgs {
+    #[command(flatten)]
+    pub(crate) output: KeyOutput,
 }
 
-pub(super) fn genpsk(file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
-    write_key(&PresharedKey::from_bytes(*random_bytes()?).to_base64(), file, out)
+/// Read a private key and print its public key, as `wg pubkey` does
+#[derive(Debug, Default, Args)]
+#[command(after_long_help = "\
+Example:
+  hushwire pubkey < private.key
+
+Exit codes:
+  0  done
+  1  the input is not a key")]
+pub(crate) struct PubkeyArgs {}
+
+/// Print a new preshared key, as `wg genpsk` does
+#[derive(Debug, Default, Args)]
+#[command(after_long_help = "\
+Example:
+  hushwire genpsk --out cluster.psk
+
+Exit codes:
+  0  done
+  1  the key could not be generated or written")]
+pub(crate) struct GenpskArgs {
+    #[command(flatten)]
+    pub(crate) output: KeyOutput,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct KeyOutput {
+    /// Write the key to this new file, with mode 0600, instead of printing it
+    ///
+    /// An existing file is never overwritten.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+pub(super) fn genkey(arguments: &GenkeyArgs, out: &mut dyn Write) -> Result<(), Failure> {
+    write_key(&new_private_key()?.to_base64(), arguments.output.out.as_deref(), out)
+}
+
+pub(super) fn genpsk(arguments: &GenpskArgs, out: &mut dyn Write) -> Result<(), Failure> {
+    write_key(
+        &PresharedKey::from_bytes(*random_bytes()?).to_base64(),
+        arguments.output.out.as_deref(),
+        out,
+    )
 }
 
 /// Writes a key to a new file, or prints it.

@@ -1,35 +1,35 @@
-//! The subcommands, one file each, and the functions that they share.
+//! The subcommands, and the functions that they share. A command's file has its arguments, its help and its code.
 //!
 //! A command writes its result to `out` and its remarks to standard error, and returns a [`Failure`]. It
 //! never exits the process: main.rs does.
 
-mod alertmanager_flags;
+pub(crate) mod alertmanager_flags;
 mod attach;
-mod check;
-mod container;
+pub(crate) mod check;
+pub(crate) mod container;
 mod decode;
 mod device;
-mod doctor;
+pub(crate) mod doctor;
 mod exec;
-mod firewall;
+pub(crate) mod firewall;
 mod history;
-mod init;
+pub(crate) mod init;
 mod init_site;
 mod keyfile;
-mod keys;
+pub(crate) mod keys;
 mod package;
-mod reload;
-mod resolve;
-mod status;
-mod up;
-mod wait;
+pub(crate) mod reload;
+pub(crate) mod resolve;
+pub(crate) mod status;
+pub(crate) mod up;
+pub(crate) mod wait;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use crate::alertmanager::decoder;
-use crate::cli::additions::{AddedCommand, InitOptions, ResolveOptions, UpOptions, WaitOptions};
-use crate::cli::{Command, CommandLine, DEFAULT_CONFIG, Running};
+use clap::Subcommand;
+
+use crate::cli::{DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
 use crate::control::uapi::{self, ClientError, fetch_state};
 use crate::doctor::Pod;
@@ -39,6 +39,81 @@ use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::text::{shell, wrap};
 
 pub use device::{DeviceEnvironment, run as run_device};
+
+// The entry points of versions 0.3 to 0.6.
+#[doc(hidden)]
+pub use crate::compat::cli::{run, run_line};
+
+/// A subcommand and its arguments. `--help` lists them in this order, after the everyday ones.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    Up(up::UpArgs),
+    DockerPlugin(up::DockerPluginArgs),
+    #[command(hide = true)]
+    Worker(up::WorkerArgs),
+    #[command(hide = true, name = "resolve-endpoint")]
+    Resolve(resolve::ResolveArgs),
+    #[command(hide = true, name = "follow-container")]
+    Container(container::ContainerArgs),
+    Firewall(firewall::FirewallArgs),
+    Check(check::CheckArgs),
+    Reload(reload::ReloadArgs),
+    Status(status::StatusArgs),
+    Wait(wait::WaitArgs),
+    Doctor(doctor::DoctorArgs),
+    Init(init::InitArgs),
+    AlertmanagerFlags(alertmanager_flags::AlertmanagerFlagsArgs),
+    Genkey(keys::GenkeyArgs),
+    Pubkey(keys::PubkeyArgs),
+    Genpsk(keys::GenpskArgs),
+    Exec(exec::ExecArgs),
+    Attach(attach::AttachArgs),
+    Detach(attach::DetachArgs),
+    InitSite(init_site::InitSiteArgs),
+    #[command(hide = true, subcommand)]
+    MaintainerScript(package::Script),
+    #[command(hide = true)]
+    DecodeInSandbox(decode::DecodeInSandboxArgs),
+    InstallLauncher(exec::InstallLauncherArgs),
+}
+
+impl Command {
+    /// Runs the command to completion. `pod` is the Kubernetes pod of this process, if there is one.
+    pub(crate) fn run(
+        &self,
+        environment: &Environment,
+        pod: Option<&Pod>,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Up(arguments) => up::run(arguments, environment),
+            Self::DockerPlugin(arguments) => up::run_docker_plugin(arguments, environment),
+            Self::Worker(_) => up::run_worker(environment),
+            Self::Resolve(arguments) => resolve::run(arguments, environment, out),
+            Self::Container(arguments) => container::run(arguments),
+            Self::Firewall(arguments) => firewall::run(arguments, environment, out),
+            Self::Check(arguments) => check::run(arguments, environment, out),
+            Self::Reload(arguments) => reload::run(arguments, environment, out),
+            Self::Status(arguments) => status::run(arguments, environment, out),
+            Self::Wait(arguments) => wait::run(arguments, environment, out),
+            Self::Doctor(arguments) => doctor::run(arguments, environment, pod, out),
+            Self::Init(arguments) => init::run(arguments, out),
+            Self::AlertmanagerFlags(arguments) => {
+                alertmanager_flags::run(arguments, environment, out)
+            }
+            Self::Genkey(arguments) => keys::genkey(arguments, out),
+            Self::Pubkey(_) => keys::pubkey(out),
+            Self::Genpsk(arguments) => keys::genpsk(arguments, out),
+            Self::Exec(arguments) => exec::run(arguments, environment, out),
+            Self::Attach(arguments) => attach::attach(arguments, environment, out),
+            Self::Detach(arguments) => attach::detach(arguments, out),
+            Self::InitSite(arguments) => init_site::run(arguments, out),
+            Self::MaintainerScript(script) => package::run(script, environment, out),
+            Self::DecodeInSandbox(arguments) => decode::run(arguments, out),
+            Self::InstallLauncher(arguments) => exec::install_launcher(arguments, out),
+        }
+    }
+}
 
 /// The environment variables of the process, which main.rs reads once.
 #[derive(Clone, Debug, Default)]
@@ -94,85 +169,6 @@ impl From<io::Error> for Failure {
         } else {
             Failure::failed(format_args!("cannot write to standard output: {error}"))
         }
-    }
-}
-
-/// Runs a command line to completion, for main.rs.
-///
-/// # Errors
-/// The [`Failure`] has the error message and the exit code.
-#[doc(hidden)]
-pub fn run_line(
-    mut line: CommandLine,
-    environment: &Environment,
-    pod: Option<&Pod>,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
-    let added = line.added_command();
-    // The launcher has only Alertmanager's privileges, and its service may forbid the system calls of a sandbox.
-    if !matches!(added, Some(AddedCommand::Exec(_))) {
-        decoder::enable(remark);
-    }
-    if let Some(command) = added {
-        return match command {
-            AddedCommand::Exec(arguments) => exec::run(&arguments, environment, out),
-            AddedCommand::Attach(arguments) => attach::attach(&arguments, environment, out),
-            AddedCommand::Detach(arguments) => attach::detach(&arguments, out),
-            AddedCommand::InitSite(arguments) => init_site::run(&arguments, out),
-            AddedCommand::MaintainerScript(script) => package::run(&script, environment, out),
-            AddedCommand::DecodeInSandbox { format } => decode::run(&format, out),
-            AddedCommand::InstallLauncher { directory } => exec::install_launcher(&directory, out),
-        };
-    }
-    match (line.arguments.command.take(), &line.arguments.name) {
-        (Some(Command::Up(up)), _) => up::run(&up, &line.added_options(), environment, false),
-        (Some(Command::Init(init)), _) => init::run(&init, &line.added_options(), out),
-        (Some(Command::Wait(wait)), _) => wait::run(&wait, &line.added_options(), environment, out),
-        (Some(Command::Doctor(doctor)), _) => doctor::run(&doctor, environment, pod, out),
-        (Some(Command::Resolve(it)), _) => {
-            resolve::run(&it.name, line.added_options(), environment, out)
-        }
-        (Some(command), _) => run(command, environment, out),
-        (None, Some(name)) => run_device(name, line.arguments.foreground, environment),
-        // Without arguments, the parser has returned the help.
-        (None, None) => Ok(()),
-    }
-}
-
-/// Runs one subcommand to completion.
-///
-/// # Errors
-/// The [`Failure`] has the error message and the exit code.
-pub fn run(
-    command: Command,
-    environment: &Environment,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
-    match command {
-        Command::Up(arguments) => up::run(&arguments, &UpOptions::default(), environment, false),
-        Command::DockerPlugin(arguments) => {
-            up::run(&arguments, &UpOptions::default(), environment, true)
-        }
-        Command::Worker(_) => up::run_worker(environment),
-        Command::Resolve(arguments) => {
-            resolve::run(&arguments.name, ResolveOptions::default(), environment, out)
-        }
-        Command::Container(arguments) => container::run(&arguments),
-        Command::Firewall(arguments) => firewall::run(&arguments, environment, out),
-        Command::Check(arguments) => check::run(&arguments, environment, out),
-        Command::Reload(arguments) => reload::run(&arguments, environment, out),
-        Command::Status(arguments) => status::run(&arguments, environment, out),
-        Command::Wait(arguments) => {
-            wait::run(&arguments, &WaitOptions::default(), environment, out)
-        }
-        Command::Doctor(arguments) => doctor::run(&arguments, environment, None, out),
-        Command::Init(arguments) => init::run(&arguments, &InitOptions::default(), out),
-        Command::AlertmanagerFlags(arguments) => {
-            alertmanager_flags::run(&arguments, environment, out)
-        }
-        Command::Genkey(output) => keys::genkey(output.out.as_deref(), out),
-        Command::Pubkey => keys::pubkey(out),
-        Command::Genpsk(output) => keys::genpsk(output.out.as_deref(), out),
     }
 }
 

@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use clap::Subcommand;
+
 use super::{
     Environment, Failure, alertmanager_flags, check, firewall, read_or_last_known_good, remark,
 };
@@ -12,8 +14,7 @@ use crate::alertmanager::install::uninstall::{self, Plan};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, systemctl};
-use crate::cli::additions::Script;
-use crate::cli::{ConfigFile, DEFAULT_CONFIG};
+use crate::cli::DEFAULT_CONFIG;
 use crate::config;
 use crate::container::driver::client as docker;
 use crate::overlay;
@@ -22,6 +23,29 @@ use crate::process::unit::hooks;
 use crate::sys::command;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
+
+/// Run a step of the package's maintainer scripts
+#[derive(Debug, Subcommand)]
+pub(crate) enum Script {
+    /// Migrate the directories of older versions, and update the scripts of attached services
+    PostInstall,
+    /// Fail unless this version accepts the configuration of a service, or its last good one
+    CheckRestart { unit: String },
+    /// Take every Alertmanager off the overlay, and stop hushwire
+    PreRemove,
+    /// Prepare for a version before 0.3, and print the overlay addresses
+    PreDowngrade,
+    /// Copy the keys for the service, if systemd is too old to do so
+    PreStart { unit: String },
+    /// Link the control sockets of the service into /run/wireguard
+    LinkSockets,
+    /// Delete the copies of the keys and stale links
+    PostStop { unit: String },
+    /// Start the containers that failed without the network driver
+    StartContainers,
+    /// Write the environment file of the drop-in for Debian's Alertmanager
+    AlertmanagerArgs { args: String },
+}
 
 pub(super) fn run(
     script: &Script,
@@ -53,7 +77,7 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
     let words = service.iter().flat_map(Service::command).flat_map(|word| word.splitn(2, '='));
     let path = words.skip_while(|word| *word != "--config").nth(1).unwrap_or(DEFAULT_CONFIG);
     let check = |path: &Path, environment: &Environment| {
-        check::run(&ConfigFile { config: Some(path.to_owned()) }, environment, &mut io::sink())
+        check::check_file(path, environment, &mut io::sink())
     };
     check(Path::new(path), environment).or_else(|failure| {
         // The keys are not beside the copy.

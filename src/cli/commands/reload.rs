@@ -8,6 +8,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use clap::Args;
+
 use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
@@ -19,12 +21,35 @@ use crate::health::status::Status;
 use crate::process::unit::Unit;
 use crate::text::shell;
 
+/// Reload the configuration of the running hushwire
+///
+/// Checks the configuration, restarts the tunnel with it, and prints the result.
+/// This takes one new handshake with each peer, and no gossip is lost. A systemd
+/// service with a new key is restarted. Only root and the owner of the running
+/// hushwire may use this.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example, after adding a machine to the file:
+  hushwire reload
+
+Exit codes:
+  0  done
+  1  refused, or no hushwire runs for that interface; nothing was changed
+  2  the configuration has errors; nothing was changed"
+)]
+pub(crate) struct ReloadArgs {
+    #[command(flatten)]
+    pub(crate) running: Running,
+}
+
 pub(super) fn run(
-    arguments: &Running,
+    arguments: &ReloadArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let path = arguments.file.path();
+    let path = arguments.running.file.path();
     let has_new_key = |unit: &Unit| running_with(path).is_some_and(|it| unit.has_new_key(it.pid));
     let renewed = Unit::find(path).filter(has_new_key);
     let loaded = match &renewed {
@@ -46,8 +71,8 @@ pub(super) fn run(
         return Err(Failure::failed(format_args!("cannot run systemctl: {error}")));
     }
     // The file may have a new name for the interface.
-    let before = running_interface(arguments, &config.interface.name);
-    let status = fetch_patiently(&before).map_err(|error| unanswered(error, arguments))?;
+    let before = running_interface(&arguments.running, &config.interface.name);
+    let status = fetch_patiently(&before).map_err(|error| unanswered(error, &arguments.running))?;
     let present = status.configuration.map(|configuration| configuration.path);
     if let Some(present) = present.filter(|present| !is_same_file(present, path)) {
         return Err(Failure::failed(format_args!(

@@ -4,10 +4,10 @@
 use std::io::Write;
 use std::path::PathBuf;
 
+use clap::Args;
 use rustix::thread::CapabilitySet;
 
 use super::{Environment, Failure};
-use crate::cli::additions::ResolveOptions;
 use crate::process::resolver;
 use crate::process::unit::KEY_COPIES;
 use crate::sys::sandbox;
@@ -25,13 +25,22 @@ const NAME_SERVICES: [&str; 6] = [
     "/run/samba/winbindd",
 ];
 
+/// Resolve a host name; `up` and `doctor` run this for each DNS lookup
+#[derive(Debug, Default, Args)]
+pub(crate) struct ResolveArgs {
+    /// The host name to resolve
+    pub(crate) name: String,
+    /// A file that the resolver must not be able to read
+    #[arg(long)]
+    pub(crate) key_file: Vec<PathBuf>,
+}
+
 pub(super) fn run(
-    name: &str,
-    options: ResolveOptions,
+    arguments: &ResolveArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let mut hidden = options.key_file;
+    let mut hidden = arguments.key_file.clone();
     hidden.extend(KEY_DIRECTORIES.map(PathBuf::from));
     hidden.extend(environment.config.credentials_directory.clone());
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
@@ -41,6 +50,7 @@ pub(super) fn run(
     if rustix::process::geteuid().is_root() {
         sandbox::only_connect_to(&NAME_SERVICES).map_err(Failure::failed)?;
     }
+    let name = &arguments.name;
     if resolver::print(name, out)? {
         return Ok(());
     }

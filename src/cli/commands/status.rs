@@ -7,12 +7,13 @@ use std::io::{self, IsTerminal, Write};
 use std::thread::sleep;
 use std::time::Duration;
 
+use clap::Args;
 use serde_json::{Value, json};
 
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
 use crate::alertmanager::install::attach;
 use crate::alertmanager::live_cluster;
-use crate::cli;
+use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::config;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
@@ -30,8 +31,39 @@ const INDENT: usize = 14;
 /// Allowed IPs printed for one peer.
 const MAX_ALLOWED_IPS: usize = 8;
 
+/// Show which peers are up, their traffic and dropped packets
+///
+/// The last lines show connectivity across the cluster, and the causes of failures.
+/// Only root and the owner of the running hushwire may use this.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Examples:
+  hushwire status
+  hushwire status --json | jq -r '.peers[] | [.name, .up] | @tsv'
+
+Exit codes:
+  0  done
+  1  no hushwire runs for that interface, or it does not answer
+  2  the file given with --config cannot be read"
+)]
+pub(crate) struct StatusArgs {
+    /// Print JSON, for scripts
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// With --json, also query the peers for their view
+    #[arg(long, requires = "json")]
+    pub(crate) cluster: bool,
+    /// Print the status each second until interrupted; with --json, as one line
+    #[arg(long)]
+    pub(crate) watch: bool,
+    #[command(flatten)]
+    pub(crate) running: Running,
+}
+
 pub(super) fn run(
-    arguments: &cli::Status,
+    arguments: &StatusArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -86,7 +118,7 @@ pub(super) fn run(
 
 fn format_status(
     status: &DaemonState,
-    arguments: &cli::Status,
+    arguments: &StatusArgs,
     environment: &Environment,
 ) -> Result<String, Failure> {
     if !arguments.json {

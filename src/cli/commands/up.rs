@@ -1,29 +1,123 @@
 //! `hushwire up` and `hushwire docker-plugin` run the parent, which starts `hushwire worker`.
 
+use clap::Args;
+
 use super::{Environment, Failure};
-use crate::cli::Up;
-use crate::cli::additions::UpOptions;
+use crate::cli::{ConfigFile, LogLevel};
 use crate::process::{self, Mode, Options, Service};
 
-/// Runs the parent. `docker_plugin` enables the Docker network driver, overriding the configuration.
-pub(super) fn run(
-    arguments: &Up,
-    added: &UpOptions,
+/// Run the tunnel, in the foreground
+///
+/// Creates the overlay interface, listens on the UDP port, and maintains sessions
+/// with all peers until SIGTERM or SIGINT. Needs root, or CAP_NET_ADMIN and
+/// /dev/net/tun. `hushwire reload` or SIGHUP reloads the configuration; an invalid
+/// file changes nothing. A start with an invalid file falls back to the last good
+/// configuration. Logs to standard error.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example:
+  hushwire up --config ./hushwire.toml --log-level debug
+
+Exit codes:
+  0  stopped by a signal
+  1  the tunnel could not be set up or maintained
+  2  the configuration has errors; nothing was touched"
+)]
+pub(crate) struct UpArgs {
+    #[command(flatten)]
+    pub(crate) daemon: DaemonArgs,
+    /// Reload when the configuration file or a key file changes
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Run in Alertmanager's own network namespace, such as a pod
+    ///
+    /// Implies --watch. hushwire waits for a missing or invalid configuration or key to be
+    /// fixed instead of exiting, and `strict` applies to all sockets.
+    #[arg(long)]
+    pub(crate) sidecar: bool,
+}
+
+/// Run the tunnel as a Docker network driver
+///
+/// Does the same as `up` with `plugin = true` in `[docker]`. A container on a
+/// hushwire network gets the overlay address of this machine. The interface is up
+/// before the first process of the container runs, also after a restart. Only one
+/// container at a time can have it. Keys, sessions and the UDP port stay on the
+/// machine. Without a container there is no interface, and `status` says so.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Example:
+  hushwire docker-plugin &
+  docker network create -d hushwire --ipam-driver hushwire gossip
+  hushwire install-launcher /opt/hushwire
+  docker run --network gossip --entrypoint /opt/hushwire/hushwire \\
+    -v /opt/hushwire:/opt/hushwire:ro \\
+    -v /var/lib/hushwire:/var/lib/hushwire:ro \\
+    prom/alertmanager exec -- /bin/alertmanager --config.file=...
+
+Exit codes:
+  0  stopped by a signal
+  1  the tunnel could not be set up or maintained
+  2  the configuration has errors; nothing was touched"
+)]
+pub(crate) struct DockerPluginArgs {
+    #[command(flatten)]
+    pub(crate) daemon: DaemonArgs,
+}
+
+/// Run the worker, which `up` starts to handle keys and packets
+#[derive(Debug, Default, Args)]
+pub(crate) struct WorkerArgs {
+    #[command(flatten)]
+    pub(crate) daemon: DaemonArgs,
+}
+
+/// The options that these three commands share.
+#[derive(Debug, Default, Args)]
+pub(crate) struct DaemonArgs {
+    #[command(flatten)]
+    pub(crate) file: ConfigFile,
+    /// The log level [default: $LOG_LEVEL, else info]
+    ///
+    /// verbose, the name in wireguard-go, means debug.
+    #[arg(long, value_name = "LEVEL", ignore_case = true)]
+    pub(crate) log_level: Option<LogLevel>,
+}
+
+impl DaemonArgs {
+    fn options(&self, environment: &Environment) -> Options {
+        Options {
+            config: self.file.path().to_owned(),
+            docker_plugin: false,
+            log_level: self.log_level.map(|level| level.to_string()),
+            state_directory: environment.state_directory.clone(),
+        }
+    }
+}
+
+pub(super) fn run(arguments: &UpArgs, environment: &Environment) -> Result<(), Failure> {
+    let mode = Mode {
+        watch: (arguments.watch || arguments.sidecar).then(|| environment.config.clone()),
+        is_sidecar: arguments.sidecar,
+    };
+    run_parent(mode, arguments.daemon.options(environment), environment)
+}
+
+pub(super) fn run_docker_plugin(
+    arguments: &DockerPluginArgs,
     environment: &Environment,
-    docker_plugin: bool,
 ) -> Result<(), Failure> {
+    let options = Options { docker_plugin: true, ..arguments.daemon.options(environment) };
+    run_parent(Mode::default(), options, environment)
+}
+
+fn run_parent(mode: Mode, options: Options, environment: &Environment) -> Result<(), Failure> {
     // Adopt the descriptors passed by systemd first, before another file can get one of their numbers.
     let service = Service::connect(&environment.service);
-    let options = Options {
-        config: arguments.file.path().to_owned(),
-        docker_plugin,
-        log_level: arguments.log_level.map(|level| level.to_string()),
-        state_directory: environment.state_directory.clone(),
-    };
-    let mode = Mode {
-        watch: (added.watch || added.sidecar).then(|| environment.config.clone()),
-        is_sidecar: added.sidecar,
-    };
     process::run_as(mode, options, service).map_err(Failure::from)
 }
 

@@ -6,10 +6,11 @@ use std::io::Write;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use clap::Args;
+
 use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
 use crate::alertmanager::convergence::{Convergence, Progress};
-use crate::cli::Wait;
-use crate::cli::additions::WaitOptions;
+use crate::cli::{Running, seconds};
 use crate::config;
 use crate::config::strict::Strict;
 use crate::control::uapi::fetch_state_within;
@@ -21,15 +22,62 @@ use crate::health::status::{PeerStatus, Status};
 const INTERVAL: Duration = Duration::from_millis(100);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Wait until the overlay is ready: for start scripts and health checks
+///
+/// Returns when the interface is up with its addresses, and the given number of
+/// peers are up. With --cluster, it also waits until the next Alertmanager may
+/// restart. After the timeout, prints the conditions that are not met.
+#[derive(Debug, Default, Args)]
+#[command(
+    verbatim_doc_comment,
+    after_long_help = "\
+Examples, in a start script, and between two restarts of Alertmanager:
+  hushwire wait --timeout 10 && exec alertmanager ...
+  hushwire wait --cluster --alert-resend --timeout 300
+
+Exit codes:
+  0  ready
+  1  not ready in time, or no hushwire runs for that interface
+  2  the file given with --config cannot be read"
+)]
+pub(crate) struct WaitArgs {
+    /// The number of peers that must be up
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(value_parser = count, allow_negative_numbers = true)]
+    pub(crate) peers: usize,
+    /// Also wait until all Alertmanagers have settled, reach each other, and have the
+    /// same silences
+    #[arg(long)]
+    pub(crate) cluster: bool,
+    /// Fail after this many seconds, such as 30 or 0.5. With this option, also wait for
+    /// hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s
+    /// plus --alert-resend
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, allow_negative_numbers = true)]
+    pub(crate) timeout: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) running: Running,
+    /// The Alertmanagers' --cluster.label [default: that of the Alertmanager here]
+    #[arg(long, value_name = "LABEL", requires = "cluster")]
+    pub(crate) label: Option<String>,
+    /// Also wait until each Alertmanager has run this long, so that Prometheus has resent
+    /// its alerts [default: 130, enough for an evaluation interval of up to 2m]
+    #[arg(long, value_name = "SECONDS", requires = "cluster", num_args = 0..=1)]
+    #[arg(default_missing_value = "130", value_parser = seconds, allow_negative_numbers = true)]
+    pub(crate) alert_resend: Option<Duration>,
+}
+
+fn count(text: &str) -> Result<usize, String> {
+    text.parse().map_err(|_| "give a number of peers, such as 0 or 2".to_owned())
+}
+
 #[allow(clippy::disallowed_methods, reason = "this command measures its own timeout")]
 pub(super) fn run(
-    arguments: &Wait,
-    options: &WaitOptions,
+    arguments: &WaitArgs,
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
-    let resend = options.alert_resend.unwrap_or_default();
+    let resend = arguments.alert_resend.unwrap_or_default();
     let started = Instant::now();
     let (mut cluster, mut progress) = (None, Progress::default());
     loop {
@@ -53,7 +101,7 @@ pub(super) fn run(
         if missing.is_empty() && arguments.cluster {
             let cluster = match &mut cluster {
                 Some(cluster) => cluster,
-                none => none.insert(convergence(&status, options, environment)?),
+                none => none.insert(convergence(&status, arguments, environment)?),
             };
             let next = poll(cluster, &status, left())?;
             // A member that has responded before is not to blame if the timeout interrupts it.
@@ -92,7 +140,7 @@ pub(super) fn run(
 /// Starts the cluster checks with the configuration of the running hushwire.
 fn convergence(
     status: &Status,
-    options: &WaitOptions,
+    arguments: &WaitArgs,
     environment: &Environment,
 ) -> Result<Convergence, Failure> {
     let Some(running) = &status.configuration else {
@@ -108,8 +156,8 @@ fn convergence(
     Ok(Convergence::new(
         config,
         is_strict,
-        options.label.clone(),
-        options.alert_resend.unwrap_or_default(),
+        arguments.label.clone(),
+        arguments.alert_resend.unwrap_or_default(),
     ))
 }
 
