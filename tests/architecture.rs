@@ -250,7 +250,7 @@ fn key_access(module: &Module) -> Vec<String> {
     if !is_among(&["process::bare"]) {
         forbidden.extend(["::process::worker::", "::process::run_worker::"].map(String::from));
     }
-    if !is_among(&["tunnel", "control::uapi", "process::bare"]) {
+    if !is_among(&["tunnel", "config::model", "control::uapi", "process::bare"]) {
         forbidden.extend(["::tunnel::PrivateKey::", "::tunnel::PresharedKey::"].map(String::from));
     }
     // A glob import can bring a module into scope, so paths also count as they are written.

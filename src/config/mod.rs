@@ -3,6 +3,7 @@
 //! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A [`Config`] is always
 //! valid: no other code has to validate it.
 //!
+//! - `model` has the resulting types
 //! - `text` normalizes encodings and look-alike characters
 //! - `syntax` parses TOML, and explains the first error
 //! - `parser` reads the entire file without its keys, `section` reads one section
@@ -24,6 +25,7 @@ mod error;
 mod gossip_addresses;
 mod keyfile;
 mod loader;
+mod model;
 pub mod netns;
 pub mod network;
 mod own_netns;
@@ -40,21 +42,17 @@ mod tests;
 mod text;
 pub mod values;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::PathBuf;
-
-use ipnet::IpNet;
-
-use crate::net::ip::is_single;
-use crate::tunnel::{Gossip, PresharedKey, PrivateKey, PublicKey};
 
 pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
 pub(crate) use keyfile::key_paths;
 pub(crate) use loader::{decode_key, parse_with_standby_keys, read_key};
 pub use loader::{load, parse};
+pub(crate) use model::{Additions, AllKeys, StandbyKeys};
+pub use model::{Config, Interface, Keys, Mtu, Peer};
 pub use netns::Netns;
-use parser::DEFAULT_LISTEN_PORT;
 pub(crate) use parser::parse_with_additions;
 pub use parser::{DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, parse_for_all, read};
 pub use revoked::Revoked;
@@ -75,254 +73,3 @@ pub struct Environment {
 
 /// An address of another interface on this machine, and the name of that interface.
 pub type UsedAddress = (IpAddr, String);
-
-/// A valid configuration for one machine. It contains no secrets.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
-    /// The path of the file.
-    pub path: PathBuf,
-    pub interface: Interface,
-    /// The other machines, in file order.
-    pub peers: Vec<Peer>,
-    /// True if versions 0.1 and 0.2 reject an endpoint in the file.
-    pub has_new_endpoints: bool,
-    /// The section `[gossip]`, with at least one port.
-    pub gossip: Gossip,
-    /// The traffic that may pass through the overlay; `None` allows all.
-    pub filter: Option<Vec<Rule>>,
-    /// The subnets of all overlay addresses, which are blocked outside the tunnel.
-    pub network: Vec<IpNet>,
-    /// True if hushwire runs as Docker's network driver.
-    pub docker_plugin: bool,
-    /// The TCP address on which metrics are served; `None` disables them.
-    pub metrics: Option<SocketAddr>,
-    /// Values that may not have the effect that the operator expects, each with its position in the file.
-    pub warnings: Vec<String>,
-}
-
-impl Config {
-    /// Returns the name of a peer, or its public key if it has none.
-    pub(crate) fn peer_label(&self, key: &PublicKey) -> String {
-        let peer = self.peers.iter().find(|peer| peer.public_key == *key);
-        peer.map_or_else(|| key.to_string(), Peer::label)
-    }
-
-    /// Narrows the configuration for all machines to one machine.
-    ///
-    /// `block` is the index of its own `[[peer]]` block, which supplies the defaults for `[interface]`, or `None` for a
-    /// machine without a block.
-    #[must_use]
-    pub fn for_block(mut self, block: Option<usize>) -> Self {
-        let interface = &mut self.interface;
-        if let Some(block) = block.filter(|block| *block < self.peers.len()) {
-            let own = self.peers.remove(block);
-            if interface.address.is_empty() {
-                interface.address = own.single_addresses().collect();
-            }
-            interface.behind = own.networks().collect();
-            interface.public_key = Some(own.public_key);
-            interface.is_key_changing = own.other_key.is_some();
-            interface.has_endpoint = own.udp_endpoints().next().is_some();
-            interface.tcp_ports = own.tcp_endpoints().map(|it| it.port).collect();
-            interface.tcp_ports.sort_unstable();
-            interface.tcp_ports.dedup();
-            if let (0, Some(endpoint)) = (interface.listen_port, own.udp_endpoints().next()) {
-                interface.listen_port = endpoint.port;
-            }
-            interface.block = Some(block);
-            interface.machine = own.name;
-            interface.has_alertmanager = own.has_alertmanager;
-        }
-        if interface.listen_port == 0 {
-            interface.listen_port = DEFAULT_LISTEN_PORT;
-        }
-        self
-    }
-
-    /// Describes the conflict if another interface has an address in the overlay.
-    pub fn overlap(&self, address: IpAddr, interface: &str) -> Option<String> {
-        let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));
-        let all = own.chain(self.peers.iter().flat_map(|peer| peer.allowed_ips.iter().copied()));
-        let net = all.into_iter().find(|net| net.contains(&address))?;
-        Some(format!(
-            "{net} overlaps with {address}, an address of {interface}; give the overlay addresses that no other \
-             network has"
-        ))
-    }
-
-    /// Returns the cluster port of Alertmanager.
-    pub fn gossip_port(&self) -> u16 {
-        self.gossip.ports.first().copied().unwrap_or(DEFAULT_GOSSIP_PORT)
-    }
-
-    /// Returns the rules for traffic with a peer; `None` allows all.
-    pub fn rules_for<'a>(&'a self, peer: &'a Peer) -> Option<&'a [Rule]> {
-        peer.allow.as_deref().or(self.filter.as_deref())
-    }
-
-    /// Returns true if the filter allows gossip with every other member of the cluster.
-    pub fn allows_gossip(&self) -> bool {
-        let allow = |rules: Option<&[Rule]>| {
-            rules.is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
-        };
-        let mut members = self.peers.iter().filter(|peer| peer.has_alertmanager);
-        match self.peers.is_empty() {
-            _ if !self.interface.has_alertmanager => true,
-            true => allow(self.filter.as_deref()),
-            false => members.all(|peer| allow(self.rules_for(peer))),
-        }
-    }
-
-    /// Returns the rules that are missing for gossip, which needs each port over both TCP and UDP.
-    pub fn gossip_refused_by(&self, rules: &[Rule]) -> Vec<Rule> {
-        let is_allowed = |wanted: &Rule| {
-            rules.iter().any(|rule| match (rule, wanted) {
-                (Rule::All, _) => true,
-                (Rule::Tcp(ports), Rule::Tcp(wanted)) | (Rule::Udp(ports), Rule::Udp(wanted)) => {
-                    ports.contains(wanted.start())
-                }
-                _ => false,
-            })
-        };
-        let ports = self.gossip.ports.iter();
-        let wanted = ports.flat_map(|port| [Rule::Tcp(*port..=*port), Rule::Udp(*port..=*port)]);
-        wanted.filter(|wanted| !is_allowed(wanted)).collect()
-    }
-}
-
-/// The parts of a configuration for which the public [`Config`] has no field.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Additions {
-    pub(crate) strict: strict::Strict,
-    /// All key files, as the configuration names them.
-    pub(crate) key_files: Vec<PathBuf>,
-    /// The preshared key file of `[interface]`, and that of each `[[peer]]` block.
-    pub(crate) common_key_file: Option<PathBuf>,
-    pub(crate) block_key_files: Vec<Option<PathBuf>>,
-}
-
-/// The secrets of this machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Keys {
-    /// Our own key.
-    pub private: PrivateKey,
-    /// The key shared with each peer of the configuration, in the same order.
-    pub preshared: Vec<Option<PresharedKey>>,
-}
-
-/// The second preshared key of each peer that has two, by its public key. `None` stands for no preshared key.
-pub(crate) type StandbyKeys = std::collections::BTreeMap<PublicKey, Option<PresharedKey>>;
-
-/// The keys in use, and their alternatives during a rotation.
-pub(crate) type AllKeys = (Keys, StandbyKeys);
-
-/// This machine: `[interface]`, with defaults from our own `[[peer]]` block.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Interface {
-    /// The name of the TUN device.
-    pub name: String,
-    /// The index of our own `[[peer]]` block, if there is one.
-    pub block: Option<usize>,
-    /// The name in our own `[[peer]]` block.
-    pub machine: Option<String>,
-    /// False if our own `[[peer]]` block says that this machine has no Alertmanager.
-    pub has_alertmanager: bool,
-    /// The first key in our own `[[peer]]` block, by which other machines know this one.
-    pub public_key: Option<PublicKey>,
-    /// True if our own `[[peer]]` block has two keys.
-    pub is_key_changing: bool,
-    /// False if our own `[[peer]]` block has no UDP endpoint.
-    pub has_endpoint: bool,
-    /// The ports of the TCP fallback, from our own `[[peer]]` block.
-    pub tcp_ports: Vec<u16>,
-    /// The overlay addresses of this machine with their prefix lengths; at least one if the machine is known.
-    pub address: Vec<IpNet>,
-    /// The subnets behind this machine, from our own `[[peer]]` block.
-    pub behind: Vec<IpNet>,
-    /// The UDP port on the underlay; 0 if the machine is unknown and the file sets no common port.
-    pub listen_port: u16,
-    pub mtu: Mtu,
-    /// The firewall mark of datagrams (`SO_MARK`); 0 means none.
-    pub fwmark: u32,
-    /// The network namespace of the interface; `None` for hushwire's own.
-    pub netns: Option<Netns>,
-}
-
-impl Interface {
-    /// Returns true if no peer can initiate, because our own `[[peer]]` block has no endpoint.
-    pub fn is_unreachable(&self) -> bool {
-        !self.has_endpoint && self.tcp_ports.is_empty()
-    }
-}
-
-/// The MTU of the TUN device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mtu {
-    /// The smallest path MTU to a peer, minus the tunnel overhead.
-    Auto,
-    /// This number of bytes.
-    Fixed(u16),
-}
-
-impl Mtu {
-    /// The packet size that every IPv4 host must accept, in bytes (RFC 791 section 3.1).
-    pub const MIN_IPV4: u16 = 576;
-    /// The minimum MTU for IPv6, in bytes (RFC 8200 section 5). Linux disables IPv6 below it.
-    pub const MIN_IPV6: u16 = 1280;
-    /// 65,535 bytes minus the IPv6, UDP and WireGuard headers: 40 + 8 + 32.
-    pub const MAX: u16 = 65_455;
-}
-
-/// Another machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
-    pub name: Option<String>,
-    pub public_key: PublicKey,
-    /// A second key that the machine may use during a key rotation.
-    pub other_key: Option<PublicKey>,
-    /// In failover order. Empty if the peer must initiate, such as from behind NAT.
-    pub endpoints: Vec<PeerEndpoint>,
-    /// The overlay addresses of the peer; at least one.
-    pub allowed_ips: Vec<IpNet>,
-    pub has_alertmanager: bool,
-    /// The traffic that may pass between this machine and the peer. If `None`, `filter` applies.
-    pub allow: Option<Vec<Rule>>,
-}
-
-impl Peer {
-    /// Returns its name, or its public key if it has none.
-    pub(crate) fn label(&self) -> String {
-        self.name.clone().unwrap_or_else(|| self.public_key.to_string())
-    }
-
-    /// Returns true if the machine may use this key.
-    pub fn has_key(&self, key: &PublicKey) -> bool {
-        self.public_key == *key || self.other_key.as_ref() == Some(key)
-    }
-
-    /// Returns the UDP endpoints.
-    pub fn udp_endpoints(&self) -> impl Iterator<Item = &PeerEndpoint> {
-        self.endpoints.iter().filter(|it| it.protocol == Protocol::Udp)
-    }
-
-    /// Returns the endpoints of the TCP fallback.
-    pub fn tcp_endpoints(&self) -> impl Iterator<Item = &PeerEndpoint> {
-        self.endpoints.iter().filter(|it| it.protocol == Protocol::Tcp)
-    }
-
-    /// Returns its overlay addresses, without its subnets.
-    pub fn single_addresses(&self) -> impl Iterator<Item = IpNet> {
-        self.allowed_ips.iter().copied().filter(is_single)
-    }
-
-    /// Returns the subnets behind the machine.
-    ///
-    /// A subnet is omitted if the machine has no single address of that family: its overlay address is then in the subnet.
-    pub fn networks(&self) -> impl Iterator<Item = IpNet> {
-        let has_address = |network: &IpNet| {
-            let is_ipv4 = network.addr().is_ipv4();
-            self.single_addresses().any(|own| own.addr().is_ipv4() == is_ipv4)
-        };
-        self.allowed_ips.iter().copied().filter(move |net| !is_single(net) && has_address(net))
-    }
-}

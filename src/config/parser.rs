@@ -26,8 +26,6 @@ use crate::tunnel::Gossip;
 pub const DEFAULT_NAME: &str = "hush0";
 /// The file that `hushwire init` writes, in the directory of the configuration.
 const DEFAULT_PRIVATE_KEY_FILE: &str = "private.key";
-/// The conventional WireGuard port.
-pub(super) const DEFAULT_LISTEN_PORT: u16 = 51820;
 /// The default port of Alertmanager's `--cluster.listen-address`.
 pub const DEFAULT_GOSSIP_PORT: u16 = 9094;
 /// The gossip port of Grafana Alerting next to an Alertmanager. It applies if the filter allows it.

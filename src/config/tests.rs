@@ -8,7 +8,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
-use crate::tunnel::KEY_LEN;
+use crate::tunnel::{Gossip, KEY_LEN, PresharedKey, PrivateKey};
 
 /// The directory of machine 1 with its keys.
 struct Directory(TempDir);
