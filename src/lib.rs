@@ -368,7 +368,7 @@
 //! # A container restart, with the network driver
 //!
 //! 1. `container/driver/server.rs`, `serve`: Docker says that the container has exited
-//! 2. `container/driver/handler/mod.rs`, `handle`: decides what that means
+//! 2. `container/driver/handler/mod.rs`, `respond`: decides what that means
 //! 3. `process/worker/servers.rs`, `handle_docker`: asks the parent
 //! 4. `process/parent/managed_overlay.rs`, `set_container`: no namespace needs the interface now
 //! 5. `overlay/reconciler.rs`, `apply`: removes it

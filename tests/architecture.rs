@@ -10,8 +10,8 @@ use std::path::Path;
 const PARENT_MAY_USE: &str = "
     process::parent:: process::channel:: process::clock:: process::timer:: process::error:: process::{PREDECESSOR_TIMEOUT, Signals, block_on, join}
     process::notifications:: process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
-    config::{Additions, Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
-    config::{hash, interface_name, key_paths, parse_for_all, parse_with_additions, read} config::Site config::netns:: config::strict::
+    config::{model::Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
+    config::{hash, interface_name, key_paths, parser::parse_for_all, read} config::Site config::netns:: config::strict::
     alertmanager::launch::leave_opt_out::is_turned_off alertmanager::membership:: alertmanager::observe::sockets:: alertmanager::strict:: health::history::slots::{Heartbeat, RunState}
     container::driver::{Endpoint, SANDBOXES, listen, listen_for_manager, refuse} container::engine::{Absent, has_ended, not_running}
     control::metrics::listen control::uapi::{BindError, SocketFile, listen_for}
@@ -39,7 +39,7 @@ fn breach_of_the_privilege_boundary_is_found() {
     for (code, expected) in [
         ("use crate::config; fn f() { config::load(p, e); }", "config::load"),
         ("use crate::config::{self as c}; fn f() { c::parse(t, p, e); }", "config::parse"),
-        ("use crate::{config::{Config, load}};", "config::load"),
+        ("use crate::{config::{model::Config, load}};", "config::load"),
         ("use crate::config::*;", "config::*"),
         ("fn f() { super::super::worker::run(); }", "process::worker::run"),
         ("#[cfg(test)] const A: u8 = 0; fn f(_: crate::tunnel::Device) {}", "tunnel::Device"),
@@ -75,7 +75,7 @@ fn access_to_the_key_loader_is_found() {
         ("config", "pub(crate) use loader::load as key_paths;"),
         ("config::loader", "impl Config { pub fn f() {} }"),
         ("overlay", "use crate::config as c; fn f() { c::parse(t, p, e); }"),
-        ("overlay::x", "use super::*; fn f() { config::parse_with_standby_keys(t, p, e); }"),
+        ("overlay::x", "use super::*; fn f() { config::loader::parse(t, p, e); }"),
         ("process::parent::x", "use super::config::{load};"),
         ("process::clock", "fn f() { super::worker::run(e); }"),
     ] {
@@ -225,7 +225,7 @@ fn breaches(module: &Module) -> Vec<String> {
 /// Returns the names by which a module could load a key although it must not.
 fn key_access(module: &Module) -> Vec<String> {
     let is_among = |modules: &[&str]| modules.iter().any(|it| is_within(&module.path, it));
-    if module.path == "config::loader" {
+    if is_among(&["config::loader", "compat::loader"]) {
         // A method can be called without naming its module.
         return module.tokens.iter().filter(|it| *it == "impl").cloned().collect();
     } else if is_among(&["cli", "process::worker"]) {

@@ -19,7 +19,7 @@ use super::observe::observed::{self, Observed};
 use super::observe::sockets::{self, Socket, Sockets};
 use super::strict::{self, is_outside_overlays};
 use super::systemd::record;
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::health::warning::switch_advice;
 use crate::overlay::{self, Users};

@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::strict::Strict;
-use crate::config::{self, Config};
+use crate::config;
+use crate::config::model::Config;
+use crate::config::parser;
 use crate::sys::{self, file};
 
 pub(crate) const LISTEN: &str = "--cluster.listen-address";
@@ -38,13 +39,8 @@ impl Membership {
             own: with_port(config.own_address()?),
             peers,
             name: config.interface.machine.clone(),
-            is_strict: false,
+            is_strict: config.is_strict(),
         })
-    }
-
-    /// Adds `strict`, which a [`Config`] does not hold.
-    pub(crate) fn with_strict(self, strict: &Strict) -> Self {
-        Self { is_strict: *strict != Strict::Off, ..self }
     }
 
     /// Returns the path of the published file, given that of the last good configuration.
@@ -148,12 +144,10 @@ impl Sources {
 
     /// Finds this machine in the configuration: by the given name, else by its address, else by the host name.
     fn read_config(&self) -> Result<Membership, String> {
-        let (all, additions) = config::read(&self.config)
-            .and_then(|text| config::parse_with_additions(&text, &self.config))
+        let all = config::read(&self.config)
+            .and_then(|text| parser::parse_for_all(&text, &self.config))
             .map_err(|errors| errors.to_string().lines().next().unwrap_or_default().to_owned())?;
-        let of = |block| {
-            Some(Membership::of(&all.clone().for_block(block))?.with_strict(&additions.strict))
-        };
+        let of = |block| Membership::of(&all.clone().for_block(block));
         let of_block = |block| of(Some(block));
         let named = |name: &str| {
             let mut names = all.peers.iter().map(|peer| peer.name.as_deref());

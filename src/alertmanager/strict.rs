@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use super::observe::discover;
 use super::observe::sockets::{Socket, Sockets};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::overlay::{self, Confined, Users};
 use crate::sys::accounts;

@@ -1,7 +1,44 @@
 //! The checks as version 0.3 calls them, with the public views of the state. Nothing in hushwire uses this.
 
-use crate::doctor::{Daemon, Facts, Finding, run_checks};
+use std::io;
+use std::path::PathBuf;
+
+use super::config::Config;
+use crate::config::Errors;
+use crate::control::uapi::ClientError;
+use crate::doctor::{Daemon, Finding, facts, find_conflicts, run_checks};
+use crate::health::cluster::Cluster;
 use crate::health::state::DaemonState;
+use crate::health::status::Status;
+
+/// The current state of this machine, as far as hushwire knows it.
+pub struct Facts {
+    /// The name of the overlay interface.
+    pub interface: String,
+    pub status: Result<Status, ClientError>,
+    /// The reports of all machines. None if the running hushwire cannot query them.
+    pub cluster: Option<Cluster>,
+    /// The errors of the configuration file.
+    pub errors: Option<Errors>,
+    /// The configuration in use if it is known, else that of the file.
+    pub config: Option<Config>,
+    /// The public key that belongs to the private key file, if that can be read.
+    pub public_key: Option<String>,
+    /// The conflicts of the file with this machine, each with its fix.
+    pub conflicts: Vec<String>,
+    /// The path of the last good configuration.
+    pub kept: PathBuf,
+    /// Not read; a field of version 0.3.
+    #[doc(hidden)]
+    pub flags: String,
+}
+
+/// Returns the conflicts of a configuration with this machine, each with its fix.
+pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
+    let running = running.cloned().map(DaemonState::from);
+    let warnings = find_conflicts(&config.to_current(), running.as_ref());
+    warnings.into_iter().map(|warning| warning.text).collect()
+}
 
 pub fn examine(facts: &Facts) -> Vec<Finding> {
     let running = facts.status.as_ref().ok().map(|status| {
@@ -9,5 +46,33 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         state.warnings.retain(|warning| !facts.conflicts.contains(&warning.text));
         Daemon { state, cluster: facts.cluster.clone().map(Into::into) }
     });
-    run_checks(facts, running.as_ref(), None, false).into_iter().map(Finding::from).collect()
+    let current = facts::Facts {
+        interface: facts.interface.clone(),
+        status: facts.status.as_ref().cloned().map_err(copy_error),
+        cluster: facts.cluster.clone(),
+        errors: facts.errors.clone(),
+        config: facts.config.as_ref().map(Config::to_current),
+        public_key: facts.public_key.clone(),
+        conflicts: facts.conflicts.clone(),
+        kept: facts.kept.clone(),
+    };
+    run_checks(&current, running.as_ref(), None, false).into_iter().map(Finding::from).collect()
+}
+
+/// Returns an error of the same kind and text. An I/O error cannot be cloned.
+fn copy_error(error: &ClientError) -> ClientError {
+    match error {
+        ClientError::NotRunning { interface, path, start } => ClientError::NotRunning {
+            interface: interface.clone(),
+            path: path.clone(),
+            start: start.clone(),
+        },
+        ClientError::Denied(path) => ClientError::Denied(path.clone()),
+        ClientError::NotHushwire(path) => ClientError::NotHushwire(path.clone()),
+        ClientError::Silent(path, waited) => ClientError::Silent(path.clone(), *waited),
+        ClientError::System { path, error } => ClientError::System {
+            path: path.clone(),
+            error: io::Error::new(error.kind(), error.to_string()),
+        },
+    }
 }

@@ -22,9 +22,12 @@ pub use crate::{
 };
 
 pub(crate) mod cli;
+pub(crate) mod config;
 pub(crate) mod control;
 pub(crate) mod doctor;
 pub(crate) mod history;
+pub(crate) mod loader;
+pub(crate) mod process;
 mod state;
 #[doc(hidden)]
 pub use history::moment;

@@ -7,18 +7,19 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Config, Peer};
+use super::Peer;
+use super::model::Config;
 
 impl Config {
     /// Returns the overlay address at which the Alertmanager of this machine listens.
-    pub fn own_address(&self) -> Option<IpAddr> {
+    pub(crate) fn own_address(&self) -> Option<IpAddr> {
         self.choose(&self.own_addresses())
     }
 
     /// Returns the overlay address at which the Alertmanager of a peer listens.
     ///
     /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer has only subnets.
-    pub fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
+    pub(crate) fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
         self.choose(&single(peer))
     }
 
@@ -31,7 +32,7 @@ impl Config {
     }
 
     /// Returns true if the Alertmanagers of this machine and of a peer exchange gossip.
-    pub fn gossips_with(&self, peer: &Peer) -> bool {
+    pub(crate) fn gossips_with(&self, peer: &Peer) -> bool {
         self.interface.has_alertmanager
             && peer.has_alertmanager
             && self.rules_for(peer).is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
@@ -87,7 +88,7 @@ fn single(peer: &Peer) -> Vec<IpAddr> {
 mod tests {
     use std::path::Path;
 
-    use crate::config::parse_for_all;
+    use crate::config::parser::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};
 
     /// Returns a file with a block for each value of `allowed_ips`.

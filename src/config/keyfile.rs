@@ -7,7 +7,7 @@ use super::preshared::Preshared;
 use super::site::own_ordinal;
 
 /// The key files that `[interface]` names.
-pub(super) struct KeyFiles {
+pub(super) struct InterfaceKeyFiles {
     pub(super) private: PathBuf,
     /// The key for every peer whose block has none.
     pub(super) preshared: Option<Preshared<PathBuf>>,

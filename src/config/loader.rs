@@ -3,6 +3,7 @@
 //! No other module reads a key file. Only the worker and the commands may name the functions of this one, which
 //! tests/architecture.rs checks. The text of a key is zeroized after use, and never appears in an error.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -14,12 +15,13 @@ use zeroize::Zeroizing;
 use super::blocks::{self, Block};
 use super::error::{Errors, Report, ValueError};
 use super::keyfile::credentials;
+use super::model::{Config, Keys};
 use super::parser::{self, Parsed};
 use super::preshared::{self, Preshared};
 use super::section::Section;
 use super::site::{Site, own_ordinal};
 use super::syntax::document;
-use super::{AllKeys, Config, Environment, Keys, StandbyKeys, text};
+use super::{Environment, text};
 use crate::sys::file;
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey, PublicKey};
 
@@ -32,7 +34,7 @@ const NEW_KEY: &str =
 ///
 /// # Errors
 /// All errors of these files.
-pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+pub(crate) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
     parse(&parser::read(path)?, path, environment)
 }
 
@@ -40,16 +42,11 @@ pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Er
 ///
 /// # Errors
 /// All errors of the text and the key files.
-pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    parse_with_standby_keys(text, path, environment).map(|(config, (keys, _))| (config, keys))
-}
-
-/// Reads a configuration as [`parse`] does, with the second preshared keys of a rotation.
-pub(crate) fn parse_with_standby_keys(
+pub(crate) fn parse(
     text: &str,
     path: &Path,
     environment: &Environment,
-) -> Result<(Config, AllKeys), Errors> {
+) -> Result<(Config, Keys), Errors> {
     let shared = text::plain(text);
     let report = Report::new(path, &shared);
     let document = document(&shared, &report)?;
@@ -66,7 +63,7 @@ fn for_this_machine(
     parsed: Parsed<'_>,
     report: &Report<'_>,
     environment: &Environment,
-) -> Option<(Config, AllKeys)> {
+) -> Option<(Config, Keys)> {
     let (own, keys) = read_keys(&parsed, report.path, environment)?;
     let Parsed { for_all, interface, mut address, blocks, are_blocks_valid, .. } = parsed;
     let block = own.and_then(|own| blocks.get(own));
@@ -76,9 +73,9 @@ fn for_this_machine(
         if address.is_empty() {
             address = block.map(Block::single_addresses).unwrap_or_default();
         }
-        check_address(&address, &interface, &blocks, own, &keys.0.private.public_key());
+        check_address(&address, &interface, &blocks, own, &keys.private.public_key());
     }
-    let (config, _) = for_all?;
+    let config = for_all?;
     if let Some(own) = own {
         blocks::compare_with_own_endpoints(&blocks, own, config.interface.listen_port);
     }
@@ -94,7 +91,7 @@ fn read_keys(
     Parsed { interface, key_files, blocks, .. }: &Parsed<'_>,
     configuration: &Path,
     environment: &Environment,
-) -> Option<(Option<usize>, AllKeys)> {
+) -> Option<(Option<usize>, Keys)> {
     let private = find(&key_files.private, configuration, environment);
     let private = private.map_err(|error| interface.error("private_key_file", error)).ok();
     let read = |section: &Section<'_>, files: &Preshared<PathBuf>| {
@@ -115,7 +112,7 @@ fn read_keys(
     }
     let public_key = private.public_key();
     let own = blocks.iter().position(|block| block.has_key(&public_key));
-    let (mut preshared, mut standby) = (Vec::with_capacity(blocks.len()), StandbyKeys::new());
+    let (mut preshared, mut standby) = (Vec::with_capacity(blocks.len()), BTreeMap::new());
     for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
         let of_block = block.preshared.as_ref().map(|files| read(&block.section, files));
         let keys = of_block.as_ref().or(cluster.as_ref());
@@ -123,7 +120,7 @@ fn read_keys(
         let peer = block.public_keys.first().map(|(_, key)| *key);
         standby.extend(peer.zip(keys.and_then(|keys| keys.second.clone())));
     }
-    Some((own, (Keys { private, preshared }, standby)))
+    Some((own, Keys { private, preshared, standby }))
 }
 
 /// Reads the Kubernetes site of this machine, and reports a private key that belongs to another pod.

@@ -1,7 +1,7 @@
 //! Reads the configuration file, which is TOML, and reports all its errors at once.
 //!
-//! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A [`Config`] is always
-//! valid: no other code has to validate it.
+//! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A [`model::Config`] is
+//! always valid: no other code has to validate it.
 //!
 //! - `model` has the resulting types
 //! - `text` normalizes encodings and look-alike characters
@@ -24,12 +24,12 @@ mod endpoint;
 mod error;
 mod gossip_addresses;
 mod keyfile;
-mod loader;
-mod model;
+pub(crate) mod loader;
+pub(crate) mod model;
 pub mod netns;
 pub mod network;
 mod own_netns;
-mod parser;
+pub(crate) mod parser;
 mod preshared;
 mod revoked;
 mod section;
@@ -48,19 +48,23 @@ use std::path::PathBuf;
 pub use endpoint::{Host, PeerEndpoint, Protocol};
 pub use error::{Errors, ValueError};
 pub(crate) use keyfile::key_paths;
-pub(crate) use loader::{decode_key, parse_with_standby_keys, read_key};
-pub use loader::{load, parse};
-pub(crate) use model::{Additions, AllKeys, StandbyKeys};
-pub use model::{Config, Interface, Keys, Mtu, Peer};
+pub(crate) use loader::{decode_key, read_key};
+pub use model::{Interface, Mtu, Peer};
 pub use netns::Netns;
-pub(crate) use parser::parse_with_additions;
-pub use parser::{DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, parse_for_all, read};
+pub use parser::{DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, read};
 pub use revoked::Revoked;
 pub use service::ServiceUser;
 pub(crate) use site::Site;
 pub(crate) use text::hash;
 pub use text::plain;
 pub use values::Rule;
+
+// The forms of versions 0.3 to 0.6. hushwire itself uses those in `model`, `parser` and `loader`.
+#[doc(hidden)]
+pub use crate::compat::{
+    config::{Config, parse_for_all},
+    loader::{Keys, load, parse},
+};
 
 /// The parts of the process environment that the loader needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! A parsed configuration and its keys, as plain data. `parser` and `loader` create them, so they are always valid.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -15,26 +16,29 @@ const DEFAULT_LISTEN_PORT: u16 = 51820;
 
 /// A valid configuration for one machine. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub(crate) struct Config {
     /// The path of the file.
-    pub path: PathBuf,
-    pub interface: Interface,
+    pub(crate) path: PathBuf,
+    pub(crate) interface: Interface,
     /// The other machines, in file order.
-    pub peers: Vec<Peer>,
+    pub(crate) peers: Vec<Peer>,
     /// True if versions 0.1 and 0.2 reject an endpoint in the file.
-    pub has_new_endpoints: bool,
+    pub(crate) has_new_endpoints: bool,
     /// The section `[gossip]`, with at least one port.
-    pub gossip: Gossip,
+    pub(crate) gossip: Gossip,
     /// The traffic that may pass through the overlay; `None` allows all.
-    pub filter: Option<Vec<Rule>>,
+    pub(crate) filter: Option<Vec<Rule>>,
     /// The subnets of all overlay addresses, which are blocked outside the tunnel.
-    pub network: Vec<IpNet>,
+    pub(crate) network: Vec<IpNet>,
+    /// Whose gossip is blocked outside the tunnel.
+    pub(crate) strict: Strict,
+    pub(crate) key_files: KeyFiles,
     /// True if hushwire runs as Docker's network driver.
-    pub docker_plugin: bool,
+    pub(crate) docker_plugin: bool,
     /// The TCP address on which metrics are served; `None` disables them.
-    pub metrics: Option<SocketAddr>,
+    pub(crate) metrics: Option<SocketAddr>,
     /// Values that may not have the effect that the operator expects, each with its position in the file.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Config {
@@ -49,7 +53,7 @@ impl Config {
     /// `block` is the index of its own `[[peer]]` block, which supplies the defaults for `[interface]`, or `None` for a
     /// machine without a block.
     #[must_use]
-    pub fn for_block(mut self, block: Option<usize>) -> Self {
+    pub(crate) fn for_block(mut self, block: Option<usize>) -> Self {
         let interface = &mut self.interface;
         if let Some(block) = block.filter(|block| *block < self.peers.len()) {
             let own = self.peers.remove(block);
@@ -77,7 +81,7 @@ impl Config {
     }
 
     /// Describes the conflict if another interface has an address in the overlay.
-    pub fn overlap(&self, address: IpAddr, interface: &str) -> Option<String> {
+    pub(crate) fn overlap(&self, address: IpAddr, interface: &str) -> Option<String> {
         let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));
         let all = own.chain(self.peers.iter().flat_map(|peer| peer.allowed_ips.iter().copied()));
         let net = all.into_iter().find(|net| net.contains(&address))?;
@@ -87,18 +91,23 @@ impl Config {
         ))
     }
 
+    /// Returns true if `strict` is on, for any user.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.strict != Strict::Off
+    }
+
     /// Returns the cluster port of Alertmanager.
-    pub fn gossip_port(&self) -> u16 {
+    pub(crate) fn gossip_port(&self) -> u16 {
         self.gossip.ports.first().copied().unwrap_or(DEFAULT_GOSSIP_PORT)
     }
 
     /// Returns the rules for traffic with a peer; `None` allows all.
-    pub fn rules_for<'a>(&'a self, peer: &'a Peer) -> Option<&'a [Rule]> {
+    pub(crate) fn rules_for<'a>(&'a self, peer: &'a Peer) -> Option<&'a [Rule]> {
         peer.allow.as_deref().or(self.filter.as_deref())
     }
 
     /// Returns true if the filter allows gossip with every other member of the cluster.
-    pub fn allows_gossip(&self) -> bool {
+    pub(crate) fn allows_gossip(&self) -> bool {
         let allow = |rules: Option<&[Rule]>| {
             rules.is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
         };
@@ -111,7 +120,7 @@ impl Config {
     }
 
     /// Returns the rules that are missing for gossip, which needs each port over both TCP and UDP.
-    pub fn gossip_refused_by(&self, rules: &[Rule]) -> Vec<Rule> {
+    pub(crate) fn gossip_refused_by(&self, rules: &[Rule]) -> Vec<Rule> {
         let is_allowed = |wanted: &Rule| {
             rules.iter().any(|rule| match (rule, wanted) {
                 (Rule::All, _) => true,
@@ -127,31 +136,27 @@ impl Config {
     }
 }
 
-/// The parts of a configuration for which the public [`Config`] has no field.
+/// The key files, as the configuration names them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Additions {
-    pub(crate) strict: Strict,
-    /// All key files, as the configuration names them.
-    pub(crate) key_files: Vec<PathBuf>,
-    /// The preshared key file of `[interface]`, and that of each `[[peer]]` block.
-    pub(crate) common_key_file: Option<PathBuf>,
-    pub(crate) block_key_files: Vec<Option<PathBuf>>,
+pub(crate) struct KeyFiles {
+    /// The private key and all preshared keys.
+    pub(crate) all: Vec<PathBuf>,
+    /// The first preshared key of `[interface]`.
+    pub(crate) common: Option<PathBuf>,
+    /// The first preshared key of each `[[peer]]` block, including our own.
+    pub(crate) of_blocks: Vec<Option<PathBuf>>,
 }
 
 /// The secrets of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Keys {
+pub(crate) struct Keys {
     /// Our own key.
-    pub private: PrivateKey,
+    pub(crate) private: PrivateKey,
     /// The key shared with each peer of the configuration, in the same order.
-    pub preshared: Vec<Option<PresharedKey>>,
+    pub(crate) preshared: Vec<Option<PresharedKey>>,
+    /// The second preshared key of each peer that has two, during a rotation. `None` stands for no preshared key.
+    pub(crate) standby: BTreeMap<PublicKey, Option<PresharedKey>>,
 }
-
-/// The second preshared key of each peer that has two, by its public key. `None` stands for no preshared key.
-pub(crate) type StandbyKeys = std::collections::BTreeMap<PublicKey, Option<PresharedKey>>;
-
-/// The keys in use, and their alternatives during a rotation.
-pub(crate) type AllKeys = (Keys, StandbyKeys);
 
 /// This machine: `[interface]`, with defaults from our own `[[peer]]` block.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Config, Peer};
+use super::Peer;
+use super::model::Config;
 
 /// Returns true if a prefix is no larger than a site's network: /16, or /48 for IPv6.
 ///
@@ -43,7 +44,7 @@ impl Config {
     /// Returns advice for a file without `network`: a sentence, then the lines to add.
     ///
     /// `others` are the addresses of other interfaces. Returns `None` if the subnet contains a foreign address.
-    pub fn proposal(&self, others: &[IpAddr]) -> Option<String> {
+    pub(crate) fn proposal(&self, others: &[IpAddr]) -> Option<String> {
         let endpoints = self.peers.iter().flat_map(|peer| &peer.endpoints);
         let endpoints = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));
         let others: Vec<_> = others.iter().copied().chain(endpoints).collect();
@@ -63,7 +64,7 @@ impl Config {
     }
 
     /// Returns the overlay addresses of all machines, without their subnets.
-    pub fn single_addresses(&self) -> impl Iterator<Item = IpNet> {
+    pub(crate) fn single_addresses(&self) -> impl Iterator<Item = IpNet> {
         let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));
         own.chain(self.peers.iter().flat_map(Peer::single_addresses))
     }

@@ -3,7 +3,7 @@
 //! The privileged parent runs this code, so it must never open a key file. `loader` does that, and finds this machine.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -11,14 +11,15 @@ use toml::de::{DeTable, DeValue};
 
 use super::blocks::{self, Block};
 use super::error::{Errors, Report, ValueError};
-use super::keyfile::KeyFiles;
+use super::keyfile::InterfaceKeyFiles;
+use super::model::{Config, KeyFiles};
 use super::netns::{DOCKER_SOCKET, Netns};
 use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
 use super::strict::{self, Strict};
 use super::syntax::document;
-use super::{Additions, Config, Interface, Mtu, Rule, own_netns, text, values};
+use super::{Interface, Mtu, Rule, own_netns, text, values};
 use crate::sys::file;
 use crate::tunnel::Gossip;
 
@@ -56,17 +57,12 @@ pub fn read(path: &Path) -> Result<String, Errors> {
 ///
 /// # Errors
 /// All errors, except those of keys.
-pub fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
-    parse_with_additions(text, path).map(|(config, _)| config)
-}
-
-/// Reads a configuration as [`parse_for_all`] does, with its [`Additions`].
-pub(crate) fn parse_with_additions(text: &str, path: &Path) -> Result<(Config, Additions), Errors> {
+pub(crate) fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
     let shared = text::plain(text);
     let report = Report::new(path, &shared);
     let document = document(&shared, &report)?;
-    let (config, additions) = report.result(read_document(text, &document, &report).for_all)?;
-    Ok((Config { warnings: report.warnings(), ..config }, additions))
+    let config = report.result(read_document(text, &document, &report).for_all)?;
+    Ok(Config { warnings: report.warnings(), ..config })
 }
 
 /// Reads only the name of the interface, even if other values have errors.
@@ -86,9 +82,9 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
 /// A file whose values have been read. An invalid value is missing.
 pub(super) struct Parsed<'a> {
     /// The configuration for all machines, without its warnings. `None` only after an error.
-    pub(super) for_all: Option<(Config, Additions)>,
+    pub(super) for_all: Option<Config>,
     pub(super) interface: Section<'a>,
-    pub(super) key_files: KeyFiles,
+    pub(super) key_files: InterfaceKeyFiles,
     /// The addresses in `[interface]`, each with its place in the file.
     pub(super) address: Vec<(usize, IpNet)>,
     pub(super) blocks: Vec<Block<'a>>,
@@ -123,7 +119,7 @@ pub(super) fn read_document<'a>(
 
     let name = section.text("name", values::interface_name);
     let private = section.text("private_key_file", values::key_file);
-    let files = KeyFiles {
+    let files = InterfaceKeyFiles {
         private: private.unwrap_or_else(|| DEFAULT_PRIVATE_KEY_FILE.into()),
         preshared: Preshared::read(&mut section),
     };
@@ -164,7 +160,7 @@ pub(super) fn read_document<'a>(
     }
 
     let peers: Option<_> = blocks.iter().map(Block::peer).collect();
-    let config = peers.map(|peers| Config {
+    let for_all = peers.map(|peers| Config {
         path: report.path.to_owned(),
         interface,
         peers,
@@ -172,23 +168,22 @@ pub(super) fn read_document<'a>(
         gossip,
         filter,
         network,
+        strict,
+        key_files: key_files(&files, &blocks),
         docker_plugin,
         metrics,
         warnings: Vec::new(),
     });
-    let for_all = config.map(|config| (config, additions(strict, &files, &blocks)));
     Parsed { for_all, interface: section, key_files: files, address, blocks, are_blocks_valid }
 }
 
-fn additions(strict: Strict, files: &KeyFiles, blocks: &[Block<'_>]) -> Additions {
-    let first = |files: &Option<Preshared<PathBuf>>| files.as_ref().and_then(|it| it.first.clone());
-    let preshared =
-        blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(&files.preshared);
-    Additions {
-        strict,
-        key_files: preshared.flat_map(Preshared::files).chain([&files.private]).cloned().collect(),
-        common_key_file: first(&files.preshared),
-        block_key_files: blocks.iter().map(|block| first(&block.preshared)).collect(),
+fn key_files(of_interface: &InterfaceKeyFiles, blocks: &[Block<'_>]) -> KeyFiles {
+    let common = of_interface.preshared.as_ref();
+    let preshared = blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(common);
+    KeyFiles {
+        all: preshared.flat_map(Preshared::files).chain([&of_interface.private]).cloned().collect(),
+        common: common.and_then(|files| files.first.clone()),
+        of_blocks: blocks.iter().map(|block| block.preshared.as_ref()?.first.clone()).collect(),
     }
 }
 

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Config, Keys, Peer, plain};
+use super::model::{Config, Keys};
+use super::{Peer, plain};
 use crate::tunnel::PublicKey;
 
 /// Public keys that no machine may use.
@@ -18,7 +19,7 @@ impl Config {
     ///
     /// The configuration must be the one for all machines. A text without any key revokes nothing: an editor leaves an
     /// empty file on a full disk.
-    pub fn keys_missing_in(&self, text: &str) -> Revoked {
+    pub(crate) fn keys_missing_in(&self, text: &str) -> Revoked {
         let present = keys(text);
         let all =
             self.peers.iter().flat_map(|peer| peer.other_key.into_iter().chain([peer.public_key]));
@@ -26,7 +27,7 @@ impl Config {
     }
 
     /// Removes public keys, and the peers left without one, along with their preshared keys.
-    pub fn revoke(&mut self, revoked: &Revoked, keys: Option<&mut Keys>) {
+    pub(crate) fn revoke(&mut self, revoked: &Revoked, keys: Option<&mut Keys>) {
         let stays: Vec<_> = self.peers.iter_mut().map(|peer| peer.revoke(revoked)).collect();
         let mut next = stays.iter();
         self.peers.retain(|_| next.next() == Some(&true));
@@ -67,7 +68,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::config::parse_for_all;
+    use crate::config::parser::parse_for_all;
     use crate::tunnel::KEY_LEN;
 
     fn key(number: u8) -> PublicKey {

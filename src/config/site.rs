@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use toml::de::DeTable;
 
 use super::error::ValueError;
-use super::{Config, Host, PeerEndpoint};
+use super::model::Config;
+use super::{Host, PeerEndpoint};
 use crate::sys::{self, file};
 
 const FILE: &str = "hushwire-site.toml";
@@ -105,7 +106,7 @@ pub(super) fn own_ordinal() -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::parse_for_all;
+    use crate::config::parser::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};
 
     fn west() -> Site {

@@ -88,11 +88,11 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::config::parse_with_additions;
+    use crate::config::parser::parse_for_all;
 
     fn read(text: &str) -> Result<Strict, String> {
-        let parsed = parse_with_additions(text, Path::new("t.toml"));
-        parsed.map(|(_, additions)| additions.strict).map_err(|errors| errors.to_string())
+        let parsed = parse_for_all(text, Path::new("t.toml"));
+        parsed.map(|config| config.strict).map_err(|errors| errors.to_string())
     }
 
     #[test]

@@ -192,8 +192,8 @@ fn list_of_preshared_keys_has_a_standby_key() {
         let text = format!("[interface]\npreshared_key_file = {value}\n")
             + &block(1, "allowed_ips = [\"10.99.0.1\"]")
             + &format!("[[peer]]\npublic_key = {public_key}\nallowed_ips = [\"10.99.0.2\"]");
-        parse_with_standby_keys(&text, &directory.path("t.toml"), &Environment::default())
-            .map(|(_, (keys, standby))| (keys.preshared[0].clone(), standby.get(&peer).cloned()))
+        loader::parse(&text, &directory.path("t.toml"), &Environment::default())
+            .map(|(_, keys)| (keys.preshared[0].clone(), keys.standby.get(&peer).cloned()))
             .map_err(|errors| errors.to_string())
     };
     let one = format!("'{peer}'");

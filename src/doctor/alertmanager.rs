@@ -21,7 +21,7 @@ use crate::alertmanager::observe::listeners::{self, Listener};
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::strict;
 use crate::cause::{Cause, Context};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::control::uapi::fetch_label;
 use crate::health::status::Status;
 use crate::overlay;

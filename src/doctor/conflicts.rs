@@ -8,11 +8,11 @@ use std::io;
 use std::path::Path;
 
 use crate::alertmanager::observe::listeners;
-use crate::config::{Config, Netns};
+use crate::config::Netns;
+use crate::config::model::Config;
 use crate::container::engine::{self, Absent};
 use crate::control::metrics;
 use crate::health::state::DaemonState;
-use crate::health::status::Status;
 use crate::health::warning::{Kind, Warning};
 use crate::overlay::{self, Error};
 use crate::process::{open_network_warnings, without_metrics, without_tcp};
@@ -21,12 +21,6 @@ use crate::sys::tcp;
 use crate::sys::udp::Udp;
 
 /// Returns the conflicts, each with its fix. `running` is the hushwire that runs with this file.
-pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
-    let running = running.cloned().map(DaemonState::from);
-    find_conflicts(config, running.as_ref()).into_iter().map(|warning| warning.text).collect()
-}
-
-/// Like [`conflicts`], with the kind of each.
 pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     let (metrics, tcp) = (metrics(config, running), tcp(config, running));
     let running = running.map(|status| &status.interface);

@@ -5,7 +5,7 @@
 use std::io;
 use std::path::Path;
 
-use super::Facts;
+use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
 use crate::alertmanager::install::attach;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::cause::{Cause, Context};
 use crate::config;
+use crate::config::parser;
 use crate::health::status::Status;
 use crate::process::LastKnownGood;
 
@@ -25,7 +26,7 @@ impl Drift {
         let has_same_settings = |loaded: String| settings(&loaded).eq(settings(&text));
         let is_same_text = config::hash(&text) == running.hash
             || loaded_text(status, state_directory).is_some_and(has_same_settings);
-        let file = config::parse_for_all(&text, &running.path).ok();
+        let file = parser::parse_for_all(&text, &running.path).ok();
         // This machine's own `netns` is in another file.
         let is_same_netns = file.as_ref().is_none_or(|file| {
             file.interface.netns.as_ref().map(ToString::to_string) == status.interface.netns

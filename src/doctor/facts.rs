@@ -3,31 +3,29 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use crate::config::{Config, Errors, Peer};
+use crate::config::model::Config;
+use crate::config::{Errors, Peer};
 use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
 use crate::health::status::{PeerStatus, Status};
 
 /// The current state of this machine, as far as hushwire knows it.
-pub struct Facts {
+pub(crate) struct Facts {
     /// The name of the overlay interface.
-    pub interface: String,
-    pub status: Result<Status, ClientError>,
+    pub(crate) interface: String,
+    pub(crate) status: Result<Status, ClientError>,
     /// The reports of all machines. None if the running hushwire cannot query them.
-    pub cluster: Option<Cluster>,
+    pub(crate) cluster: Option<Cluster>,
     /// The errors of the configuration file.
-    pub errors: Option<Errors>,
+    pub(crate) errors: Option<Errors>,
     /// The configuration in use if it is known, else that of the file.
-    pub config: Option<Config>,
+    pub(crate) config: Option<Config>,
     /// The public key that belongs to the private key file, if that can be read.
-    pub public_key: Option<String>,
+    pub(crate) public_key: Option<String>,
     /// The conflicts of the file with this machine, each with its fix.
-    pub conflicts: Vec<String>,
+    pub(crate) conflicts: Vec<String>,
     /// The path of the last good configuration.
-    pub kept: PathBuf,
-    /// Not read; a field of version 0.3.
-    #[doc(hidden)]
-    pub flags: String,
+    pub(crate) kept: PathBuf,
 }
 
 impl Facts {

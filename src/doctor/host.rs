@@ -10,7 +10,8 @@ use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use crate::cause::{Cause, Context};
-use crate::config::{AllKeys, Errors, Interface};
+use crate::config::model::Keys;
+use crate::config::{Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::health::state::DaemonState;
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
@@ -65,7 +66,7 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
 pub(super) fn check_running(
     facts: &Facts,
     status: &DaemonState,
-    keys: Option<&AllKeys>,
+    keys: Option<&Keys>,
 ) -> Vec<Check> {
     let interface = &status.interface;
     let mut checks = vec![check_version(status)];
@@ -142,19 +143,15 @@ fn invalid_file(errors: &Errors) -> Check {
 }
 
 /// Returns a failure if the preshared keys in use are not those in the files.
-fn check_preshared_keys(
-    facts: &Facts,
-    status: &Status,
-    (keys, standby): &AllKeys,
-) -> Option<Check> {
+fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<Check> {
     let peers = &facts.config.as_ref()?.peers;
     // The reply has the private key too, so request it only if there is something to compare.
-    keys.preshared.iter().chain(standby.values()).flatten().next()?;
+    keys.preshared.iter().chain(keys.standby.values()).flatten().next()?;
     let in_use = fetch_preshared_keys(&facts.interface)?;
     let stale = status.peers.iter().filter(|peer| {
         let Ok(key) = peer.public_key.parse() else { return false };
         let first = peers.iter().zip(&keys.preshared).find(|(it, _)| it.has_key(&key));
-        let files = [first.map(|(_, preshared)| preshared), standby.get(&key)];
+        let files = [first.map(|(_, preshared)| preshared), keys.standby.get(&key)];
         files.into_iter().zip(&in_use).any(|(file, in_use)| {
             let both = file.and_then(Option::as_ref).zip(in_use.get(&key));
             both.is_some_and(|(file, in_use)| file != in_use)

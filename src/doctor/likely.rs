@@ -10,7 +10,7 @@ use super::facts::Facts;
 use super::finding::{Check, Subject};
 use super::{endpoints, kernel, parallel};
 use crate::cause::{Cause, Rank};
-use crate::config::{self, Peer};
+use crate::config::{self, Peer, parser};
 use crate::overlay;
 
 /// Extends the fix of each failure that is nothing but missing datagrams.
@@ -18,7 +18,7 @@ pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
     let Some(config) = &facts.config else { return };
     // The configuration of a machine lacks its own endpoints.
     let all =
-        config::read(&config.path).and_then(|text| config::parse_for_all(&text, &config.path));
+        config::read(&config.path).and_then(|text| parser::parse_for_all(&text, &config.path));
     let machines = all.map(|all| all.peers).unwrap_or_default();
     let key = config.interface.public_key;
     let own = machines.iter().find(|machine| key.is_some_and(|key| machine.has_key(&key)));

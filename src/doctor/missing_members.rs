@@ -11,7 +11,7 @@ use super::finding::{Check, THIS_MACHINE};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::observed;
 use crate::cause::{Cause, Context};
-use crate::config::Config;
+use crate::config::model::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -9,7 +9,7 @@ mod conflicts;
 pub(crate) mod container;
 pub(crate) mod drift;
 mod endpoints;
-mod facts;
+pub(crate) mod facts;
 mod finding;
 mod host;
 mod host_firewall;
@@ -31,9 +31,7 @@ mod timers;
 
 use std::thread;
 
-pub use conflicts::conflicts;
 pub(crate) use conflicts::find_conflicts;
-pub use facts::Facts;
 pub(crate) use finding::Check;
 pub use finding::{Finding, Outcome};
 pub use host::missing_forwarding;
@@ -44,15 +42,13 @@ pub(crate) use settle::{Daemon, allow_for_join, fetch_settled};
 // Paths of version 0.3.
 #[doc(hidden)]
 pub use crate::{
-    compat::doctor::examine,
+    compat::doctor::{Facts, Facts as Seen, conflicts, examine},
     compat::history::{Past, PastOutage},
     health::correlate::diagnose as causes,
 };
-#[doc(hidden)]
-pub use facts::Facts as Seen;
 
 use crate::cause::Cause;
-use crate::config::AllKeys;
+use crate::config::model::Keys;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::{PeerStatus, Status};
@@ -72,9 +68,9 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 ///
 /// `running` is the state of which `facts.status` and `facts.cluster` are views.
 pub(crate) fn run_checks(
-    facts: &Facts,
+    facts: &facts::Facts,
     running: Option<&Daemon>,
-    keys: Option<&AllKeys>,
+    keys: Option<&Keys>,
     is_pod: bool,
 ) -> Vec<Check> {
     let Some(running @ Daemon { state: status, .. }) = running else {

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::{fs, io};
 
+use crate::config::Netns;
+use crate::config::model::Config;
 use crate::config::netns::DOCKER_SOCKET;
-use crate::config::{Config, Netns};
 use crate::container::driver::SANDBOXES;
 use crate::container::engine;
 use crate::health::status::InterfaceStatus;

@@ -5,7 +5,8 @@ use std::fs;
 use super::facts::Facts;
 use super::finding::{Check, Subject};
 use crate::cause::PodFix;
-use crate::config::{Config, DEFAULT_GOSSIP_PORT};
+use crate::config::DEFAULT_GOSSIP_PORT;
+use crate::config::model::Config;
 use crate::sys;
 
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";

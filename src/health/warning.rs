@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::MIGRATION_PAGE;
 use crate::cause::{Cause, Context};
-use crate::config::Config;
+use crate::config::model::Config;
 
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
 

@@ -10,7 +10,7 @@ mod clock;
 mod error;
 mod notifications;
 mod orphaned_netns;
-mod parent;
+pub(crate) mod parent;
 pub mod resolver;
 mod timer;
 pub(crate) mod unit;
@@ -22,34 +22,28 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-// Names of version 0.3.
+// Names and signatures of versions 0.3 to 0.6.
 #[doc(hidden)]
-pub use parent::{
-    LastKnownGood as Kept, blocked_while_stopped as closed_without_hushwire,
-    netns_capabilities as rights_elsewhere,
+pub use crate::compat::process::{
+    blocked_while_stopped, blocked_while_stopped as closed_without_hushwire, declared_for_all,
+    netns_capabilities, netns_capabilities as rights_elsewhere, open_networks,
 };
+#[doc(hidden)]
+pub use parent::LastKnownGood as Kept;
 
 pub use bare::{BareOptions, run_bare};
 pub use error::Error;
 pub use parent::{
-    LastKnownGood, Options, Removed, Service, ServiceEnvironment, blocked_while_stopped,
-    netns_capabilities, open_networks, run, without_metrics, without_tcp,
+    LastKnownGood, Options, Removed, Service, ServiceEnvironment, run, without_metrics, without_tcp,
 };
 pub(crate) use parent::{Mode, open_network_warnings, run_as};
 pub use worker::run as run_worker;
 
-use crate::config::Config;
-use crate::overlay::Overlay;
 use crate::sys::log;
 use crate::tunnel::{Device, Gossip};
 
 /// Time for a killed predecessor to release its socket and port.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Returns the overlay of a configuration whose own `[[peer]]` block is not known.
-pub fn declared_for_all(config: &Config) -> Overlay {
-    parent::declared(config, None)
-}
 
 /// Runs a process on a single-threaded tokio runtime.
 fn block_on(process: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {

@@ -18,7 +18,7 @@ use super::flags::{Flags, START_DELAY};
 use super::memberlist::{self, Alive, Error, Member};
 use super::observe::observed::{self, Observed};
 use crate::cause::{Cause, Context};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::control::uapi::{fetch_cluster, fetch_label};
 use crate::health::cluster::Machine;
 use crate::health::status::{PeerStatus, Status};
@@ -55,8 +55,6 @@ pub(crate) struct Progress {
 /// The state of the checks, across polls.
 pub(crate) struct Convergence {
     config: Config,
-    /// True if the configuration has `strict`, which rules out a migration.
-    is_strict: bool,
     /// The cluster label, if the user has given one.
     label: Option<String>,
     replication: Replication,
@@ -65,19 +63,8 @@ pub(crate) struct Convergence {
 
 impl Convergence {
     /// `resend` is how long each member must have run, so that Prometheus has resent its alerts.
-    pub(crate) fn new(
-        config: Config,
-        is_strict: bool,
-        label: Option<String>,
-        resend: Duration,
-    ) -> Self {
-        Self {
-            config,
-            is_strict,
-            label,
-            replication: Replication::default(),
-            warmup: Warmup::new(resend),
-        }
+    pub(crate) fn new(config: Config, label: Option<String>, resend: Duration) -> Self {
+        Self { config, label, replication: Replication::default(), warmup: Warmup::new(resend) }
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -205,7 +192,7 @@ impl Convergence {
     /// Names the members outside the overlay, unless the local Alertmanager listens on all addresses, as in a migration.
     fn strays(&self, lists: &[(&Member, &Alive)], observed: Option<&Observed>) -> Vec<String> {
         let gossip = observed.and_then(|it| it.gossip);
-        if !self.is_strict && gossip.is_some_and(|address| address.ip().is_unspecified()) {
+        if !self.config.is_strict() && gossip.is_some_and(|address| address.ip().is_unspecified()) {
             return Vec::new();
         }
         let describe = |address: SocketAddr| {

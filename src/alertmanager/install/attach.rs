@@ -14,7 +14,7 @@ use crate::alertmanager::live_cluster;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::sys::command::run;
 
 /// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.

@@ -17,6 +17,7 @@ use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::settings::Settings;
 use crate::alertmanager::systemd::{Service, systemctl};
 use crate::config;
+use crate::config::parser;
 
 pub(crate) const CONFIG_DIRECTORY: &str = "/etc/hushwire";
 const STATE_DIRECTORY: &str = "/var/lib/hushwire";
@@ -137,7 +138,7 @@ pub(crate) fn unpublish() -> io::Result<()> {
 pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
     let files = files_in(CONFIG_DIRECTORY, "toml").chain(files_in(STATE_DIRECTORY, "toml"));
     let mut addresses = BTreeSet::new();
-    for config in files.flat_map(|path| config::parse_for_all(&config::read(&path)?, &path)) {
+    for config in files.flat_map(|path| parser::parse_for_all(&config::read(&path)?, &path)) {
         let own = config.interface.address.iter().copied();
         addresses.extend(config.single_addresses().chain(own).map(|address| address.addr()));
     }

@@ -12,7 +12,7 @@ use super::discover::Process;
 use super::listeners::{self, Listener};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist::{self, Alive, Error};
-use crate::config::Config;
+use crate::config::model::Config;
 
 /// The API port to try if the process is in another container.
 const DEFAULT_API_PORT: u16 = 9093;

@@ -12,7 +12,8 @@ use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::install::{debian, edit};
 use crate::alertmanager::membership::Membership;
 use crate::cli::ConfigFile;
-use crate::config::{self, Config};
+use crate::config::loader;
+use crate::config::model::Config;
 
 /// Print the Alertmanager flags for this machine
 ///
@@ -58,7 +59,7 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let read = |text: &str| config::parse(text, path, &environment.config);
+    let read = |text: &str| loader::parse(text, path, &environment.config);
     let (config, _) = read_or_last_known_good(path, environment, read)?;
     let (mut flags, remarks) = cluster_flags(&config);
     for text in remarks {
@@ -133,7 +134,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::parse_for_all;
+    use crate::config::parser::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};
 
     /// Returns flags and remarks of the first machine. Each machine has a line with its `allowed_ips`, and perhaps more.

@@ -14,7 +14,8 @@ use crate::alertmanager::install::verify::Peers;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cli::ConfigFile;
-use crate::config::{self, Config, strict::Strict};
+use crate::config::model::Config;
+use crate::config::parser;
 use crate::health::warning::switch_advice;
 use crate::text::wrap;
 
@@ -89,9 +90,8 @@ pub(super) fn attach(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let (service, path) = (load(&arguments.unit)?, arguments.file.path());
-    let (config, additions) = read_or_last_known_good(path, environment, |text| {
-        config::parse_with_additions(text, path)
-    })?;
+    let config =
+        read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path))?;
     let outside = attach::members_outside(&service, &config);
     if !arguments.force && arguments.migrate.is_none() && !outside.is_empty() {
         return Err(Failure::failed(format_args!(
@@ -113,7 +113,7 @@ pub(super) fn attach(
             service.name()
         )));
     }
-    if !arguments.force && arguments.migrate.is_some() && additions.strict != Strict::Off {
+    if !arguments.force && arguments.migrate.is_some() && config.is_strict() {
         return Err(Failure::failed(format_args!(
             "strict blocks the gossip of the old cluster: remove it from {} on all machines, and reload",
             path.display()

@@ -11,17 +11,17 @@ use clap::Args;
 use super::{Environment, Failure, remark, running_with};
 use crate::alertmanager::{live_cluster, strict};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
+use crate::config::model::{Config, Keys};
 use crate::config::strict::Strict;
-use crate::config::{
-    self, Additions, AllKeys, Config, DEFAULT_NAME, Errors, Interface, Keys, Mtu, Rule,
-};
+use crate::config::{self, DEFAULT_NAME, Errors, Interface, Mtu, Rule, loader, parser};
 use crate::doctor::drift::Drift;
 use crate::doctor::{find_conflicts, missing_forwarding};
 use crate::health::status::Status;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay;
+use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
-use crate::process::{LastKnownGood, Removed, netns_capabilities};
+use crate::process::{LastKnownGood, Removed};
 use crate::text::wrap;
 use crate::tunnel::PresharedKey;
 
@@ -65,10 +65,10 @@ pub(super) fn check_file(
 ) -> Result<(), Failure> {
     // The file may be a pipe, which can be read only once.
     let text = config::read(path);
-    let is_invalid = text.as_ref().is_ok_and(|text| config::parse_for_all(text, path).is_err());
+    let is_invalid = text.as_ref().is_ok_and(|text| parser::parse_for_all(text, path).is_err());
     let loaded = text.and_then(|text| {
         let loaded = parse(&text, path, environment)?;
-        Ok((loaded, config::parse_with_additions(&text, path)?))
+        Ok((loaded, parser::parse_for_all(&text, path)?))
     });
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
     // If the copy fails as well, the cause is elsewhere: an ordinary user cannot read the key, but the service can.
@@ -79,36 +79,37 @@ pub(super) fn check_file(
             last_known_good.usable_path().display()
         ));
     }
-    let ((config, (keys, _)), (for_all, additions)) = loaded?;
+    let ((config, keys), for_all) = loaded?;
     config.warnings.iter().for_each(remark);
     let place = place_of(path, &config);
-    let mut obstacles = sandbox::obstacles(place, &additions.key_files);
+    let mut obstacles = sandbox::obstacles(place, &config.key_files.all);
     let errors: Vec<_> = obstacles.extract_if(.., |it| it.is_certain).map(|it| it.text).collect();
     if !errors.is_empty() {
         return Err(Failure::Configuration(errors.join("\n")));
     }
-    let mut risks = Vec::from_iter(one_sided_key(&config, &for_all, &additions, environment));
+    let mut risks = Vec::from_iter(one_sided_key(&config, &for_all, environment));
     risks.extend(one_sided_filter(&config, &for_all));
     risks.extend(obstacles.into_iter().map(|it| it.text));
     let verdict = match risks.is_empty() && config.allows_gossip() {
         true => "good",
         false => "valid, but gossip may fail with it",
     };
-    let (strict, running) = (additions.strict, running_with(place));
+    let running = running_with(place);
     let missing_privilege = missing_privilege(&config, place, running.as_deref());
     let conflicts = find_conflicts(&config, running.as_ref()).into_iter();
     let conflicts = conflicts.map(|warning| warning.text).chain(missing_privilege);
     // A cluster that strict has cut lists no other member any more.
     let cut_off = Warning::from(Outside::CutOff);
     let is_cut_off = running.iter().any(|running| running.warnings.contains(&cut_off));
-    let cut_off = (is_cut_off && strict != Strict::Off).then_some(cut_off.text);
-    let live = live_cluster::warning(&strict, &config).or(cut_off);
-    for warning in conflicts.chain(strict::scope_warning(&strict, &config)).chain(live).chain(risks)
+    let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
+    let live = live_cluster::warning(&config.strict, &config).or(cut_off);
+    for warning in
+        conflicts.chain(strict::scope_warning(&config.strict, &config)).chain(live).chain(risks)
     {
         remark(wrap::words("warning: ".to_owned(), 2, &warning).trim_end());
     }
     let mut text = format!("{}: {verdict}\n", config.path.display());
-    text += &summary(&config, &keys, &strict);
+    text += &summary(&config, &keys);
     let drift = running.and_then(|it| Drift::detect(&it, environment.state_directory.as_deref()));
     text.extend(drift.map(|it| row("not loaded", it.warning())));
     let removed = Removed::listed(&last_known_good);
@@ -120,15 +121,15 @@ pub(super) fn check_file(
 }
 
 /// Reads a configuration as the service does.
-pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, AllKeys), Errors> {
+pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
     parse(&config::read(path)?, path, environment)
 }
 
-fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, AllKeys), Errors> {
+fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
     let parse = |place: Option<&Path>| {
         let service = place.and_then(Unit::find).as_ref().map(Unit::user);
         let environment = config::Environment { service, ..environment.config.clone() };
-        config::parse_with_standby_keys(text, path, &environment)
+        loader::parse(text, path, &environment)
     };
     if !path.starts_with("/dev") {
         return parse(Some(path));
@@ -140,21 +141,16 @@ fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, 
 /// Returns a warning if the blocks of a tunnel's two ends disagree on its preshared key. Each end reads the other's block.
 ///
 /// It is not an error, because the other end may have a file of its own.
-fn one_sided_key(
-    config: &Config,
-    for_all: &Config,
-    additions: &Additions,
-    environment: &Environment,
-) -> Option<String> {
+fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -> Option<String> {
     let read = |name: &Path| {
         let paths = config::key_paths(name, &config.path, &environment.config);
         paths.iter().find_map(|path| config::read_key::<PresharedKey>(path).ok())
     };
-    let common = additions.common_key_file.as_deref().and_then(read);
+    let common = config.key_files.common.as_deref().and_then(read);
     let has_own_key = |name: &Option<PathBuf>| {
         name.as_deref().is_some_and(|name| common.is_none() || read(name) != common)
     };
-    let key_of = |index: usize| additions.block_key_files.get(index)?.as_deref().and_then(read);
+    let key_of = |index: usize| config.key_files.of_blocks.get(index)?.as_deref().and_then(read);
     let own_key = key_of(config.interface.block?);
     let differs =
         |index: &usize| own_key.as_ref().zip(key_of(*index)).is_some_and(|(a, b)| *a != b);
@@ -166,7 +162,7 @@ fn one_sided_key(
             for_all.peers.get(other)?.label()
         ));
     }
-    let blocks = for_all.peers.iter().zip(additions.block_key_files.iter().map(has_own_key));
+    let blocks = for_all.peers.iter().zip(config.key_files.of_blocks.iter().map(has_own_key));
     let (own, own_has_key) = blocks.clone().nth(config.interface.block?)?;
     let others = blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(it, _)| it.label());
     let others = others.reduce(|all, name| format!("{all} and {name}"))?;
@@ -209,7 +205,7 @@ fn place_of<'a>(path: &'a Path, config: &Config) -> &'a Path {
     if is_for_default { place } else { path }
 }
 
-fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
+fn summary(config: &Config, keys: &Keys) -> String {
     let interface = &config.interface;
     let mtu = match interface.mtu {
         Mtu::Auto => "auto".to_owned(),
@@ -229,7 +225,7 @@ fn summary(config: &Config, keys: &Keys, strict: &Strict) -> String {
     text += &row("port", format_args!("{}{tcp}", interface.listen_port));
     text += &row("filter", describe_filter(config, config.filter.as_deref()));
     text += &describe_network(config);
-    match strict {
+    match &config.strict {
         Strict::Off => {}
         Strict::Users(users) => {
             text += &row("strict", format_args!("for user {}", users.join(", ")))

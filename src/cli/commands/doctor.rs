@@ -9,11 +9,13 @@ use serde::Serialize;
 
 use super::{Environment, Failure, check, history, interface_name, start_command};
 use crate::cli::Running;
-use crate::config::{self, AllKeys};
+use crate::config;
+use crate::config::model::Keys;
+use crate::config::{loader, parser};
 use crate::control::uapi::ClientError;
+use crate::doctor::facts::Facts;
 use crate::doctor::{
-    Daemon, Facts, Finding, Outcome, Pod, allow_for_join, drift, fetch_settled, find_conflicts,
-    run_checks,
+    Daemon, Finding, Outcome, Pod, allow_for_join, drift, fetch_settled, find_conflicts, run_checks,
 };
 use crate::process::LastKnownGood;
 use crate::process::unit::sandbox;
@@ -91,7 +93,7 @@ pub(super) fn run(
 fn collect(
     arguments: &DoctorArgs,
     environment: &Environment,
-) -> Result<(Facts, Option<Daemon>, Option<AllKeys>), Failure> {
+) -> Result<(Facts, Option<Daemon>, Option<Keys>), Failure> {
     // A file that cannot be read is one of the failures to show.
     let interface = interface_name(&arguments.running);
     let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
@@ -105,13 +107,12 @@ fn collect(
     let path = running.map_or(arguments.running.file.path(), |running| &running.path);
     let state_directory = environment.state_directory.as_deref();
     let last_good = LastKnownGood::of(path, state_directory);
-    let parse =
-        |text: String| config::parse_with_standby_keys(&text, path, &environment.config).ok();
+    let parse = |text: String| loader::parse(&text, path, &environment.config).ok();
     let (file, errors) = match check::load(path, environment) {
         Ok(loaded) => (Some(loaded), None),
         Err(errors) => (None, Some(errors)),
     };
-    let public_key = file.as_ref().map(|(_, (keys, _))| keys.private.public_key().to_string());
+    let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
     let next = file.or_else(|| last_good.read().and_then(parse));
     let state = daemon.as_ref().map(|daemon| &daemon.state);
     let found = next.as_ref().map(|(config, _)| find_conflicts(config, state)).unwrap_or_default();
@@ -132,7 +133,6 @@ fn collect(
         config,
         public_key,
         conflicts,
-        flags: String::new(),
         status,
         cluster: daemon.as_ref().and_then(|daemon| daemon.cluster.as_deref().cloned()),
     };
@@ -141,8 +141,8 @@ fn collect(
 
 /// Returns why the systemd service cannot read a configuration or its keys.
 fn unreadable_for_service(path: &Path) -> Vec<String> {
-    let parsed = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
-    let key_files = parsed.map(|(_, additions)| additions.key_files).unwrap_or_default();
+    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    let key_files = parsed.map(|config| config.key_files.all).unwrap_or_default();
     sandbox::obstacles(path, &key_files).into_iter().map(|it| it.text).collect()
 }
 

@@ -13,12 +13,13 @@ use clap::Args;
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::alertmanager::strict;
 use crate::cli::ConfigFile;
-use crate::config::{self, strict::Strict, values};
+use crate::config::{self, parser, strict::Strict, values};
 use crate::container::engine;
 use crate::control::uapi;
 use crate::net::ip::is_single;
 use crate::overlay;
-use crate::process::{LastKnownGood, Removed, blocked_while_stopped, declared_for_all};
+use crate::process::parent::{blocked_while_stopped, declared};
+use crate::process::{LastKnownGood, Removed};
 
 /// How often to poll for the table of a running hushwire, which reinstalls it if another process has deleted it.
 const REPAIR_POLLS: u32 = 50;
@@ -57,8 +58,8 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     if arguments.remove {
-        let config = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
-        let netns = config.ok().and_then(|(config, _)| config.interface.netns);
+        let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+        let netns = config.ok().and_then(|config| config.interface.netns);
         let there = netns.as_ref().and_then(engine::namespace);
         let removed = overlay::remove_firewalls(there, is_running);
         let removed = removed.map_err(Failure::failed)?;
@@ -75,19 +76,19 @@ pub(super) fn install(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let read = |text: &str| config::parse_with_additions(text, path);
+    let read = |text: &str| parser::parse_for_all(text, path);
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
-    let (config, additions) = read_or_last_known_good(path, environment, read)
+    let config = read_or_last_known_good(path, environment, read)
         .inspect_err(|_| block_addresses_in_invalid_file(path, &last_known_good))?;
-    let mut overlay = declared_for_all(&config);
+    let mut overlay = declared(&config, None);
     overlay.closed = blocked_while_stopped(&config, &last_known_good);
     let table = overlay::table_name(&overlay.interface);
     if is_managed(&overlay.interface) {
         return Ok(writeln!(out, "kept by the running hushwire: table inet {table}")?);
     }
     // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
-    let strict = if additions.strict == Strict::Namespace { Strict::Off } else { additions.strict };
-    let confined = strict::confined_now(&strict, &config);
+    let strict = if config.strict == Strict::Namespace { &Strict::Off } else { &config.strict };
+    let confined = strict::confined_now(strict, &config);
     overlay::install_confining(&overlay, confined).map_err(Failure::failed)?;
     overlay::remove_legacy(&overlay::Place::Own).map_err(Failure::failed)?;
     Ok(writeln!(out, "installed: table inet {table}")?)

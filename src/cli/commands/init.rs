@@ -18,7 +18,7 @@ use super::{Failure, enable_command};
 use crate::alertmanager::live_cluster;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, single_address};
 use crate::config::strict::Strict;
-use crate::config::{self, PeerEndpoint, ValueError, network, values};
+use crate::config::{self, PeerEndpoint, ValueError, network, parser, values};
 use crate::overlay;
 use crate::process::unit::Unit;
 use crate::sys::file::create_readable_directory;
@@ -168,7 +168,7 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
 /// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
 fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
-    live_cluster::warning(&strict, &config::parse_for_all(text, path).ok()?)
+    live_cluster::warning(&strict, &parser::parse_for_all(text, path).ok()?)
 }
 
 /// Returns the steps of the README's quick start. `start` is the command that starts hushwire.

@@ -15,7 +15,7 @@ use crate::alertmanager::membership::Membership;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, systemctl};
 use crate::cli::DEFAULT_CONFIG;
-use crate::config;
+use crate::config::loader;
 use crate::container::driver::client as docker;
 use crate::overlay;
 use crate::process::LastKnownGood;
@@ -193,7 +193,7 @@ fn start_containers() -> io::Result<()> {
 /// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
-    let parse = |text: &str| config::parse(text, path, &environment.config);
+    let parse = |text: &str| loader::parse(text, path, &environment.config);
     let config = match read_or_last_known_good(path, environment, parse) {
         Ok((config, _)) => config,
         Err(errors) => {

@@ -14,6 +14,7 @@ use super::{Environment, Failure, check, is_same_file, remark, running_with, una
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
+use crate::config::{loader, parser};
 use crate::control::uapi::{
     self, ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload,
 };
@@ -54,10 +55,8 @@ pub(super) fn run(
     let renewed = Unit::find(path).filter(has_new_key);
     let loaded = match &renewed {
         // Without the environment, which can name a directory with old copies of the keys.
-        Some(_) => {
-            check::load(path, &Environment::default()).map(|(config, (keys, _))| (config, keys))
-        }
-        None => config::load(path, &environment.config),
+        Some(_) => check::load(path, &Environment::default()),
+        None => loader::load(path, &environment.config),
     };
     if loaded.is_err() && has_errors_for_all(path) {
         // The running hushwire refuses the file as well, and shows that in its status and its metrics.
@@ -83,11 +82,9 @@ pub(super) fn run(
         )));
     }
     // Once strict is on, the members soon stop listing each other.
-    let parsed = config::read(path).and_then(|text| config::parse_with_additions(&text, path));
-    let pending = parsed
-        .map(|(_, additions)| live_cluster::PendingWarning::start(&additions.strict, &config));
+    let pending = live_cluster::PendingWarning::start(&config.strict, &config);
     let outcome = request_reload(&before).map_err(Failure::failed)?;
-    if let Some(warning) = pending.ok().and_then(live_cluster::PendingWarning::finish) {
+    if let Some(warning) = pending.finish() {
         remark(format_args!("warning: {warning}"));
     }
     let name = match &outcome {
@@ -143,6 +140,6 @@ fn running_interface(arguments: &Running, configured: &str) -> String {
 
 /// Returns true if a configuration file has errors for every machine, whatever its keys are.
 fn has_errors_for_all(path: &Path) -> bool {
-    let parse = |text: String| config::parse_for_all(&text, path);
+    let parse = |text: String| parser::parse_for_all(&text, path);
     config::read(path).and_then(parse).is_err()
 }

@@ -16,6 +16,7 @@ use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::config;
+use crate::config::parser;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
@@ -174,7 +175,7 @@ fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String
 fn outside_fix(status: &Status) -> Option<String> {
     let path = &status.configuration.as_ref()?.path;
     // Another line of the status reports an invalid file.
-    let config = config::read(path).and_then(|text| config::parse_for_all(&text, path)).ok();
+    let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
     let netns = OverlayNetns::of(&status.interface, config.as_ref());
     // While the interface has no container, a live cluster may be a neighbour's.
     let switch =

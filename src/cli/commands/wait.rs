@@ -11,8 +11,7 @@ use clap::Args;
 use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::{Running, seconds};
-use crate::config;
-use crate::config::strict::Strict;
+use crate::config::loader;
 use crate::control::uapi::fetch_state_within;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
@@ -147,15 +146,11 @@ fn convergence(
         let text = "--cluster needs a configuration file, and this interface has none";
         return Err(Failure::failed(text));
     };
-    let parse = |text: &str| {
-        let (config, _) = config::parse(text, &running.path, &environment.config)?;
-        let (_, additions) = config::parse_with_additions(text, &running.path)?;
-        Ok((config, additions.strict != Strict::Off))
-    };
-    let (config, is_strict) = read_or_last_known_good(&running.path, environment, parse)?;
+    let (config, _) = read_or_last_known_good(&running.path, environment, |text| {
+        loader::parse(text, &running.path, &environment.config)
+    })?;
     Ok(Convergence::new(
         config,
-        is_strict,
         arguments.label.clone(),
         arguments.alert_resend.unwrap_or_default(),
     ))

@@ -21,8 +21,7 @@ use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
 use super::service::Service;
 use super::sockets::Sockets;
 use crate::alertmanager::observe::sockets;
-use crate::config::Config;
-use crate::config::strict::Strict;
+use crate::config::model::Config;
 use crate::health::status::{ConfigurationStatus, ParentStatus};
 use crate::health::warning::{Outside, Warning};
 use crate::overlay::{JoinSignal, NetnsTarget, Reconciler};
@@ -253,7 +252,7 @@ impl Active {
         let is_up = self.overlay.status().is_up;
         let is_served = self.worker.as_ref().is_some_and(|it| !it.is_silent_for(Duration::ZERO));
         // A start on the overlay is announced by the worker. One outside it is not, and `strict` must close its port.
-        let may_stray = *self.loaded().strict() != Strict::Off
+        let may_stray = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
         let needs_polls = may_stray || self.exit.needs_polls(self.has_member());
@@ -263,7 +262,7 @@ impl Active {
 
     /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start or an exit.
     pub(super) fn poll_alertmanager(&mut self) {
-        let Generation { loaded, config, .. } = &self.current;
+        let config = &self.current.config;
         let (port, reconciler) = (config.gossip_port(), self.overlay.reconciler());
         let (list, polled) = (move || sockets::Sockets::list(port).ok(), monotonic());
         let is_elsewhere = *reconciler.place() != NetnsTarget::Own;
@@ -280,7 +279,7 @@ impl Active {
         let observed = NamespaceSockets { here: here.unwrap_or_default(), there };
 
         let before = self.exposure.warning(false);
-        let rules = self.exposure.update(loaded.strict(), config, self.is_sidecar, &observed);
+        let rules = self.exposure.update(config, self.is_sidecar, &observed);
         rules.into_iter().for_each(|rules| self.overlay.set_strict(rules));
         if self.exposure.warning(false) != before {
             self.conflicts.invalidate();
@@ -316,7 +315,7 @@ impl Active {
             found.push(Warning::no_socket_list());
         }
         let has_strays = self.member.has_strays(reconciler.strays());
-        let has_refused = has_strays && *self.current.loaded.strict() != Strict::Off;
+        let has_refused = has_strays && config.is_strict();
         let stray = has_strays.then(|| Outside::StrayMember.into());
         found.extend(self.exposure.warning(has_refused).or(stray));
         self.conflicts.update(found, misrouted);

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::state_dir::last_known_good::LastKnownGood;
 use super::state_dir::removed::Removed;
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::health::warning::{Kind, Warning};
 use crate::overlay::foreign;
 use crate::process::join;
@@ -127,17 +127,15 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>
 }
 
 /// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of the overlay interface.
-pub fn open_networks(config: &Config, interfaces: &[String]) -> Vec<String> {
-    open_network_warnings(config, interfaces).into_iter().map(|warning| warning.text).collect()
-}
-
-/// Like [`open_networks`], with the kind of each warning.
 pub(crate) fn open_network_warnings(config: &Config, interfaces: &[String]) -> Vec<Warning> {
     split(&config.network, interfaces).1
 }
 
 /// Returns the prefixes that are blocked while hushwire is stopped. Writes nothing.
-pub fn blocked_while_stopped(config: &Config, last_known_good: &LastKnownGood) -> BTreeSet<IpNet> {
+pub(crate) fn blocked_while_stopped(
+    config: &Config,
+    last_known_good: &LastKnownGood,
+) -> BTreeSet<IpNet> {
     let mut removed = Removed::read(last_known_good);
     removed.update(config);
     let interface = std::slice::from_ref(&config.interface.name);

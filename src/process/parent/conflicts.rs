@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::declared::foreign_addresses;
 use super::managed_overlay::ManagedOverlay;
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::health::warning::Warning;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use ipnet::IpNet;
 
-use crate::config::{Config, Mtu, Peer, Rule, UsedAddress};
+use crate::config::model::Config;
+use crate::config::{Mtu, Peer, Rule, UsedAddress};
 use crate::net::ip::is_single;
 use crate::overlay::{self, Overlay};
 use crate::sys::tun::Tun;
@@ -14,7 +15,7 @@ use crate::sys::tun::Tun;
 const INITIAL_MTU: u16 = 1420;
 
 /// Returns the overlay of a configuration. `mtu` is that of the paths to the peers, if it is known.
-pub(in crate::process) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
+pub(crate) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
     Overlay {
         interface: config.interface.name.clone(),
         mtu: match config.interface.mtu {

@@ -9,7 +9,7 @@ use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::io::Errno;
 
 use super::container_events::ContainerEvents;
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::overlay::{self, NetnsTarget, Reconciler};
 use crate::process::notifications::Notifications;
 use crate::sys::netlink::{self, ChangeMonitor};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::alertmanager::observe::sockets::{Socket, Sockets};
 use crate::alertmanager::strict::{self, Confinement};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay::Confined;
@@ -43,7 +43,6 @@ impl Exposure {
     /// Returns the rules for hushwire's own namespace and for the interface's; `None` if no socket has changed.
     pub(super) fn update(
         &mut self,
-        strict: &Strict,
         config: &Config,
         is_sidecar: bool,
         observed: &NamespaceSockets,
@@ -52,6 +51,7 @@ impl Exposure {
             return None;
         }
         self.observed = Some(observed.clone());
+        let strict = &config.strict;
         let expects_member = config.interface.has_alertmanager;
         let own = strict::in_own_namespace(strict, config, is_sidecar);
         let is_here = expects_member && observed.there.is_none();

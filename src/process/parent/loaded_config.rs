@@ -7,15 +7,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::config::strict::Strict;
-use crate::config::{self, Config, Errors, Revoked, Site};
+use crate::config::model::Config;
+use crate::config::{self, Errors, Revoked, Site, parser};
 use crate::process::clock;
 
 /// One load of the configuration. A worker that replaces a crashed one gets the same instance.
 pub(super) struct LoadedConfig {
     text: String,
     config: Config,
-    strict: Strict,
     key_files: Vec<PathBuf>,
     /// Why the file is not in use, if this is the last good configuration.
     problem: Option<String>,
@@ -34,22 +33,11 @@ impl LoadedConfig {
     /// # Errors
     /// All errors, except those in key files.
     pub(super) fn parse(text: String, path: &Path) -> Result<Self, Errors> {
-        let (config, config::Additions { strict, key_files, .. }) =
-            config::parse_with_additions(&text, path)?;
-        let key_files = key_files.iter().map(|file| path.with_file_name(file)).collect();
+        let config = parser::parse_for_all(&text, path)?;
+        let key_files = config.key_files.all.iter().map(|file| path.with_file_name(file)).collect();
         let (revoked, settings, loaded_at) = (Revoked::new(), OnceCell::new(), clock::unix_time());
         let hash = config::hash(&text);
-        Ok(Self {
-            text,
-            config,
-            strict,
-            key_files,
-            problem: None,
-            revoked,
-            settings,
-            hash,
-            loaded_at,
-        })
+        Ok(Self { text, config, key_files, problem: None, revoked, settings, hash, loaded_at })
     }
 
     /// Marks this as the fallback for an unusable file.
@@ -59,10 +47,6 @@ impl LoadedConfig {
 
     pub(super) fn text(&self) -> &str {
         &self.text
-    }
-
-    pub(super) fn strict(&self) -> &Strict {
-        &self.strict
     }
 
     /// Returns the paths of the key files, unless they are credentials.

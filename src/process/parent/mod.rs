@@ -39,9 +39,8 @@ mod tables;
 mod tcp_ports;
 mod watch;
 
-pub(crate) use blocked_prefixes::open_network_warnings;
-pub use blocked_prefixes::{blocked_while_stopped, open_networks};
-pub(super) use declared::declared;
+pub(crate) use blocked_prefixes::{blocked_while_stopped, open_network_warnings};
+pub(crate) use declared::declared;
 pub use service::{Service, ServiceEnvironment};
 pub(super) use sockets::bind_control;
 pub use sockets::without_metrics;
@@ -59,7 +58,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{debug, error, info, warn};
 
 use crate::alertmanager::membership::Membership;
-use crate::config::{self, Config, Mtu};
+use crate::config::model::Config;
+use crate::config::{self, Mtu};
 use crate::container::driver::{self, Endpoint};
 use crate::health::status::ParentStatus;
 use crate::overlay::{self, NetnsTarget, Overlay};
@@ -154,7 +154,10 @@ pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(
 ///
 /// # Errors
 /// One of them is not among the given ones.
-pub fn netns_capabilities(config: &Config, given: &[String]) -> Result<CapabilitySet, Error> {
+pub(crate) fn netns_capabilities(
+    config: &Config,
+    given: &[String],
+) -> Result<CapabilitySet, Error> {
     let needed = match &config.interface.netns {
         Some(netns) if netns.is_of_process() => NETNS_CAPABILITIES,
         None if !config.docker_plugin => CapabilitySet::empty(),
@@ -551,9 +554,7 @@ impl Parent {
 
     /// Tells `hushwire exec` which member this machine is.
     fn publish_membership(&mut self) -> std::io::Result<()> {
-        let membership = self.active.as_ref().and_then(|active| {
-            Some(Membership::of(active.config())?.with_strict(active.loaded().strict()))
-        });
+        let membership = self.active.as_ref().and_then(|active| Membership::of(active.config()));
         let path = Membership::path_beside(self.source.last_known_good().path());
         // Without the file, the launcher reads the configuration. An outdated one would mislead it.
         let published = membership.map_or(Ok(()), |membership| membership.publish(&path));

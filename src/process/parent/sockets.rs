@@ -14,7 +14,7 @@ use tracing::{debug, warn};
 use super::child::Child;
 use super::service::Service;
 use super::tcp_ports::TcpPorts;
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::container::driver;
 use crate::control::metrics;
 use crate::control::uapi::{self, BindError, SocketFile};

@@ -5,7 +5,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use crate::config::{self, Environment, Site};
+use crate::config::{self, Environment, Site, parser};
 
 /// The inode, size and change time of each file; `None` for a missing one.
 type Fingerprint = Vec<Option<(u64, u64, i64, i64)>>;
@@ -30,9 +30,9 @@ impl Watch {
 
     /// Records the current state of the files as loaded. Call this before reading them.
     pub(super) fn reset(&mut self) {
-        let parse = |text: String| config::parse_with_additions(&text, &self.config);
+        let parse = |text: String| parser::parse_for_all(&text, &self.config);
         let parsed = config::read(&self.config).and_then(parse);
-        let keys = parsed.iter().flat_map(|(_, additions)| &additions.key_files);
+        let keys = parsed.iter().flat_map(|config| &config.key_files.all);
         let keys = keys.flat_map(|key| config::key_paths(key, &self.config, &self.environment));
         self.paths = keys.chain([self.config.clone(), Site::path_beside(&self.config)]).collect();
         self.loaded = self.fingerprint();

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::underlay::{ENDPOINTS_LEN, read_memfd};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::net::ip::Headers;
 use crate::process::clock::monotonic;
 use crate::tunnel::{KEY_LEN, PendingGossip, PrivateKey, PublicKey, sealed_box};

@@ -24,7 +24,8 @@ use rustix::thread::CapabilitySet;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
-use crate::config::{self, Config, Environment, Keys, PeerEndpoint, StandbyKeys};
+use crate::config::model::{Config, Keys};
+use crate::config::{self, Environment, PeerEndpoint, loader};
 use crate::control::uapi::{
     Change, Errno, PeerChange, ReloadOutcome, Reply, Request, TypedCall, TypedReply, render_get,
     with_label, with_second_keys,
@@ -117,12 +118,12 @@ impl Worker {
                 return Ok(None);
             }
         };
-        config.revoke(&revoked, Some(&mut keys.0));
+        config.revoke(&revoked, Some(&mut keys));
         let clock = Clock::start();
         let landlock = sandbox::confine(&Files::default()).map_err(Error::Sandbox)?;
         let seccomp = sandbox::refuse_calls().map_err(Error::Sandbox)?;
         let rights = Rights::read(landlock, seccomp);
-        let public_key = keys.0.private.public_key();
+        let public_key = keys.private.public_key();
         link.send(&FromWorker::PublicKey(public_key), &[]).map_err(lost)?;
         link.send(&FromWorker::Machine(config.interface.block), &[]).map_err(lost)?;
 
@@ -153,7 +154,7 @@ impl Worker {
         let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into(), public_key);
         let endpoints = EndpointCache::new(endpoints.into());
         let mut device = configure_device(&config, &keys, &endpoints.read())?;
-        for gossip in handover.load(&keys.0.private) {
+        for gossip in handover.load(&keys.private) {
             device.restore_gossip(Clock::now(), handover::readdress(gossip, &config));
         }
         let (notify, notices) = mpsc::unbounded_channel();
@@ -484,16 +485,16 @@ fn load_config(
     text: OwnedFd,
     path: &Path,
     environment: &Environment,
-) -> Result<(Config, (Keys, StandbyKeys)), config::Errors> {
+) -> Result<(Config, Keys), config::Errors> {
     // An unreadable file counts as an empty configuration, which has errors.
     let text = read_memfd(&File::from(text)).unwrap_or_default();
-    config::parse_with_standby_keys(&text, path, environment)
+    loader::parse(&text, path, environment)
 }
 
 /// Creates the device of a configuration. `last` are the last endpoints of the peers.
 fn configure_device(
     config: &Config,
-    (keys, standby_keys): &(Keys, StandbyKeys),
+    keys: &Keys,
     last: &[(PublicKey, SocketAddr)],
 ) -> Result<Device, Error> {
     let now = Clock::now();
@@ -507,7 +508,7 @@ fn configure_device(
     for (peer, preshared_key) in config.peers.iter().zip(&keys.preshared) {
         let key = &peer.public_key;
         device.set_peer(now, *key, preshared_key.clone());
-        if let Some(second) = standby_keys.get(key) {
+        if let Some(second) = keys.standby.get(key) {
             device.add_preshared_key(now, key, second.clone());
         }
         peer.other_key.into_iter().for_each(|other| device.add_key(now, key, other));

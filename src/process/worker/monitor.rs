@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
 use super::report;
 use crate::cause::{Cause, Side};
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::history::outage_log::{Fault, OutageLog, Sample};
 use crate::health::history::outages::{MachineRecord, Record, read_record, write_record};

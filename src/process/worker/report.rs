@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use crate::config::{self, Config, Rule};
+use crate::config::model::Config;
+use crate::config::{self, Rule};
 use crate::health::state::{DaemonState, Fallback, Symptoms};
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, PeerStatus, Refused, Status};
 use crate::overlay::InterfaceState;

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::container::driver::{self, Driver, Endpoint, Step};
 use crate::control::metrics;
 use crate::control::uapi::{Listener, ReloadOutcome, Reply, TypedCall, TypedReply};
@@ -169,7 +169,7 @@ impl Servers {
         config: &Config,
         attached: Option<&Endpoint>,
     ) {
-        let (container, response) = match self.driver.handle(request, config, attached) {
+        let (container, response) = match self.driver.respond(request, config, attached) {
             Ok(Step::Attach(container, response)) => (Some(container), response),
             Ok(Step::Detach(response)) => (None, response),
             Ok(Step::Answer(response)) => return drop(reply.send(Ok(response))),

@@ -14,7 +14,8 @@ use ipnet::IpNet;
 use tracing::{debug, warn};
 use zeroize::Zeroizing;
 
-use crate::config::{Config, Peer};
+use crate::config::Peer;
+use crate::config::model::Config;
 use crate::control::uapi::{
     AllowedIpChange, Change, Errno, PeerChange, Request, parse_request, render_set,
 };

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::protocol::{IPV4_POOL, IPV6_POOL, NewEndpoint, Request};
 use super::{Endpoint, SANDBOXES};
-use crate::config::Config;
+use crate::config::model::Config;
 
 /// The route type for "through the interface", as opposed to "by a gateway" (`types.CONNECTED` in libnetwork).
 const CONNECTED: u8 = 1;
@@ -44,7 +44,7 @@ impl Driver {
     ///
     /// # Errors
     /// The reason for a refusal, in a sentence that `docker` shows.
-    pub fn handle(
+    pub(crate) fn respond(
         &mut self,
         request: Request,
         config: &Config,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use crate::config::parse_for_all;
+use crate::config::parser::parse_for_all;
 
 /// This machine is 10.99.0.1 and fd99::1.
 fn config() -> Config {
@@ -41,7 +41,7 @@ impl Docker {
 
     fn ask(&mut self, name: &str, body: Value) -> Result<Value, String> {
         let request = Request::read(name, body.to_string().as_bytes())?.expect("a known question");
-        Ok(match self.driver.handle(request, &self.config, self.present.as_ref())? {
+        Ok(match self.driver.respond(request, &self.config, self.present.as_ref())? {
             Step::Answer(answer) => answer,
             Step::Attach(container, answer) => {
                 self.present = Some(container);
@@ -156,7 +156,7 @@ fn request_without_its_body_is_refused() {
     let mut driver = Driver::default();
     let mut ask = |name: &str| {
         let request = Request::read(name, b"").unwrap().unwrap();
-        driver.handle(request, &config(), None)
+        driver.respond(request, &config(), None)
     };
     for name in [
         "IpamDriver.RequestPool",

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use ipnet::IpNet;
 
 use super::last_known_good::{self, LastKnownGood};
-use crate::config::{self, Config};
+use crate::config::model::Config;
+use crate::config::parser;
 use crate::sys::file;
 
 /// Beyond this number, the oldest addresses are unblocked.
@@ -39,7 +40,7 @@ pub struct Removed {
 impl Removed {
     /// Reads the list and the last good configuration: a machine may be removed while hushwire is stopped.
     pub(crate) fn read(last_known_good: &LastKnownGood) -> Self {
-        let parse = |text: String| config::parse_for_all(&text, last_known_good.path());
+        let parse = |text: String| parser::parse_for_all(&text, last_known_good.path());
         let last = last_known_good.read().and_then(|text| parse(text).ok());
         Self {
             path: Self::path_beside(last_known_good),
@@ -134,7 +135,7 @@ mod tests {
     }
 
     fn parse(machines: &[u8]) -> Config {
-        config::parse_for_all(&file(machines), Path::new("t.toml")).unwrap()
+        parser::parse_for_all(&file(machines), Path::new("t.toml")).unwrap()
     }
 
     /// Returns the last byte of each address after another configuration.

@@ -18,7 +18,8 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, warn};
 
-use crate::config::{self, Config, Host, PeerEndpoint, Protocol};
+use crate::config::model::Config;
+use crate::config::{self, Host, PeerEndpoint, Protocol};
 use crate::process::channel::{FromWorker, Link, NameOf};
 use crate::process::resolver;
 use crate::tunnel::{Candidate, Failing, Origin, PublicKey};

@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 use tracing::{debug, info};
 
-use crate::config::{Config, Mtu, Protocol};
+use crate::config::model::Config;
+use crate::config::{Mtu, Protocol};
 use crate::overlay::foreign;
 use crate::packets::{Ended, Handle};
 use crate::process::channel::{FromWorker, Link, NameOf};

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::config::Config;
+use crate::config::model::Config;
 use crate::sys::udp::Udp;
 
 /// The time without a peer after which another port is tried.
