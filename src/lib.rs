@@ -125,11 +125,11 @@
 //! | keepalives, handshake retries, rekeying, and the timeouts for a silent or down peer | `tunnel/timers.rs` |
 //! | failover and failback between endpoints, and when TCP replaces UDP | `tunnel/path.rs` |
 //! | noticing a step of the clock, as after a suspend | `tunnel/clock.rs` |
-//! | the TCP fallback: dialing, connect timeout, limits per source address | `process/worker/underlay/tcp_transport.rs` |
-//! | the TCP fallback: the longest delays between attempts (backoff) | `process/worker/underlay/backoff.rs` |
-//! | the TCP fallback: the first handshake of a connection, and its timeout | `packets/tcp_transport.rs` |
-//! | the TCP fallback: open connections, and their limit per peer | `packets/connections.rs` |
-//! | the TCP fallback: framing, read timeout and queue | `packets/framed.rs` |
+//! | the TCP fallback: dialing, connect timeout, limits per source address | `process/worker/underlay/tcp/mod.rs` |
+//! | the TCP fallback: the longest delays between attempts (backoff) | `process/worker/underlay/tcp/backoff.rs` |
+//! | the TCP fallback: the first handshake of a connection, and its timeout | `packets/tcp/transport.rs` |
+//! | the TCP fallback: open connections, and their limit per peer | `packets/tcp/connections.rs` |
+//! | the TCP fallback: framing, read timeout and queue | `packets/tcp/framed.rs` |
 //! | when and how often DNS names are resolved again (backoff) | `process/worker/underlay/dns.rs` |
 //! | one lookup, by `getent` | `process/resolver/mod.rs` |
 //! | one lookup by our own DNS client, as in the image, and its timeout | `process/resolver/dns.rs` |

@@ -53,7 +53,7 @@ impl crate::overlay::Reconciler {
 /// `packets::stream`.
 #[doc(hidden)]
 pub mod stream {
-    pub use crate::packets::tcp_transport::{
+    pub use crate::packets::tcp::transport::{
         TcpConnection as Carrier, accepted as answer, dialed as call, is_connected,
     };
 }
@@ -63,7 +63,7 @@ mod tunnel_methods {
     use std::net::{IpAddr, SocketAddr};
     use std::time::Instant;
 
-    use crate::packets::tcp_transport::TcpConnection;
+    use crate::packets::tcp::transport::TcpConnection;
     use crate::packets::{Ended, Handle, egress_probe};
     use crate::tunnel::{Device, Endpoint, PublicKey};
 

@@ -8,7 +8,7 @@
 //! network → UDP → receive → write → TUN → Alertmanager
 //! ```
 //!
-//! While UDP is blocked, TCP connections replace it in `send` and `receive`: see connections.rs.
+//! While UDP is blocked, TCP connections replace it in `send` and `receive`: see [`tcp`].
 //!
 //! A second thread was no faster: most received packets are answered, and the answer would have to wait until
 //! the other thread wakes up. The loop takes no lock for a packet, and an error with one packet does not affect
@@ -32,9 +32,9 @@ use tracing::{debug, trace};
 
 use self::buffers::{BUFFER, Buffers};
 use self::bulk::{Bulk, Packet};
-use self::connections::Connections;
 use self::sentry::Sentry;
 pub(crate) use self::sentry::{Alarms, COMMAND_INTERVAL};
+use self::tcp::connections::{self, Connections};
 use self::timer::{QUIET_SLACK, Timer};
 use crate::net::datagram::Stream;
 use crate::net::ip::Headers;
@@ -46,17 +46,15 @@ use crate::tunnel::{Device, DropReason, Event, Snapshot};
 
 mod buffers;
 mod bulk;
-mod connections;
 pub mod egress_probe;
-mod framed;
 mod reset;
 mod sentry;
-pub mod tcp_transport;
+pub(crate) mod tcp;
 mod timer;
 
-// Paths of version 0.3.
+// Paths of versions 0.3 to 0.6.
 #[doc(hidden)]
-pub use {crate::compat::stream, egress_probe as way_out};
+pub use {crate::compat::stream, egress_probe as way_out, tcp::transport as tcp_transport};
 
 /// Maximum number of packets to read or datagrams to receive before other work.
 const BATCH: usize = 64;

@@ -2,11 +2,10 @@
 //!
 //! It supplies the device with sockets and addresses. The device chooses among them.
 
-mod backoff;
 mod dns;
 mod endpoint_cache;
 mod source_port;
-mod tcp_transport;
+mod tcp;
 mod uplinks;
 
 use std::io;
@@ -28,7 +27,7 @@ use crate::tunnel::{Device, PublicKey};
 use dns::{Dns, Resolved};
 pub(super) use endpoint_cache::{ENDPOINTS_LEN, EndpointCache, read_memfd};
 use source_port::{Next, SourcePort};
-use tcp_transport::TcpTransport;
+use tcp::TcpTransport;
 use uplinks::Uplinks;
 
 /// Bytes that WireGuard adds to a packet over IPv4: IPv4 20, UDP 8, message header 16, tag 16.

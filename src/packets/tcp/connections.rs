@@ -1,6 +1,6 @@
 //! The packet loop's TCP connections. It reads and writes them itself, so a standby never wakes the main thread.
 //!
-//! tcp_transport.rs hands them over, and tunnel/path.rs decides which datagrams take one.
+//! transport.rs hands them over, and tunnel/path.rs decides which datagrams take one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -20,13 +20,13 @@ use crate::sys::udp::Sent;
 use crate::tunnel::{Device, PublicKey};
 
 /// The number for epoll(7) of a connection is this plus that of its stream.
-pub(super) const FIRST_NUMBER: u64 = 1 << 32;
+pub(in crate::packets) const FIRST_NUMBER: u64 = 1 << 32;
 /// Maximum number of connections per peer. It needs one, and another one while it replaces that.
 const MAX_PER_PEER: usize = 4;
 /// The longest time until a dialer learns that UDP has failed. After half of it, any round of the loop checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) struct Connections {
+pub(in crate::packets) struct Connections {
     epoll: Arc<OwnedFd>,
     last: u32,
     open: BTreeMap<Stream, Connection>,
@@ -53,19 +53,19 @@ struct Connection {
 }
 
 impl Connections {
-    pub(super) fn new(epoll: Arc<OwnedFd>) -> Self {
+    pub(in crate::packets) fn new(epoll: Arc<OwnedFd>) -> Self {
         let (open, deadlines, until_closed, until_needed) = Default::default();
         Self { epoll, last: 0, open, deadlines, until_closed, until_needed, checked: None }
     }
 
     /// Returns the stream for the next connection.
-    pub(super) fn next_stream(&mut self) -> Stream {
+    pub(in crate::packets) fn next_stream(&mut self) -> Stream {
         self.last = self.last.wrapping_add(1);
         Stream(self.last)
     }
 
     /// Adds a connection, and closes the peer's oldest one if it has too many. Returns the receiver of its end.
-    pub(super) fn add(
+    pub(in crate::packets) fn add(
         &mut self,
         now: Instant,
         device: &mut Device,
@@ -95,7 +95,7 @@ impl Connections {
     ///
     /// # Errors
     /// `WouldBlock` if too many wait for it, `NotConnected` if it has ended.
-    pub(super) fn send(
+    pub(in crate::packets) fn send(
         &mut self,
         stream: Stream,
         transmit: &Transmit<'_>,
@@ -110,7 +110,7 @@ impl Connections {
     }
 
     /// Flushes a connection's queue, and passes its received datagrams to the device.
-    pub(super) fn serve(
+    pub(in crate::packets) fn serve(
         &mut self,
         now: Instant,
         device: &mut Device,
@@ -136,7 +136,7 @@ impl Connections {
     }
 
     /// Closes a connection, if it is open.
-    pub(super) fn close(&mut self, device: &mut Device, stream: Stream, reason: &str) {
+    pub(in crate::packets) fn close(&mut self, device: &mut Device, stream: Stream, reason: &str) {
         let Some(connection) = self.open.remove(&stream) else { return };
         debug!(with = %connection.endpoint.address, reason, "TCP connection closed");
         // The parent may not have closed its descriptor yet, which would keep the socket registered.
@@ -148,12 +148,12 @@ impl Connections {
     }
 
     /// Drops a sender when any connection ends.
-    pub(super) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
+    pub(in crate::packets) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
         self.until_closed.push(dialer);
     }
 
     /// Drops a sender when UDP fails with a peer, or the peer has connected.
-    pub(super) fn wake_when_needed(
+    pub(in crate::packets) fn wake_when_needed(
         &mut self,
         now: Instant,
         peer: PublicKey,
@@ -164,13 +164,18 @@ impl Connections {
     }
 
     /// Returns the latest time for the next [`Self::handle_timeout`].
-    pub(super) fn next_timeout(&self) -> Option<Instant> {
+    pub(in crate::packets) fn next_timeout(&self) -> Option<Instant> {
         let check = self.checked.map(|checked| checked + CHECK_INTERVAL);
         self.deadlines.first().map(|(deadline, _)| *deadline).into_iter().chain(check).min()
     }
 
     /// Closes silent connections, and wakes the dialers that are needed.
-    pub(super) fn handle_timeout(&mut self, now: Instant, device: &mut Device, buffer: &mut [u8]) {
+    pub(in crate::packets) fn handle_timeout(
+        &mut self,
+        now: Instant,
+        device: &mut Device,
+        buffer: &mut [u8],
+    ) {
         while let Some(&(deadline, stream)) = self.deadlines.first()
             && deadline <= now
         {

@@ -3,6 +3,8 @@
 //! This machine connects to each peer that has a TCP endpoint, and keeps the connection open while UDP works. So
 //! failover needs no new connection, and both ends use it to learn in which direction UDP fails.
 
+mod backoff;
+
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpStream as StdStream};
@@ -19,9 +21,10 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::backoff::Backoff;
+use self::backoff::Backoff;
 use crate::control::listener;
-use crate::packets::{Commands, Ended, tcp_transport};
+use crate::packets::tcp::transport;
+use crate::packets::{Commands, Ended};
 use crate::process::channel::{FromWorker, Link};
 use crate::process::clock::Clock;
 use crate::sys::{tcp, udp};
@@ -79,7 +82,7 @@ impl TcpTransport {
         if addresses.is_empty() {
             return;
         }
-        tcp_transport::set_endpoints(&self.packets, peer, addresses.clone());
+        transport::set_endpoints(&self.packets, peer, addresses.clone());
         if let Some(task) = self.dialers.get(&peer) {
             return drop(task.addresses.send(addresses));
         }
@@ -140,11 +143,11 @@ impl Dialer {
     ) {
         let (mut backoff, mut last) = (Backoff::default(), None);
         sleep(jitter(START_DELAY)).await;
-        while let Ok(is_connected) = tcp_transport::is_connected(&packets, self.peer).await {
-            let is_needed = !is_connected && tcp_transport::is_needed(&packets, self.peer).await;
+        while let Ok(is_connected) = transport::is_connected(&packets, self.peer).await {
+            let is_needed = !is_connected && transport::is_needed(&packets, self.peer).await;
             let is_new = addresses.has_changed().unwrap_or_default();
             if is_connected {
-                tcp_transport::wait_while_connected(&packets, self.peer).await;
+                transport::wait_while_connected(&packets, self.peer).await;
                 backoff.record(Clock::now(), true);
             } else if is_new || backoff.is_due(Clock::now(), is_needed) {
                 let mut round = addresses.borrow_and_update().clone();
@@ -160,7 +163,7 @@ impl Dialer {
             } else if !is_needed {
                 tokio::select! {
                     () = sleep(backoff.left(Clock::now(), false)) => {}
-                    () = tcp_transport::wait_until_needed(&packets, self.peer) => {}
+                    () = transport::wait_until_needed(&packets, self.peer) => {}
                     Ok(()) = addresses.changed() => addresses.mark_changed(),
                 }
                 continue;
@@ -175,7 +178,7 @@ impl Dialer {
         socket: TcpStream,
         address: SocketAddr,
     ) -> Result<bool, Ended> {
-        Ok(tcp_transport::dialed(packets, self.peer, socket, address).await?.run().await)
+        Ok(transport::dialed(packets, self.peer, socket, address).await?.run().await)
     }
 
     /// Dials the addresses in turn, without waiting for silent ones, and returns the first connection.
@@ -197,14 +200,14 @@ impl Dialer {
                 }
             }
             if !std::mem::replace(&mut has_route, true) {
-                tcp_transport::set_route(packets, self.peer, true);
+                transport::set_route(packets, self.peer, true);
             }
             if let Ok(Some(first)) = timeout(NEXT_ADDRESS_DELAY, first_of(&mut attempts)).await {
                 return Some(first);
             }
         }
         if !has_route {
-            tcp_transport::set_route(packets, self.peer, false);
+            transport::set_route(packets, self.peer, false);
         }
         first_of(&mut attempts).await
     }
@@ -256,7 +259,7 @@ async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, pe
     if tcp::prepare(socket.as_fd()).is_err() {
         return;
     }
-    if let Ok(Some(accepted)) = tcp_transport::accepted(&packets, socket, from).await {
+    if let Ok(Some(accepted)) = transport::accepted(&packets, socket, from).await {
         drop(permit);
         // Use a separate task: the listener's is evicted by newer unauthenticated connections.
         tokio::spawn(accepted.run());

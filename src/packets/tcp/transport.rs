@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Commands, Ended, PacketLoop};
 use crate::net::datagram::{Endpoint, Stream};
+use crate::packets::{Commands, Ended, PacketLoop};
 use crate::tunnel::PublicKey;
 
 /// The length of a handshake initiation.
@@ -159,8 +159,8 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 
-    use super::super::{Handle, start};
     use super::*;
+    use crate::packets::{Handle, start};
     use crate::tunnel::{Device, KEY_LEN};
 
     const LIMIT: Duration = Duration::from_secs(60);
