@@ -4,6 +4,7 @@
 
 mod dns;
 mod endpoint_cache;
+mod mtu;
 mod source_port;
 mod tcp;
 mod uplinks;
@@ -29,14 +30,6 @@ pub(super) use endpoint_cache::{ENDPOINTS_LEN, EndpointCache, read_memfd};
 use source_port::{Next, SourcePort};
 use tcp::TcpTransport;
 use uplinks::Uplinks;
-
-/// Bytes that WireGuard adds to a packet over IPv4: IPv4 20, UDP 8, message header 16, tag 16.
-const OVERHEAD_IPV4: u32 = 60;
-/// The same over IPv6, whose header has 40 bytes.
-const OVERHEAD_IPV6: u32 = 80;
-/// The largest datagram that hushwire chooses to send. A machine can have jumbo frames while a switch on the path drops
-/// them silently, and gossip gains nothing from more.
-const MAX_DATAGRAM: u32 = 1500;
 
 pub(super) struct Underlay {
     parent: Arc<Link>,
@@ -210,30 +203,16 @@ impl Underlay {
     pub(super) async fn update_mtu(&mut self, config: &Config) {
         let mtu = match config.interface.mtu {
             Mtu::Fixed(mtu) => Some(mtu),
-            Mtu::Auto => self.path_mtu(config),
+            Mtu::Auto => {
+                let endpoints =
+                    config.peers.iter().flat_map(|peer| self.dns.addresses(peer, Protocol::Udp));
+                mtu::of_paths(&self.paths, endpoints, &config.interface)
+            }
         };
         if let Some(mtu) = mtu.filter(|mtu| *mtu != self.mtu) {
             self.mtu = mtu;
             let _ = self.packets.with(move |device, _| device.set_mtu(mtu)).await;
             self.parent.notify(&FromWorker::Mtu(mtu));
         }
-    }
-
-    /// Returns the size of the largest packet that all paths to the peers carry.
-    ///
-    /// Alertmanager's largest gossip datagram is an IPv4 packet of 1433 bytes, and a path of 1500 over IPv4
-    /// carries 1440.
-    fn path_mtu(&self, config: &Config) -> Option<u16> {
-        let endpoints = config.peers.iter().flat_map(|it| self.dns.addresses(it, Protocol::Udp));
-        let carried = endpoints.filter_map(|endpoint| {
-            let overhead = if endpoint.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 };
-            // An endpoint may have no route at the moment.
-            let path = self.paths.mtu(endpoint).ok()?.min(MAX_DATAGRAM);
-            Some(path.saturating_sub(overhead))
-        });
-        let has_ipv6 = config.interface.address.iter().any(|own| own.addr().is_ipv6());
-        // On a path with a smaller MTU, routers fragment the datagrams, which are sent without DF.
-        let min = if has_ipv6 { Mtu::MIN_IPV6 } else { Mtu::MIN_IPV4 };
-        u16::try_from(carried.min()?).ok().map(|mtu| mtu.max(min))
     }
 }
