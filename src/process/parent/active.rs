@@ -18,6 +18,7 @@ use super::declared::usable_routes;
 use super::exposure::{Exposure, NamespaceSockets};
 use super::loaded_config::LoadedConfig;
 use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
+use super::scan_schedule::ScanSchedule;
 use super::service::Service;
 use super::sockets::Sockets;
 use crate::alertmanager::observe::sockets;
@@ -65,6 +66,7 @@ pub(super) struct Active {
     /// Why this configuration could not be saved as the last good one.
     unsaved: Option<String>,
     conflicts: Conflicts,
+    scans: ScanSchedule,
     /// Cached until the next reconciliation.
     route_conflicts: Option<RouteConflicts>,
     member: MemberWatch,
@@ -87,6 +89,7 @@ impl Active {
             refusal: None,
             unsaved: None,
             conflicts: Conflicts::default(),
+            scans: ScanSchedule::default(),
             route_conflicts: None,
             member: MemberWatch::default(),
             exit: ExitWatch::default(),
@@ -210,12 +213,12 @@ impl Active {
         if let Some(blocked) = blocked {
             self.overlay.set_routes(usable_routes(self.config(), self.overlay.reconciler().tun()));
             self.overlay.set_blocked(blocked);
-            self.conflicts.on_host_change();
+            self.scans.on_host_change();
         }
         let pass = self.overlay.reconcile(service, self.worker.as_ref());
         self.route_conflicts = None;
         if pass.has_come_up {
-            self.conflicts.invalidate();
+            self.scans.invalidate();
         }
         pass
     }
@@ -257,7 +260,7 @@ impl Active {
             && !self.has_member();
         let needs_polls = may_stray || self.exit.needs_polls(self.has_member());
         (is_up && is_served && self.sockets().are_complete() && !needs_polls)
-            .then(|| self.conflicts.next_scan())
+            .then(|| self.scans.next_scan())
     }
 
     /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start or an exit.
@@ -282,7 +285,7 @@ impl Active {
         let rules = self.exposure.update(config, self.is_sidecar, &observed);
         rules.into_iter().for_each(|rules| self.overlay.set_strict(rules));
         if self.exposure.warning(false) != before {
-            self.conflicts.invalidate();
+            self.scans.invalidate();
         }
         let Some(own) = config.own_address() else { return };
         let listeners = observed.of_member().accepting((own, port).into());
@@ -299,7 +302,7 @@ impl Active {
     }
 
     pub(super) fn is_conflict_scan_due(&self) -> bool {
-        self.conflicts.is_scan_due()
+        self.scans.is_scan_due()
     }
 
     /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks are not blocked.
@@ -319,6 +322,7 @@ impl Active {
         let stray = has_strays.then(|| Outside::StrayMember.into());
         found.extend(self.exposure.warning(has_refused).or(stray));
         self.conflicts.update(found, misrouted);
+        self.scans.on_scan();
     }
 
     pub(super) fn set_summary(&mut self, summary: String) {

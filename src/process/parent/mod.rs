@@ -31,6 +31,7 @@ mod exposure;
 mod loaded_config;
 mod managed_overlay;
 mod overlay_status;
+mod scan_schedule;
 mod service;
 mod sockets;
 mod startup;
