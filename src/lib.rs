@@ -145,7 +145,7 @@
 //! | a reason for dropped packets | `tunnel/drops.rs` |
 //! | the packet loop | `packets/mod.rs` |
 //! | the queue of large packets: its limits, and congestion signals | `packets/bulk.rs` |
-//! | what wakes the worker's main thread at rest | `packets/sentry.rs` |
+//! | what wakes the worker's main thread at rest | `packets/idle.rs` |
 //! | offload: segmentation | `net/offload/segment.rs` |
 //! | offload: coalescing | `net/offload/coalesce.rs` |
 //! | UDP socket options and buffer sizes | `sys/udp.rs` |
@@ -162,7 +162,7 @@
 //! | firewall: other outgoing gossip | `overlay/firewall/egress.rs` |
 //! | firewall: installing and removing the table without the daemon | `overlay/firewall/tables.rs` |
 //! | firewall: what it blocks at boot | `cli/commands/firewall.rs` |
-//! | firewall: noticing that another program has flushed it | `process/parent/tables.rs` |
+//! | firewall: noticing that another program has flushed it | `process/parent/firewall_watch.rs` |
 //! | the interface's settings (queue length, sysctls), addresses and routes, and their repair | `overlay/interface.rs` |
 //! | creating and moving the interface, and the order of repairs | `overlay/reconciler.rs` |
 //! | the routing rule that precedes other VPNs | `overlay/routing/policy_rules.rs` |

@@ -32,8 +32,8 @@ use tracing::{debug, trace};
 
 use self::buffers::{BUFFER, Buffers};
 use self::bulk::{Bulk, Packet};
-use self::sentry::Sentry;
-pub(crate) use self::sentry::{Alarms, COMMAND_INTERVAL};
+use self::idle::IdleWatch;
+pub(crate) use self::idle::{Alarms, COMMAND_INTERVAL};
 use self::tcp::connections::{self, Connections};
 use self::timer::{QUIET_SLACK, Timer};
 use crate::net::datagram::Stream;
@@ -47,8 +47,8 @@ use crate::tunnel::{Device, DropReason, Event, Snapshot};
 mod buffers;
 mod bulk;
 pub mod egress_probe;
+mod idle;
 mod reset;
-mod sentry;
 pub(crate) mod tcp;
 mod timer;
 
@@ -166,7 +166,7 @@ impl Handle {
     pub(crate) fn watch(&self, watchdog: OwnedFd) -> Arc<Alarms> {
         let alarms = Arc::<Alarms>::default();
         let shared = alarms.clone();
-        self.command(|packets, now| packets.sentry = Some(Sentry::new(now, watchdog, shared)));
+        self.command(|packets, now| packets.idle = Some(IdleWatch::new(now, watchdog, shared)));
         alarms
     }
 
@@ -228,7 +228,7 @@ pub fn start(
         tcp: Connections::new(epoll.clone()),
         epoll,
         timer,
-        sentry: None,
+        idle: None,
         wake: wake.clone(),
         commands,
         notices,
@@ -256,7 +256,7 @@ struct PacketLoop {
     epoll: Arc<OwnedFd>,
     timer: Timer,
     /// `None` in a bare device.
-    sentry: Option<Sentry>,
+    idle: Option<IdleWatch>,
     wake: Arc<OwnedFd>,
     commands: mpsc::Receiver<Command>,
     notices: UnboundedSender<Notice>,
@@ -301,7 +301,7 @@ impl PacketLoop {
             self.device.handle_timeout(now);
             self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
             self.seal_bulk(now);
-            self.sentry.iter_mut().for_each(|sentry| sentry.look(now, &mut self.device));
+            self.idle.iter_mut().for_each(|idle| idle.look(now, &mut self.device));
             // `receive` has written its packets. Commands and the device itself may have queued others.
             self.write(now);
             self.send(now);
@@ -315,7 +315,7 @@ impl PacketLoop {
         if self.timer.is_quiet() {
             self.device.refresh_timeout(now);
         }
-        let look = self.sentry.as_ref().map(Sentry::deadline);
+        let look = self.idle.as_ref().map(IdleWatch::deadline);
         let deadlines = [self.device.next_timeout(), self.tcp.next_timeout(), look];
         let timeout = self.timer.prepare(now, deadlines.into_iter().flatten().min());
         let timeout = if self.bulk.is_empty() { timeout } else { Some(Timespec::default()) };
@@ -489,7 +489,7 @@ impl PacketLoop {
     /// Runs the commands that were sent until then. An endless supply would hold up all packets.
     #[cold]
     fn run_commands(&mut self, now: Instant) {
-        self.sentry.iter_mut().for_each(|sentry| sentry.command_received(now));
+        self.idle.iter_mut().for_each(|idle| idle.command_received(now));
         let mut count = [0; 8];
         let _ = rustix::io::read(&*self.wake, &mut count);
         for _ in 0..u64::from_ne_bytes(count) {

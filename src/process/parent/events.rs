@@ -1,6 +1,6 @@
 //! The changes of the host that end the parent's rest: of routes, IPsec policies, files and the gossip port.
 //!
-//! An event only starts the next check. tables.rs watches the firewall, whose repair cannot wait for that.
+//! An event only starts the next check. firewall_watch.rs watches the firewall, whose repair cannot wait for that.
 
 use std::future::pending;
 use std::path::Path;

@@ -28,6 +28,7 @@ mod declared;
 mod dns;
 mod events;
 mod exposure;
+mod firewall_watch;
 mod loaded_config;
 mod managed_overlay;
 mod overlay_status;
@@ -36,7 +37,6 @@ mod service;
 mod sockets;
 mod startup;
 mod state_dir;
-mod tables;
 mod tcp_ports;
 mod watch;
 
@@ -79,12 +79,12 @@ use container_watcher::ContainerWatcher;
 use declared::{foreign_addresses, usable_routes};
 use dns::Resolvers;
 use events::Events;
+use firewall_watch::FirewallWatch;
 use loaded_config::LoadedConfig;
 use managed_overlay::{Declaration, ManagedOverlay};
 use sockets::Sockets;
 use startup::{Attempt, Startup};
 use state_dir::history_file::HistoryFile;
-use tables::Tables;
 
 /// Interval between checks of the overlay and the workers, unless the parent rests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -240,7 +240,7 @@ impl Parent {
 
     async fn run(&mut self) -> Result<(), Error> {
         let mut signals = Signals::listen()?;
-        let mut tables = Tables::watch();
+        let mut firewall = FirewallWatch::new();
         // The worker watches too, but a sidecar that waits for a fix has none.
         let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
         let (timer, mut exit_at) = (Timer::new()?, None);
@@ -280,7 +280,7 @@ impl Parent {
                 Some(name) = async { Some(netns.as_mut()?.orphaned().await) } => {
                     return Err(Error::Stranded(name));
                 }
-                () = tables.change() => {
+                () = firewall.change() => {
                     self.has_news = true;
                     self.check().await?;
                 }

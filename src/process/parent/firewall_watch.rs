@@ -15,16 +15,16 @@ use crate::sys::readable;
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// The firewall tables in hushwire's own network namespace.
-pub(super) struct Tables {
+pub(super) struct FirewallWatch {
     /// `None` if the kernel sends no notifications.
     monitor: Option<AsyncFd<TableMonitor>>,
     /// The time of the next read.
     next: Instant,
 }
 
-impl Tables {
+impl FirewallWatch {
     /// Subscribes to notifications. Must run inside a tokio runtime.
-    pub(super) fn watch() -> Self {
+    pub(super) fn new() -> Self {
         let monitor = TableMonitor::subscribe().and_then(readable);
         let monitor =
             monitor.inspect_err(|error| warn!(%error, "no notifications about the firewall")).ok();

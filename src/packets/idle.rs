@@ -26,7 +26,7 @@ pub(crate) struct Alarms {
     pub(crate) dialed: Notify,
 }
 
-pub(super) struct Sentry {
+pub(super) struct IdleWatch {
     watchdog: OwnedFd,
     alarms: Arc<Alarms>,
     last_look: Instant,
@@ -34,7 +34,7 @@ pub(super) struct Sentry {
     is_calm: bool,
 }
 
-impl Sentry {
+impl IdleWatch {
     pub(super) fn new(now: Instant, watchdog: OwnedFd, alarms: Arc<Alarms>) -> Self {
         // The main thread knows nothing yet.
         alarms.health.notify_one();
