@@ -1,6 +1,6 @@
 //! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
 //!
-//! Status, log, metrics, doctor and history take labels, wording and precedence from here. A message states what was
+//! Status, log, metrics, doctor and outages take labels, wording and precedence from here. A message states what was
 //! observed. Guesses go into the fix. To add a cause, add a row and its detector, and a paragraph to
 //! hushwire(8) if the section is new.
 
@@ -91,7 +91,7 @@ macro_rules! causes {
                 (Self::PacketLoss, Side::Observer, "packet_loss"),
             ];
 
-            /// Returns the identifier in the log and in the outage history.
+            /// Returns the identifier in the log and in the outage log.
             pub(crate) const fn label(self) -> &'static str {
                 match self { $(Self::$name => $label,)+ }
             }

@@ -49,7 +49,7 @@
 //! | the mode of a new key file | `cli/commands/keyfile.rs` |
 //! | the hint for a mistyped command | `cli/mistyped.rs` |
 //! | the matrix of `status` | `cli/render/matrix.rs` |
-//! | the time window of `doctor --at` | `cli/commands/history.rs` |
+//! | the time window of `doctor --at` | `cli/commands/outages.rs` |
 //! | the text of its report | `cli/render/outages.rs` |
 //! | a new field of `status --json` | `cli/commands/status.rs` |
 //! | the existing fields, in the public `Status` | `health/status.rs` |
@@ -224,9 +224,9 @@
 //! | sending the outbound one | `packets/egress_probe.rs` |
 //! | the verdict of both probes | `tunnel/probe/mod.rs` |
 //! | how many unanswered connections indicate a firewall | `tunnel/probe/syn_tracker.rs` |
-//! | what the outage log records | `health/history/outage_log.rs` |
-//! | its file, and the size limit | `health/history/slots.rs` |
-//! | joining the logs of all machines, for `doctor --at` | `health/history/report.rs` |
+//! | what the outage log records | `health/outages/log.rs` |
+//! | its file, and the size limit | `health/outages/log_file.rs` |
+//! | joining the logs of all machines, for `doctor --at` | `health/outages/report.rs` |
 //! | querying all machines: timeouts and relays | `process/worker/query.rs` |
 //! | what a machine reports to such a query | `health/wire.rs` |
 //! | which queries it responds to or forwards | `tunnel/query/mod.rs` |

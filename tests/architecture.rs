@@ -12,7 +12,7 @@ const PARENT_MAY_USE: &str = "
     process::notifications:: process::orphaned_netns:: process::resolver::{LIMIT, Question} overlay:: health::status:: health::warning::
     config::{model::Config, Environment, Errors, Host, Interface, Mtu, Netns, Peer, PeerEndpoint, Revoked, Rule, UsedAddress}
     config::{hash, interface_name, key_paths, parser::parse_for_all, read} config::Site config::netns:: config::strict::
-    alertmanager::launch::leave_opt_out::is_turned_off alertmanager::membership:: alertmanager::observe::sockets:: alertmanager::strict:: health::history::slots::{Heartbeat, RunState}
+    alertmanager::launch::leave_opt_out::is_turned_off alertmanager::membership:: alertmanager::observe::sockets:: alertmanager::strict:: health::outages::log_file::{Heartbeat, RunState}
     container::driver::{Endpoint, SANDBOXES, listen, listen_for_manager, refuse} container::engine::{Absent, has_ended, not_running}
     control::metrics::listen control::uapi::{BindError, SocketFile, listen_for}
     sys::{end_with_starter, readable} sys::file:: sys::inherit:: sys::namespace:: sys::netlink:: sys::notify:: sys::sandbox::

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::health::history::outages::MachineRecord;
-use crate::health::history::report::{OutageReport, ReportedOutage, Window};
+use crate::health::outages::record::MachineRecord;
+use crate::health::outages::report::{OutageReport, ReportedOutage, Window};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Past {
@@ -79,6 +79,11 @@ pub mod moment {
         let shift = |time: u64| time.saturating_add_signed(zone(time.cast_signed()));
         time::format(shift(unix), shift(near), &TimeZone::UTC)
     }
+}
+
+/// `health::history`.
+pub mod in_health {
+    pub use crate::health::outages::record as outages;
 }
 
 pub mod zone {

@@ -14,7 +14,7 @@ pub use crate::{
     cli::commands,
     container::{driver as docker, engine as containers},
     control::{listener, metrics, uapi},
-    health::{history::outages, status},
+    health::{outages::record as outages, status},
     net::{datagram, ip, offload, tcp},
     process::resolver as resolve,
     sys::{file, log},

@@ -1,9 +1,13 @@
-//! The health of the overlay as plain data: the status of this machine, the view of the cluster, diagnoses and history.
+//! The health of the overlay as plain data: the status of this machine, the view of the cluster, diagnoses and outages.
 
 pub mod cluster;
 pub mod correlate;
-pub mod history;
+pub(crate) mod outages;
 pub(crate) mod state;
 pub mod status;
 pub(crate) mod warning;
 pub mod wire;
+
+// The path of versions 0.4 to 0.6.
+#[doc(hidden)]
+pub use crate::compat::history::in_health as history;

@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::Args;
 use serde::Serialize;
 
-use super::{Environment, Failure, check, history, interface_name, start_command};
+use super::{Environment, Failure, check, interface_name, outages, start_command};
 use crate::cli::Running;
 use crate::config;
 use crate::config::model::Keys;
@@ -64,7 +64,7 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     if !arguments.at.is_empty() {
-        return history::run(&arguments.at.join(" "), &arguments.running, arguments.json, out);
+        return outages::run(&arguments.at.join(" "), &arguments.running, arguments.json, out);
     }
     let (facts, mut checks) = allow_for_join(|| {
         let (facts, running, keys) = collect(arguments, environment)?;

@@ -2,7 +2,7 @@
 
 use jiff::tz::TimeZone;
 
-use crate::health::history::report::{OutageReport, ReportedOutage, Window};
+use crate::health::outages::report::{OutageReport, ReportedOutage, Window};
 use crate::text::{time, wrap};
 
 /// Returns the window, each outage with its cause, and the gaps in the logs.
@@ -66,7 +66,7 @@ fn describe(outage: &ReportedOutage, time: impl Fn(u64) -> String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::history::outages::{KILLED, MachineRecord, Outage, Record};
+    use crate::health::outages::record::{KILLED, MachineRecord, Outage, Record};
     use crate::tunnel::{KEY_LEN, PublicKey};
 
     const WINDOW: Window = Window { from: 3600, to: 4260, at: 3900, is_current: false };

@@ -16,7 +16,7 @@ use super::directory::connect_path;
 use super::reply::{LABEL, SECOND_PRESHARED_KEY};
 use super::{ReloadOutcome, SOCKET_DIRECTORY};
 use crate::health::cluster::Cluster;
-use crate::health::history::outages::MachineRecord;
+use crate::health::outages::record::MachineRecord;
 use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::Status;
 use crate::tunnel::{PresharedKey, PublicKey};

@@ -9,7 +9,7 @@
 //!   fixed: names of peers, counts of dropped packets and the state of the interface have no place there.
 //! - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as well: what the other machines see. They are
 //!   queried through the tunnel.
-//! - `outages=FROM-TO` returns the [outages](crate::health::history::outages) between two Unix times that were recorded, as JSON.
+//! - `outages=FROM-TO` returns the [outages](crate::health::outages::record) between two Unix times that were recorded, as JSON.
 //! - `reload=1` makes hushwire reload its configuration.
 //!
 //! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`, which `wg` ignores.

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::request::Errno;
 use crate::health::cluster::Cluster;
-use crate::health::history::outages::MachineRecord;
+use crate::health::outages::record::MachineRecord;
 use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::Status;
 use crate::tunnel::{KEY_LEN, PeerSnapshot, PresharedKey, PublicKey, Snapshot};

@@ -168,7 +168,7 @@ impl Active {
     pub(super) fn hand_over(
         &mut self,
         worker: Child,
-        history: Option<BorrowedFd<'_>>,
+        outage_log: Option<BorrowedFd<'_>>,
         service: &mut Service,
         parent: &ParentStatus,
     ) {
@@ -176,8 +176,8 @@ impl Active {
         let paths = Paths::open(self.config().interface.fwmark);
         let paths = paths.fds().map(|path| (Socket::Path, path));
         let tun = self.overlay.reconciler().tun().map(|tun| (Socket::Tun, tun.as_fd()));
-        let history = history.map(|file| (Socket::Record, file));
-        let all = tun.into_iter().chain(paths).chain(history).chain(self.sockets().all());
+        let outage_log = outage_log.map(|file| (Socket::Record, file));
+        let all = tun.into_iter().chain(paths).chain(outage_log).chain(self.sockets().all());
         let all = all.chain([(Socket::Watchdog, worker.start_watchdog())]);
         let (sockets, fds): (Vec<_>, Vec<_>) = all.unzip();
         worker.send(&ToWorker::Serve { sockets, heartbeat: service.ping_interval() }, &fds);

@@ -84,7 +84,7 @@ use loaded_config::LoadedConfig;
 use managed_overlay::{Declaration, ManagedOverlay};
 use sockets::Sockets;
 use startup::{Attempt, Startup};
-use state_dir::history_file::HistoryFile;
+use state_dir::outage_file::OutageFile;
 
 /// Interval between checks of the overlay and the workers, unless the parent rests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -189,7 +189,7 @@ struct Parent {
     is_watching: bool,
     source: ConfigSource,
     blocked: BlockedPrefixes,
-    history: HistoryFile,
+    outage_log: OutageFile,
     service: Service,
     /// The TUN that the service manager has stored, until the first worker serves.
     stored_tun: Option<Tun>,
@@ -220,7 +220,7 @@ impl Parent {
             is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
             blocked: BlockedPrefixes::new(&last_known_good),
-            history: HistoryFile::beside(&last_known_good),
+            outage_log: OutageFile::beside(&last_known_good),
             source: ConfigSource::new(options.config, last_known_good, mode.watch),
             stored_tun: service.take_stored("tun").and_then(|tun| Tun::from_fd(tun).ok()),
             service,
@@ -295,7 +295,7 @@ impl Parent {
             info!(interface = active.config().interface.name, "overlay down");
         }
         self.stop_worker().await;
-        self.history.end();
+        self.outage_log.end();
         Ok(())
     }
 
@@ -458,8 +458,8 @@ impl Parent {
         self.startup.clear_failure();
         self.has_news = true;
         if let Some(active) = &mut self.active {
-            let history = self.history.open().map(AsFd::as_fd);
-            active.hand_over(worker, history, &mut self.service, &self.status);
+            let outage_log = self.outage_log.open().map(AsFd::as_fd);
+            active.hand_over(worker, outage_log, &mut self.service, &self.status);
             if let Some((mut reconciler, _sockets)) = replaced.overlay {
                 reconciler.remove();
             }

@@ -30,7 +30,7 @@ use crate::control::uapi::{
     Change, Errno, PeerChange, ReloadOutcome, Reply, Request, TypedCall, TypedReply, render_get,
     with_label, with_second_keys,
 };
-use crate::health::history::outage_log::OutageLog;
+use crate::health::outages::log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::packets::{self, Alarms, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};

@@ -8,7 +8,7 @@ use super::{Failure, interface_name, unanswered};
 use crate::cli::Running;
 use crate::cli::render::outages::{render, verdict};
 use crate::control::uapi::{fetch_outages, fetch_status};
-use crate::health::history::report::{OutageReport, Window};
+use crate::health::outages::report::{OutageReport, Window};
 use crate::text::time::{self, TimeArg};
 
 /// The default of Alertmanager's `group_interval`, in seconds. A duplicate notification can follow its outage by this

@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::outage_log::MIN_OUTAGE;
-use super::outages::{KILLED, MachineRecord, Outage, Record, STOPPED};
+use super::log::MIN_OUTAGE;
+use super::record::{KILLED, MachineRecord, Outage, Record, STOPPED};
 use crate::cause::{Cause, Context, Observation, Rank};
 use crate::tunnel::PublicKey;
 
@@ -382,7 +382,7 @@ fn label(log: &MachineRecord) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::history::outages::PAUSED;
+    use crate::health::outages::record::PAUSED;
     use crate::tunnel::KEY_LEN;
 
     const WINDOW: Window = Window { from: 1000, to: 1660, at: 1300, is_current: false };

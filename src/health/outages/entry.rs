@@ -8,8 +8,8 @@
 //! The words after the name give the exact times of several outages, in seconds from the end of the previous one.
 //! Version 0.3 neither reads nor writes them. Without them, only the first start and the last end are known.
 
-use super::outages::Outage;
-use super::slots::{FIRST_ENTRY_SLOT, MAX_TEXT_LEN, SLOTS};
+use super::log_file::{FIRST_ENTRY_SLOT, MAX_TEXT_LEN, SLOTS};
+use super::record::Outage;
 
 /// The number of entries that the file holds.
 pub(super) const MAX_ENTRIES: usize = SLOTS - FIRST_ENTRY_SLOT;

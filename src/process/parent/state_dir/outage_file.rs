@@ -11,17 +11,17 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use tracing::info;
 
 use super::last_known_good::LastKnownGood;
-use crate::health::history::slots::{Heartbeat, RunState};
+use crate::health::outages::log_file::{Heartbeat, RunState};
 use crate::process::clock::unix_time;
 
 /// The outage log of one configuration file.
-pub(crate) struct HistoryFile {
+pub(crate) struct OutageFile {
     path: PathBuf,
     /// `None` before the first worker.
     file: Option<File>,
 }
 
-impl HistoryFile {
+impl OutageFile {
     pub(crate) fn beside(last_known_good: &LastKnownGood) -> Self {
         Self { path: last_known_good.path().with_extension("record"), file: None }
     }

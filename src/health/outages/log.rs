@@ -13,8 +13,8 @@ use std::thread;
 use tracing::debug;
 
 use super::entry::{Entry, MAX_ENTRIES};
-use super::outages::{KILLED, Outage, PAUSED, Record, STOPPED};
-use super::slots::{self, HEARTBEAT_SLOT, Heartbeat, RunState, SINCE_SLOT};
+use super::log_file::{self, HEARTBEAT_SLOT, Heartbeat, RunState, SINCE_SLOT};
+use super::record::{KILLED, Outage, PAUSED, Record, STOPPED};
 use crate::tunnel::{PublicKey, Trouble};
 
 // All times are in seconds.
@@ -66,7 +66,7 @@ impl OutageLog {
         let entries = Arc::new(Mutex::new(None));
         let shared = entries.clone();
         thread::Builder::new().name("outages".to_owned()).spawn(move || {
-            let loaded = Entries::load(slots::read(&file), now);
+            let loaded = Entries::load(log_file::read(&file), now);
             *lock(&shared) = Some(loaded);
             flush(&shared, &file);
             wakeups.iter().for_each(|()| flush(&shared, &file));
@@ -100,7 +100,7 @@ fn lock(entries: &Mutex<Option<Entries>>) -> MutexGuard<'_, Option<Entries>> {
 fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
     let changes = lock(entries).as_mut().map(Entries::take_changes).unwrap_or_default();
     for (slot, text) in changes {
-        if let Err(error) = slots::write(file, slot, &text) {
+        if let Err(error) = log_file::write(file, slot, &text) {
             debug!(%error, "cannot write the outage log");
             lock(entries).iter_mut().for_each(|entries| entries.failed.push(slot));
         }
@@ -397,7 +397,7 @@ mod tests {
         }
 
         fn open(file: File, now: u64) -> Self {
-            let entries = Mutex::new(Some(Entries::load(slots::read(&file), now)));
+            let entries = Mutex::new(Some(Entries::load(log_file::read(&file), now)));
             flush(&entries, &file);
             Self { file, entries, now, uptime: 0 }
         }
@@ -503,7 +503,7 @@ mod tests {
         let worker = worker.restart(None, 1641);
         assert_eq!(worker.outages(), starts.map(|start| format!("silent {start}-{}", start + 10)));
         assert_eq!(worker.between(1090, 1610).outages, []);
-        assert_eq!(slots::read(&worker.file).len(), 2 + FLAP_THRESHOLD);
+        assert_eq!(log_file::read(&worker.file).len(), 2 + FLAP_THRESHOLD);
     }
 
     #[test]
@@ -574,7 +574,7 @@ mod tests {
         worker.run(1030, &[]);
         assert_eq!(worker.outages(), ["silent 1000-1020"]);
         worker.file = file;
-        assert_eq!(slots::read(&worker.file).len(), 2);
+        assert_eq!(log_file::read(&worker.file).len(), 2);
         worker.run(1040, &[]);
         assert_eq!(worker.restart(None, 1041).outages(), ["silent 1000-1020"]);
     }

@@ -1,0 +1,7 @@
+//! The outages behind `hushwire doctor --at`: each machine's log, its file, and the report that joins all logs.
+
+mod entry;
+pub(crate) mod log;
+pub(crate) mod log_file;
+pub mod record;
+pub(crate) mod report;
