@@ -25,3 +25,14 @@ pub fn open_networks(config: &Config, interfaces: &[String]) -> Vec<String> {
     let warnings = parent::open_network_warnings(&config.to_current(), interfaces);
     warnings.into_iter().map(|warning| warning.text).collect()
 }
+
+#[doc(hidden)]
+impl Error {
+    pub fn is_of_file(&self) -> bool {
+        self.is_caused_by_file()
+    }
+
+    pub fn takes_right(&self) -> bool {
+        self.lacks_capability()
+    }
+}

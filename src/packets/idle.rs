@@ -56,7 +56,7 @@ impl IdleWatch {
 
     /// Raises alarms, and feeds the watchdog unless the main thread hangs.
     pub(super) fn look(&mut self, now: Instant, device: &mut Device) {
-        if device.has_dialed() {
+        if device.take_dialed() {
             self.alarms.dialed.notify_one();
         }
         if now < self.last_look + LOOK_INTERVAL {

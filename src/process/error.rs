@@ -53,8 +53,8 @@ impl Error {
     /// Returns true if the configuration file is invalid, or needs a capability that this process can never get.
     ///
     /// After any other error, the same file may work later.
-    pub fn is_of_file(&self) -> bool {
-        self.takes_right() || matches!(self, Self::Configuration(_) | Self::Refused(_))
+    pub(crate) fn is_caused_by_file(&self) -> bool {
+        self.lacks_capability() || matches!(self, Self::Configuration(_) | Self::Refused(_))
     }
 
     /// Returns true if another process has the port or the socket. It may be about to exit.
@@ -67,7 +67,7 @@ impl Error {
     }
 
     /// Returns true if this process lacks a capability that the configuration file needs.
-    pub fn takes_right(&self) -> bool {
+    pub(crate) fn lacks_capability(&self) -> bool {
         matches!(self, Self::NoRightToEnter | Self::NoRightForDocker)
     }
 

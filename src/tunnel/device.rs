@@ -56,7 +56,7 @@ pub struct Device {
     own_addresses: Vec<IpAddr>,
     gossip: Option<Gossip>,
     member: LocalMember,
-    /// True if the local Alertmanager has sent a SYN since the last [`Device::has_dialed`].
+    /// True if the local Alertmanager has sent a SYN since the last [`Device::take_dialed`].
     has_dialed: bool,
 
     peers: PeerTable,
@@ -905,7 +905,7 @@ impl Device {
     }
 
     /// Returns true if the local Alertmanager has begun a connection to a peer since the last call.
-    pub(crate) fn has_dialed(&mut self) -> bool {
+    pub(crate) fn take_dialed(&mut self) -> bool {
         std::mem::take(&mut self.has_dialed)
     }
 

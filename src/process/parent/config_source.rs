@@ -58,10 +58,10 @@ impl ConfigSource {
 
     /// Returns the last good configuration, if there is one and the file has caused this error.
     pub(super) fn fallback(&mut self, error: &Error) -> Option<LoadedConfig> {
-        let text = self.last_known_good.read().filter(|_| error.is_of_file())?;
+        let text = self.last_known_good.read().filter(|_| error.is_caused_by_file())?;
         let loaded = LoadedConfig::parse(text, &self.path).ok()?;
         error!("{error}");
-        let fault = if error.takes_right() { "needs more capabilities" } else { "has errors" };
+        let fault = if error.lacks_capability() { "needs more capabilities" } else { "has errors" };
         let mut problem = format!(
             "{} {fault}; hushwire runs with the last good configuration, {}",
             self.path.display(),
