@@ -15,11 +15,9 @@ use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
 use crate::config::{loader, parser};
-use crate::control::uapi::{
-    self, ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload,
-};
+use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
 use crate::health::status::Status;
-use crate::process::unit::Unit;
+use crate::process::unit::{Unit, hooks};
 use crate::text::shell;
 
 /// Reload the configuration of the running hushwire
@@ -93,7 +91,7 @@ pub(super) fn run(
     };
     if *name != before {
         // `wg` needs a link to the new socket. Inside the unit this fails, and its next command creates the link.
-        let _ = uapi::link_service_sockets(Path::new("/"));
+        let _ = hooks::link_service_sockets(Path::new("/"));
     }
     let key = keys.private.public_key().to_string();
     if let Ok(status) = fetch_state(name) {

@@ -4,9 +4,8 @@
 //! service listens in its own directory, and root links the socket into the shared one. The link is a hard link: once
 //! the service has stopped, every implementation treats it as a stale socket and replaces it.
 
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
+use std::fs;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
@@ -41,35 +40,8 @@ pub(crate) fn interfaces() -> impl Iterator<Item = String> {
     all.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()))
 }
 
-/// Links the service's sockets into the directory of `wg`, and deletes its stale links. `root` is the root directory of
-/// the host.
-///
-/// # Errors
-/// The error of the file system. Only root may do this.
-pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
-    let own = root.join(SERVICE_DIRECTORY.trim_start_matches('/'));
-    // Not through /var/run: an absolute symbolic link would lead out of `root`.
-    let shared = root.join("run/wireguard");
-    let Ok(user) = fs::metadata(&own).map(|directory| directory.uid()) else { return Ok(()) };
-    for link in sockets_in(&shared) {
-        if fs::symlink_metadata(&link).is_ok_and(|it| it.uid() == user) && !is_served(&link) {
-            // `wg` deletes stale sockets too.
-            let _ = fs::remove_file(link);
-        }
-    }
-    for socket in sockets_in(&own).filter(|socket| is_served(socket)) {
-        let link = shared.join(socket.file_name().unwrap_or_default());
-        if !is_served(&link) {
-            DirBuilder::new().recursive(true).mode(0o700).create(&shared)?;
-            let _ = fs::remove_file(&link);
-            fs::hard_link(socket, link)?;
-        }
-    }
-    Ok(())
-}
-
 /// Returns true if a process listens on a socket. Does not wait for that process.
-pub(super) fn is_served(path: &Path) -> bool {
+pub(crate) fn is_served(path: &Path) -> bool {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None);
     let connected = socket.and_then(|socket| connect(&socket, &SocketAddrUnix::new(path)?));
@@ -82,7 +54,8 @@ pub(super) fn is_served(path: &Path) -> bool {
     }
 }
 
-fn sockets_in(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+/// Returns the control sockets in a directory. One that is missing or unreadable has none.
+pub(crate) fn sockets_in(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let sockets = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_socket()));
     sockets.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "sock"))

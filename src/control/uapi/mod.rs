@@ -37,7 +37,7 @@ pub use client::{
 pub(crate) use client::{
     fetch_cluster_state, fetch_label, fetch_preshared_keys, fetch_state, fetch_state_within,
 };
-pub(crate) use directory::{SERVICE_DIRECTORY, interfaces, link_service_sockets};
+pub(crate) use directory::{SERVICE_DIRECTORY, interfaces, is_served, sockets_in};
 pub use file::{BindError, SocketFile, is_served_for, listen, listen_for};
 pub use reply::{ReloadOutcome, Reply, render_get};
 pub(crate) use reply::{TypedReply, with_label, with_second_keys};

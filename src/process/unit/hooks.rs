@@ -2,14 +2,14 @@
 //!
 //! It never writes into a directory of the service's user, who could have put a symbolic link there.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown, fchown};
 use std::path::Path;
 
 use super::{Unit, key_copies};
 use crate::config::Environment;
-use crate::control::uapi::{self, SERVICE_DIRECTORY};
+use crate::control::uapi::{SERVICE_DIRECTORY, is_served, sockets_in};
 use crate::sys::file;
 
 /// Copies the files of `LoadCredential=` for the service, unless systemd has: it ignores that setting before version 247.
@@ -35,7 +35,34 @@ pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
 /// Makes the control sockets of the service visible to `wg`.
 pub(crate) fn link_sockets() -> io::Result<()> {
     // The unit's commands see its runtime directory as a mount of its own, and a hard link cannot cross mounts.
-    uapi::link_service_sockets(Path::new("/proc/1/root"))
+    link_service_sockets(Path::new("/proc/1/root"))
+}
+
+/// Links the service's sockets into the directory of `wg`, and deletes its stale links. `root` is the root directory of
+/// the host.
+///
+/// # Errors
+/// The error of the file system. Only root may do this.
+pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
+    let own = root.join(SERVICE_DIRECTORY.trim_start_matches('/'));
+    // Not through /var/run: an absolute symbolic link would lead out of `root`.
+    let shared = root.join("run/wireguard");
+    let Ok(user) = fs::metadata(&own).map(|directory| directory.uid()) else { return Ok(()) };
+    for link in sockets_in(&shared) {
+        if fs::symlink_metadata(&link).is_ok_and(|it| it.uid() == user) && !is_served(&link) {
+            // `wg` deletes stale sockets too.
+            let _ = fs::remove_file(link);
+        }
+    }
+    for socket in sockets_in(&own).filter(|socket| is_served(socket)) {
+        let link = shared.join(socket.file_name().unwrap_or_default());
+        if !is_served(&link) {
+            DirBuilder::new().recursive(true).mode(0o700).create(&shared)?;
+            let _ = fs::remove_file(&link);
+            fs::hard_link(socket, link)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes what [`pre_start`] and [`link_sockets`] have created.
