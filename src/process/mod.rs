@@ -42,6 +42,8 @@ pub use worker::run as run_worker;
 use crate::sys::log;
 use crate::tunnel::{Device, Gossip};
 
+/// Holds a directory of key files for each unit, if systemd has no `LoadCredential=`.
+const KEY_COPIES: &str = "/run/hushwire-keys";
 /// Time for a killed predecessor to release its socket and port.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -10,12 +10,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::KEY_COPIES;
 use crate::alertmanager::systemd::settings::Settings;
 use crate::config::ServiceUser;
 use crate::sys::file;
-
-/// Holds a directory of key files for each unit, if systemd has no `LoadCredential=`.
-pub(crate) const KEY_COPIES: &str = "/run/hushwire-keys";
 
 /// Returns the directory into which a unit copies its keys.
 fn key_copies(unit: &str) -> PathBuf {
