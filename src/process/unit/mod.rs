@@ -2,6 +2,7 @@
 //!
 //! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read.
 
+pub(crate) mod firewall;
 pub(crate) mod hooks;
 pub(crate) mod sandbox;
 

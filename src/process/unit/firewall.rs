@@ -1,0 +1,89 @@
+//! The firewall while no hushwire runs, as hushwire-firewall.service installs it at boot.
+//!
+//! It needs no key: the configuration has the addresses of all machines. It never touches the table of a running hushwire.
+
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::alertmanager::strict;
+use crate::config::model::Config;
+use crate::config::strict::Strict;
+use crate::config::{self, parser, values};
+use crate::container::engine;
+use crate::control::uapi;
+use crate::net::ip::is_single;
+use crate::overlay::{self, NetnsTarget};
+use crate::process::parent::{LastKnownGood, Removed, blocked_while_stopped, declared};
+
+/// How often to poll for the table of a running hushwire, which reinstalls it if another process has deleted it.
+const REPAIR_POLLS: u32 = 50;
+const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Who has installed the table.
+pub(crate) enum Installed {
+    Now,
+    ByRunningHushwire,
+}
+
+/// Installs the table of a configuration for all machines, unless a running hushwire manages it.
+pub(crate) fn install(
+    config: &Config,
+    last_known_good: &LastKnownGood,
+) -> Result<Installed, overlay::Error> {
+    let mut overlay = declared(config, None);
+    overlay.closed = blocked_while_stopped(config, last_known_good);
+    if is_managed(&overlay.interface) {
+        return Ok(Installed::ByRunningHushwire);
+    }
+
+    // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
+    let strict = if config.strict == Strict::Namespace { &Strict::Off } else { &config.strict };
+    overlay::install_confining(&overlay, strict::confined_now(strict, config))?;
+    overlay::remove_legacy(&NetnsTarget::Own)?;
+    Ok(Installed::Now)
+}
+
+/// Removes the tables of all interfaces, also in the `netns` of a configuration file. Returns their names.
+pub(crate) fn remove(path: &Path) -> Result<Vec<String>, overlay::Error> {
+    // During an uninstall, the file may be gone. The tables of this namespace must still go.
+    let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
+    let netns = config.and_then(|config| config.interface.netns);
+    overlay::remove_firewalls(netns.as_ref().and_then(engine::namespace), is_running)
+}
+
+/// Drops packets to every address that an invalid file names, and to those of removed machines, because Alertmanager
+/// may run without hushwire.
+pub(crate) fn block_addresses_in_invalid_file(
+    path: &Path,
+    last_known_good: &LastKnownGood,
+) -> Result<(), overlay::Error> {
+    // The caller reports a file that cannot be read.
+    let text = config::read(path).unwrap_or_default();
+    let text = config::plain(&text);
+    let networks = text.split('"').filter_map(|word| values::allowed_ip(word.trim()).ok());
+
+    // Leave networks out: with a wrong prefix length, the table would cut the machine off.
+    let addresses = networks.filter(is_single);
+    overlay::close_addresses(addresses.chain(Removed::listed(last_known_good)).collect())
+}
+
+/// Returns true if a running hushwire manages the table, which is more precise than one for all machines.
+fn is_managed(interface: &str) -> bool {
+    if !is_running(interface) {
+        return false;
+    }
+    for _ in 0..REPAIR_POLLS {
+        if matches!(overlay::has_firewall(interface), Ok(true)) {
+            // A hushwire that has exited in the meantime leaves a deleted table to this command.
+            return is_running(interface);
+        }
+        sleep(REPAIR_INTERVAL);
+    }
+    false
+}
+
+/// Returns true if a hushwire runs for this interface, and not another WireGuard, which has no firewall.
+fn is_running(interface: &str) -> bool {
+    uapi::fetch_status(interface).is_ok_and(|status| status.configuration.is_some())
+}
