@@ -1,9 +1,11 @@
 //! The systemd unit that runs hushwire with a configuration file, as `systemctl cat` prints it.
 //!
-//! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read.
+//! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read. [`firewall`] protects
+//! gossip before it starts, and [`package`] decides what an upgrade or a removal does.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
+pub(crate) mod package;
 pub(crate) mod sandbox;
 
 use std::io;

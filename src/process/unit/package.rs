@@ -1,0 +1,159 @@
+//! The decisions of the package's scripts and helper units. After each of them, Alertmanager must still start.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use super::hooks;
+use crate::alertmanager::install::debian;
+use crate::alertmanager::install::uninstall::{self, Plan};
+use crate::alertmanager::systemd::record::{self, Mode};
+use crate::alertmanager::systemd::{self, Service, systemctl};
+use crate::container::driver::client as docker;
+use crate::sys::command;
+
+const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
+
+/// Tells the operator of a change, or of a problem that does not stop the script.
+pub(crate) type Warn = fn(&dyn Display);
+
+/// Migrates the directories of older versions, and updates the scripts of attached services.
+pub(crate) fn post_install(warn: Warn) -> io::Result<()> {
+    if let Err(error) = hooks::leave_private_directories() {
+        warn(&error);
+    }
+    record::update_scripts()
+}
+
+/// Returns the value of `--config` in the command of a service. A service that cannot be loaded has none.
+pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
+    let service = Service::load(unit);
+    let words = service.iter().flat_map(Service::command).flat_map(|word| word.splitn(2, '='));
+    words.skip_while(|word| *word != "--config").nth(1).map(PathBuf::from)
+}
+
+/// Takes every Alertmanager off the overlay and stops hushwire, or fails before it has changed anything.
+pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
+    let mut plan = Plan::new();
+    let networks = docker_networks(&mut plan.obstacles, warn)
+        .inspect_err(|error| warn(error))
+        .unwrap_or_default();
+    if !plan.obstacles.is_empty() {
+        return Err(io::Error::other(format!(
+            "nothing was removed, because Alertmanager still depends on hushwire.\n\n{}",
+            plan.obstacles.join("\n\n")
+        )));
+    }
+
+    // Docker would wait for their driver at each start.
+    for network in &networks {
+        if let Err(error) = docker::remove_network(network) {
+            warn(&error);
+        }
+    }
+
+    plan.detach_services(|problem| warn(&problem))?;
+    for (service, mode) in &plan.services {
+        let name = service.name();
+        warn(&match mode {
+            Mode::Alone => format!(
+                "{name} now starts alone, with its gossip port closed.\nFor its former cluster, restart it after \
+                 deleting\n  {}",
+                record::path(name).display()
+            ),
+            _ => format!("the gossip port of {name} is closed\nunless you give it cluster flags."),
+        });
+    }
+
+    if systemd::is_booted()
+        && let Err(error) = systemctl(&["stop", "hushwire*.socket", "hushwire*.service"])
+    {
+        warn(&error);
+    }
+    uninstall::unpublish()?;
+
+    // Without the firewall, they would send gossip for their former peers to the default route.
+    for (engine, container) in plan.containers() {
+        if let Err(error) = restart_alone(engine, &container, warn) {
+            warn(&error);
+        }
+    }
+    Ok(())
+}
+
+/// Restarts a container whose launcher has no overlay address any more, and says so.
+fn restart_alone(engine: &str, id: &str, warn: Warn) -> io::Result<()> {
+    // The name is only for the message, where the id will do.
+    let name = command::run(engine, &["inspect", "--format", "{{.Name}}", id]);
+    let name = name.as_deref().map_or(id, |name| name.trim().trim_start_matches('/'));
+
+    command::run(engine, &["restart", id])?;
+    warn(&format_args!(
+        "restarted the container {name}.\nIts Alertmanager now runs alone, with its gossip port closed.\n\
+         For its former cluster, recreate it without the launcher."
+    ));
+    Ok(())
+}
+
+/// Returns Docker's networks of hushwire, and adds an obstacle for each container that could not start without it.
+fn docker_networks(obstacles: &mut Vec<String>, warn: Warn) -> io::Result<Vec<String>> {
+    if !docker::is_running() {
+        if Path::new(DRIVER_DROP_IN).exists() {
+            warn(
+                &"Docker is stopped. If it has a network of hushwire, each start waits for it until `docker network rm NAME`",
+            );
+        }
+        return Ok(Vec::new());
+    }
+
+    let binary = std::env::current_exe()?;
+    for container in docker::containers_mounting(&binary)? {
+        obstacles.push(format!(
+            "container {container} mounts {}.\nMount a copy from `hushwire install-launcher` instead.",
+            binary.display()
+        ));
+    }
+
+    let networks = docker::networks()?;
+    for network in &networks {
+        for container in docker::containers_on(network)? {
+            obstacles.push(format!(
+                "container {container} needs the network driver. Replace it, or run\n\
+                 docker network disconnect {network} {container}"
+            ));
+        }
+    }
+    Ok(networks)
+}
+
+/// Attaches Debian's Alertmanager, since versions before 0.3 have no drop-in for it, and prints the overlay addresses.
+pub(crate) fn pre_downgrade(config: &Path, warn: Warn, out: &mut dyn Write) -> io::Result<()> {
+    if Path::new(debian::GENERATED).exists() {
+        let mode = Mode::Overlay { config, migration: None, adds_timers: false, published: None };
+        let attached = Service::load(debian::UNIT).and_then(|service| service.set_mode(Some(mode)));
+        if let Err(error) = attached {
+            warn(&error);
+        }
+    }
+
+    for address in uninstall::overlay_addresses() {
+        writeln!(out, "{address}")?;
+    }
+    Ok(())
+}
+
+/// Starts the containers that failed while the network driver did not respond. Docker does not retry.
+pub(crate) fn start_containers(warn: Warn) -> io::Result<()> {
+    if !docker::is_running() {
+        return Ok(());
+    }
+
+    for network in docker::networks()? {
+        for container in docker::containers_on(&network)? {
+            if let Err(error) = docker::start_if_failed(&container) {
+                warn(&error);
+            }
+        }
+    }
+    Ok(())
+}
