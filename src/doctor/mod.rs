@@ -11,6 +11,7 @@ pub(crate) mod drift;
 mod endpoints;
 pub(crate) mod facts;
 mod finding;
+mod gather;
 mod host;
 mod host_firewall;
 pub(crate) mod kernel;
@@ -34,10 +35,11 @@ use std::thread;
 pub(crate) use conflicts::find_conflicts;
 pub(crate) use finding::Check;
 pub use finding::{Finding, Outcome};
+pub(crate) use gather::Sources;
 pub use host::missing_forwarding;
 pub(crate) use netns::OverlayNetns;
 pub use pod::Pod;
-pub(crate) use settle::{Daemon, allow_for_join, fetch_settled};
+pub(crate) use settle::Daemon;
 
 // Paths of version 0.3.
 #[doc(hidden)]
@@ -49,12 +51,14 @@ pub use crate::{
 
 use crate::cause::Cause;
 use crate::config::model::Keys;
+use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::{PeerStatus, Status};
 use alertmanager::LocalAlertmanager;
 use cluster_view::ClusterView;
 use finding::Subject;
+use gather::Gathered;
 use kernel::DropCounters;
 use parallel::join;
 use peers::PeerResult;
@@ -62,6 +66,23 @@ use peers::PeerResult;
 #[doc(hidden)]
 pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
     diagnosis.message(cluster)
+}
+
+/// Gathers the facts, and runs all checks. `pod` is the Kubernetes pod of this process, if there is one.
+///
+/// # Errors
+/// This user may not query the running hushwire.
+pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Finding>, ClientError> {
+    let (facts, mut checks) = settle::allow_for_join(|| {
+        let Gathered { facts, daemon, keys } = sources.gather()?;
+        let checks = run_checks(&facts, daemon.as_ref(), keys.as_ref(), pod.is_some());
+        Ok((facts, checks))
+    })?;
+
+    if let Some(pod) = pod {
+        pod.adapt(&facts, &mut checks);
+    }
+    Ok(checks.into_iter().map(Finding::from).collect())
 }
 
 /// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.

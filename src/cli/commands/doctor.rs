@@ -2,7 +2,6 @@
 
 use std::io::Write;
 use std::ops::Not;
-use std::path::Path;
 
 use clap::Args;
 use serde::Serialize;
@@ -10,15 +9,8 @@ use serde::Serialize;
 use super::{Environment, Failure, check, interface_name, outages, start_command};
 use crate::cli::Running;
 use crate::config;
-use crate::config::model::Keys;
-use crate::config::{loader, parser};
-use crate::control::uapi::ClientError;
-use crate::doctor::facts::Facts;
-use crate::doctor::{
-    Daemon, Finding, Outcome, Pod, allow_for_join, drift, fetch_settled, find_conflicts, run_checks,
-};
-use crate::process::LastKnownGood;
-use crate::process::unit::sandbox;
+use crate::config::loader;
+use crate::doctor::{self, Finding, Outcome, Pod, Sources};
 use crate::text::wrap;
 
 /// Diagnose why gossip fails, and suggest a fix
@@ -66,15 +58,18 @@ pub(super) fn run(
     if !arguments.at.is_empty() {
         return outages::run(&arguments.at.join(" "), &arguments.running, arguments.json, out);
     }
-    let (facts, mut checks) = allow_for_join(|| {
-        let (facts, running, keys) = collect(arguments, environment)?;
-        let checks = run_checks(&facts, running.as_ref(), keys.as_ref(), pod.is_some());
-        Ok::<_, Failure>((facts, checks))
-    })?;
-    if let Some(pod) = pod {
-        pod.adapt(&facts, &mut checks);
-    }
-    let findings: Vec<_> = checks.into_iter().map(Finding::from).collect();
+
+    // A file that cannot be read is one of the failures to show.
+    let interface = interface_name(&arguments.running);
+    let sources = Sources {
+        interface: interface.as_deref().unwrap_or(config::DEFAULT_NAME),
+        path: arguments.running.file.path(),
+        state_directory: environment.state_directory.as_deref(),
+        start_command,
+        load: &|path| check::load(path, environment),
+        parse: &|text, path| loader::parse(text, path, &environment.config),
+    };
+    let findings = doctor::run(&sources, pod).map_err(Failure::failed)?;
     let text = match arguments.json {
         true => to_json(&findings).map_err(Failure::failed)? + "\n",
         false => render(&findings),
@@ -87,63 +82,6 @@ pub(super) fn run(
             Err(Failure::failed(format_args!("{failed} of {} checks failed", findings.len())))
         }
     }
-}
-
-/// Reads the status, the configuration and the key files of the running hushwire.
-fn collect(
-    arguments: &DoctorArgs,
-    environment: &Environment,
-) -> Result<(Facts, Option<Daemon>, Option<Keys>), Failure> {
-    // A file that cannot be read is one of the failures to show.
-    let interface = interface_name(&arguments.running);
-    let interface = interface.unwrap_or_else(|_| config::DEFAULT_NAME.to_owned());
-    let start = || start_command(arguments.running.file.path());
-    let (status, mut daemon) = match fetch_settled(&interface) {
-        Ok(daemon) => (Ok(daemon.state.status.clone()), Some(daemon)),
-        Err(error @ ClientError::Denied(_)) => return Err(Failure::failed(error)),
-        Err(error) => (Err(error.with_start(start)), None),
-    };
-    let running = status.as_ref().ok().and_then(|status| status.configuration.as_ref());
-    let path = running.map_or(arguments.running.file.path(), |running| &running.path);
-    let state_directory = environment.state_directory.as_deref();
-    let last_good = LastKnownGood::of(path, state_directory);
-    let parse = |text: String| loader::parse(&text, path, &environment.config).ok();
-    let (file, errors) = match check::load(path, environment) {
-        Ok(loaded) => (Some(loaded), None),
-        Err(errors) => (None, Some(errors)),
-    };
-    let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
-    let next = file.or_else(|| last_good.read().and_then(parse));
-    let state = daemon.as_ref().map(|daemon| &daemon.state);
-    let found = next.as_ref().map(|(config, _)| find_conflicts(config, state)).unwrap_or_default();
-    if let Some(Daemon { state, .. }) = &mut daemon {
-        state.warnings.retain(|warning| !found.iter().any(|it| it.repeats(warning)));
-    }
-    let mut conflicts: Vec<_> = found.into_iter().map(|warning| warning.text).collect();
-    if running.is_none_or(|it| !it.reload_successful) {
-        conflicts.extend(unreadable_for_service(path));
-    }
-    // Until a reload, the machine must be judged by the configuration in use.
-    let in_use = status.as_ref().ok().and_then(|it| drift::loaded_text(it, state_directory));
-    let (config, keys) = in_use.and_then(parse).or(next).unzip();
-    let facts = Facts {
-        interface,
-        kept: last_good.path().to_owned(),
-        errors,
-        config,
-        public_key,
-        conflicts,
-        status,
-        cluster: daemon.as_ref().and_then(|daemon| daemon.cluster.as_deref().cloned()),
-    };
-    Ok((facts, daemon, keys))
-}
-
-/// Returns why the systemd service cannot read a configuration or its keys.
-fn unreadable_for_service(path: &Path) -> Vec<String> {
-    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
-    let key_files = parsed.map(|config| config.key_files.all).unwrap_or_default();
-    sandbox::obstacles(path, &key_files).into_iter().map(|it| it.text).collect()
 }
 
 fn to_json(findings: &[Finding]) -> serde_json::Result<String> {

@@ -1,0 +1,109 @@
+//! Gathers the facts for the checks, from the running hushwire and from its files.
+
+use std::path::Path;
+
+use super::facts::Facts;
+use super::settle::{Daemon, fetch_settled};
+use super::{drift, find_conflicts};
+use crate::config::model::{Config, Keys};
+use crate::config::{self, Errors, parser};
+use crate::control::uapi::ClientError;
+use crate::process::LastKnownGood;
+use crate::process::unit::sandbox;
+
+type Loaded = Result<(Config, Keys), Errors>;
+
+/// Where the facts come from. Only a command may read key files, so it lends its functions for that.
+pub(crate) struct Sources<'a> {
+    pub(crate) interface: &'a str,
+    /// The configuration file, unless the running hushwire names another one.
+    pub(crate) path: &'a Path,
+    pub(crate) state_directory: Option<&'a Path>,
+    /// Returns the command that starts hushwire with a file.
+    pub(crate) start_command: fn(&Path) -> String,
+    /// Reads a file and its keys, as the service would.
+    pub(crate) load: &'a dyn Fn(&Path) -> Loaded,
+    /// Parses an earlier text of a file, and reads its keys.
+    pub(crate) parse: &'a dyn Fn(&str, &Path) -> Loaded,
+}
+
+pub(super) struct Gathered {
+    pub(super) facts: Facts,
+    pub(super) daemon: Option<Daemon>,
+    /// The keys in the files of `facts.config`.
+    pub(super) keys: Option<Keys>,
+}
+
+impl Sources<'_> {
+    /// Reads the status, the configuration and the key files.
+    ///
+    /// # Errors
+    /// This user may not query the running hushwire. Any other error is a fact.
+    pub(super) fn gather(&self) -> Result<Gathered, ClientError> {
+        let (status, mut daemon) = match fetch_settled(self.interface) {
+            Ok(daemon) => (Ok(daemon.state.status.clone()), Some(daemon)),
+            Err(error @ ClientError::Denied(_)) => return Err(error),
+            Err(error) => (Err(error.with_start(|| (self.start_command)(self.path))), None),
+        };
+        let running = status.as_ref().ok().and_then(|status| status.configuration.as_ref());
+        let path = running.map_or(self.path, |running| &running.path);
+
+        // The next start would use the file, or else the last good copy.
+        let last_good = LastKnownGood::of(path, self.state_directory);
+        let (file, errors) = match (self.load)(path) {
+            Ok(loaded) => (Some(loaded), None),
+            Err(errors) => (None, Some(errors)),
+        };
+        let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
+        let next = file.or_else(|| self.parse_copy(last_good.read(), path));
+
+        let mut conflicts = match &next {
+            Some((config, _)) => take_conflicts(config, daemon.as_mut()),
+            None => Vec::new(),
+        };
+        if running.is_none_or(|running| !running.reload_successful) {
+            conflicts.extend(unreadable_for_service(path));
+        }
+
+        // Until a reload, the machine must be judged by the configuration in use.
+        let in_use = status
+            .as_ref()
+            .ok()
+            .and_then(|status| drift::loaded_text(status, self.state_directory));
+        let (config, keys) = self.parse_copy(in_use, path).or(next).unzip();
+
+        let facts = Facts {
+            interface: self.interface.to_owned(),
+            kept: last_good.path().to_owned(),
+            errors,
+            config,
+            public_key,
+            conflicts,
+            status,
+            cluster: daemon.as_ref().and_then(|daemon| daemon.cluster.as_deref().cloned()),
+        };
+        Ok(Gathered { facts, daemon, keys })
+    }
+
+    /// Parses a copy of the file. Its errors are dropped: the operator can only fix those of the file itself.
+    fn parse_copy(&self, text: Option<String>, path: &Path) -> Option<(Config, Keys)> {
+        (self.parse)(&text?, path).ok()
+    }
+}
+
+/// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings that repeat them.
+fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<String> {
+    let found = find_conflicts(config, daemon.as_ref().map(|daemon| &daemon.state));
+    if let Some(Daemon { state, .. }) = daemon {
+        state.warnings.retain(|warning| !found.iter().any(|conflict| conflict.repeats(warning)));
+    }
+    found.into_iter().map(|conflict| conflict.text).collect()
+}
+
+/// Returns why the systemd service cannot read a configuration or its keys.
+fn unreadable_for_service(path: &Path) -> Vec<String> {
+    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    // Another check reports the errors of the file.
+    let key_files = parsed.map(|config| config.key_files.all).unwrap_or_default();
+    sandbox::obstacles(path, &key_files).into_iter().map(|obstacle| obstacle.text).collect()
+}
