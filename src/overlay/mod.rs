@@ -42,7 +42,7 @@ pub use reconciler::Reconciler;
 pub(crate) use routing::ipsec::changes as ipsec_changes;
 
 use crate::config::Rule;
-use crate::sys::namespace::Process;
+use crate::sys::pidfd::PidFd;
 use crate::text::fnv;
 
 /// The declared state of one overlay interface and its firewall.
@@ -86,7 +86,7 @@ pub enum NetnsTarget {
     /// addresses and these routes; it fails if they already exist.
     Docker { sandbox: PathBuf, routes: BTreeSet<IpNet> },
     /// The network namespace of a process, and the reason to report once it has exited.
-    Of(Process, String),
+    Of(PidFd, String),
     /// No namespace: no container needs the interface.
     Nowhere,
     /// No namespace, for this reason: the interface's container is not running.

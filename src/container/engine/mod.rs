@@ -28,7 +28,8 @@ use tokio::time::Instant;
 
 use crate::config::Netns;
 use crate::config::netns::{Container, Selector};
-use crate::sys::namespace::{Namespace, Process};
+use crate::sys::namespace::Namespace;
+use crate::sys::pidfd::PidFd;
 use crate::sys::timed_stream::TimedStream;
 use crate::sys::{fd_passing, http};
 use events::Pauses;
@@ -102,7 +103,7 @@ pub fn has_ended(number: i32) -> String {
 pub fn namespace(netns: &Netns) -> Option<Namespace> {
     let process = match netns {
         Netns::At(path) => return Namespace::open(path).ok(),
-        Netns::Process(number) => Process::find(*number).ok()?,
+        Netns::Process(number) => PidFd::find(*number).ok()?,
         Netns::Container(container) => find(container, LIMIT).ok()?,
     };
     process.namespace().ok()?
@@ -112,13 +113,13 @@ pub fn namespace(netns: &Netns) -> Option<Namespace> {
 ///
 /// # Errors
 /// The container is not running, or Docker does not respond.
-pub fn find(container: &Container, limit: Duration) -> Result<Process, Absent> {
+pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
     if is_stopped_docker(&container.socket) {
         return Err(Absent::Unknown("Docker is stopped; run `systemctl start docker`".to_owned()));
     }
     let docker = Docker { container, end: Instant::now() + limit };
     let number = docker.first_process(&container.which)?;
-    let process = Process::find(number);
+    let process = PidFd::find(number);
     // The container may have exited in the meantime, and its PID may have been reused.
     if docker.first_process(&container.which)? != number {
         return Err(Absent::Unknown("the container is being restarted".to_owned()));
@@ -160,7 +161,7 @@ fn is_stopped_docker(socket: &Path) -> bool {
 /// # Errors
 /// The parent has exited.
 pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
-    let tell = |news: &Result<i32, &Absent>, process: Option<&Process>| {
+    let tell = |news: &Result<i32, &Absent>, process: Option<&PidFd>| {
         let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
         fd_passing::send(&parent, &serde_json::to_vec(news)?, &fds)
     };

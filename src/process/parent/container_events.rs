@@ -6,11 +6,11 @@ use std::os::fd::AsFd;
 
 use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::notifications::Notifications;
-use crate::sys::namespace::Process;
 use crate::sys::netlink::{self, ChangeMonitor};
+use crate::sys::pidfd::PidFd;
 
 pub(super) struct ContainerEvents {
-    process: Process,
+    process: PidFd,
     gossip_port: u16,
     exit: Notifications,
     routes: Notifications,
@@ -60,7 +60,7 @@ impl ContainerEvents {
     }
 }
 
-fn running_owner(reconciler: &Reconciler) -> Option<&Process> {
+fn running_owner(reconciler: &Reconciler) -> Option<&PidFd> {
     match reconciler.place() {
         NetnsTarget::Of(process, _) if !process.has_ended() => Some(process),
         _ => None,

@@ -18,7 +18,7 @@ use crate::container::engine::{self, Absent};
 use crate::overlay::NetnsTarget;
 use crate::process::channel::Link;
 use crate::sys::end_with_starter;
-use crate::sys::namespace::Process;
+use crate::sys::pidfd::PidFd;
 
 /// The delay before a failed helper is restarted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -122,7 +122,7 @@ impl Helper {
         let (news, fds) = self.link.receive::<Result<i32, Absent>>().await.ok()??;
         Some(match news {
             Ok(number) => {
-                let process = Process::new(number, fds.into_iter().next()?);
+                let process = PidFd::new(number, fds.into_iter().next()?);
                 NetnsTarget::Of(process, engine::not_running(&self.container.which))
             }
             Err(Absent::NotRunning(reason)) => NetnsTarget::Absent(reason),
@@ -147,7 +147,7 @@ pub(super) fn initial_target(netns: Option<&Netns>) -> NetnsTarget {
         Some(Netns::At(path)) => NetnsTarget::At(path.clone()),
         Some(Netns::Process(number)) => {
             let end = engine::has_ended(*number);
-            match Process::find(*number) {
+            match PidFd::find(*number) {
                 Ok(process) => NetnsTarget::Of(process, end),
                 Err(_) => NetnsTarget::Absent(end),
             }
