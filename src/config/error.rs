@@ -3,7 +3,7 @@
 //! Text from the file reaches an error only through [`quoted`], which hides secrets and control characters.
 
 use std::cell::RefCell;
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::path::Path;
 
 use crate::text::wrap;
@@ -15,7 +15,8 @@ const QUOTED_MAX: usize = 64;
 const SHOWN_MAX: usize = 20;
 
 /// An error about one value, with the allowed values and a hint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct ValueError(String);
 
 impl ValueError {
@@ -53,25 +54,10 @@ impl ValueError {
     }
 }
 
-impl Display for ValueError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ValueError {}
-
 /// All errors of one configuration, in the order of the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Errors(String);
-
-impl Display for Errors {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Errors {}
 
 /// Collects the errors of one file while it is read.
 pub(super) struct Report<'a> {

@@ -1,6 +1,5 @@
 //! The errors of the overlay: why interface, routes or firewall are not as declared.
 
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
@@ -10,96 +9,45 @@ use crate::sys::platform::Platform;
 use crate::sys::tun::{self, Owner};
 
 /// A reason why the overlay is not as declared. Its text is one line that also says what to do.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// `/dev/net/tun` cannot be opened.
+    #[error("cannot open /dev/net/tun: {0}; {fix}", fix = Platform::detect().tun_fix())]
     NoTunDevice(io::Error),
     /// `CAP_NET_ADMIN` is missing.
+    #[error(
+        "interface {interface}: cannot {action} without CAP_NET_ADMIN: {}",
+        Platform::detect().net_admin_fix()
+    )]
     NotPermitted { interface: String, action: String },
     /// Another process holds the TUN.
+    #[error(
+        "interface {interface}: in use by {}; stop that process, or choose another interface name",
+        describe_owner(owner.as_ref())
+    )]
     Busy { interface: String, owner: Option<Owner> },
     /// The TUN driver failed for another reason.
+    #[error("interface {interface}: {}", describe_tun_error(error))]
     Tun { interface: String, error: io::Error },
     /// The network namespace at this path cannot be opened.
+    #[error("network namespace {path}: {error}; {}", namespace_fix(error))]
     Namespace { path: PathBuf, error: io::Error },
     /// The kernel rejected the firewall table.
+    #[error("{}", describe_firewall_error(.0))]
     Firewall(io::Error),
     /// The interface was deleted.
+    #[error("the interface cannot be found: {0}")]
     Gone(io::Error),
     /// The kernel rejected a change to the interface.
+    #[error("interface {interface}: cannot {action}: {error}")]
     Interface { interface: String, action: String, error: io::Error },
     /// All addresses are IPv6, which is disabled.
+    #[error(
+        "interface {interface}: cannot have {network}, because IPv6 is disabled; enable it \
+         with `sysctl net.ipv6.conf.all.disable_ipv6=0`, or use IPv4 addresses"
+    )]
     Ipv6Disabled { interface: String, network: IpNet },
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoTunDevice(error) => write!(f, "cannot open /dev/net/tun: {error}; {}", Platform::detect().tun_fix()),
-            Self::NotPermitted { interface, action } => {
-                write!(f, "interface {interface}: cannot {action} without CAP_NET_ADMIN: {}", Platform::detect().net_admin_fix())
-            }
-            Self::Busy { interface, owner: Some(Owner { pid, command, here: true }) } => write!(
-                f,
-                "interface {interface}: in use by process {pid} ({command}); stop that process, or choose another \
-                 interface name"
-            ),
-            Self::Busy { interface, .. } => write!(
-                f,
-                "interface {interface}: in use by a process of another network namespace or container; stop that \
-                 process, or choose another interface name"
-            ),
-            Self::Tun { interface, error } if error.raw_os_error() == Some(libc::EINVAL) => write!(
-                f,
-                "interface {interface}: exists, and is not a TUN or has other settings; choose another \
-                 interface name, or delete that interface if no program needs it"
-            ),
-            Self::Tun { interface, error } => {
-                write!(f, "interface {interface}: cannot create the TUN: {error}")
-            }
-            Self::Namespace { path, error } => {
-                write!(f, "network namespace {}: {error}; ", path.display())?;
-                f.write_str(match error.raw_os_error() {
-                    Some(libc::ENOENT) => "create it with `ip netns add`, or correct netns",
-                    Some(libc::EPERM) => {
-                        "CAP_SYS_ADMIN is needed to enter it: run as root, or see \
-                         hushwire.service.d/container.conf"
-                    }
-                    // A file in /proc needs ptrace access to that process, even for root.
-                    Some(libc::EACCES) => "name a file that hushwire may open, such as /run/netns/NAME",
-                    _ => "name the file of a network namespace, such as /run/netns/NAME",
-                })
-            }
-            Self::Firewall(error) => match error.raw_os_error() {
-                Some(libc::EPERM) => {
-                    write!(f, "cannot change the firewall table without CAP_NET_ADMIN: {}", Platform::detect().net_admin_fix())
-                }
-                // Filtered dumps (NETLINK_GET_STRICT_CHK) are the newest kernel feature that has no fallback.
-                Some(libc::ENOPROTOOPT) => f.write_str(
-                    "this kernel is too old: hushwire needs Linux 4.20 or later; install a newer kernel",
-                ),
-                Some(
-                    libc::EPROTONOSUPPORT | libc::EOPNOTSUPP | libc::EAFNOSUPPORT | libc::ENOENT,
-                ) => f.write_str(
-                    "the kernel has no nf_tables, without which gossip could be sent unencrypted; load it with \
-                     `modprobe nf_tables`, or use a kernel with CONFIG_NF_TABLES_INET",
-                ),
-                _ => write!(f, "firewall table: {error}"),
-            },
-            Self::Gone(error) => write!(f, "the interface cannot be found: {error}"),
-            Self::Interface { interface, action, error } => {
-                write!(f, "interface {interface}: cannot {action}: {error}")
-            }
-            Self::Ipv6Disabled { interface, network } => write!(
-                f,
-                "interface {interface}: cannot have {network}, because IPv6 is disabled; enable it \
-                 with `sysctl net.ipv6.conf.all.disable_ipv6=0`, or use IPv4 addresses"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl Error {
     /// Returns the error for a TUN that cannot be created.
@@ -132,5 +80,54 @@ impl Error {
             // Another program may release the name.
             Self::Busy { .. } | Self::Tun { .. } | Self::Gone(_) | Self::Interface { .. } => false,
         }
+    }
+}
+
+fn describe_owner(owner: Option<&Owner>) -> String {
+    match owner {
+        Some(Owner { pid, command, here: true }) => format!("process {pid} ({command})"),
+        _ => "a process of another network namespace or container".to_owned(),
+    }
+}
+
+fn describe_tun_error(error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(libc::EINVAL) => "exists, and is not a TUN or has other settings; choose another \
+             interface name, or delete that interface if no program needs it"
+            .to_owned(),
+        _ => format!("cannot create the TUN: {error}"),
+    }
+}
+
+fn namespace_fix(error: &io::Error) -> &'static str {
+    match error.raw_os_error() {
+        Some(libc::ENOENT) => "create it with `ip netns add`, or correct netns",
+        Some(libc::EPERM) => {
+            "CAP_SYS_ADMIN is needed to enter it: run as root, or see \
+             hushwire.service.d/container.conf"
+        }
+        // A file in /proc needs ptrace access to that process, even for root.
+        Some(libc::EACCES) => "name a file that hushwire may open, such as /run/netns/NAME",
+        _ => "name the file of a network namespace, such as /run/netns/NAME",
+    }
+}
+
+fn describe_firewall_error(error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(libc::EPERM) => format!(
+            "cannot change the firewall table without CAP_NET_ADMIN: {}",
+            Platform::detect().net_admin_fix()
+        ),
+        // Filtered dumps (NETLINK_GET_STRICT_CHK) are the newest kernel feature that has no fallback.
+        Some(libc::ENOPROTOOPT) => {
+            "this kernel is too old: hushwire needs Linux 4.20 or later; install a newer kernel"
+                .to_owned()
+        }
+        Some(libc::EPROTONOSUPPORT | libc::EOPNOTSUPP | libc::EAFNOSUPPORT | libc::ENOENT) => {
+            "the kernel has no nf_tables, without which gossip could be sent unencrypted; load it \
+             with `modprobe nf_tables`, or use a kernel with CONFIG_NF_TABLES_INET"
+                .to_owned()
+        }
+        _ => format!("firewall table: {error}"),
     }
 }

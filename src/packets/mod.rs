@@ -18,7 +18,6 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
-use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, mpsc};
@@ -84,16 +83,9 @@ pub enum Notice {
 }
 
 /// The error after the packet loop has stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the packet loop has stopped")]
 pub struct Ended;
-
-impl fmt::Display for Ended {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the packet loop has stopped")
-    }
-}
-
-impl std::error::Error for Ended {}
 
 /// A function that runs in the loop, between two packets.
 type Command = Box<dyn FnOnce(&mut PacketLoop, Instant) + Send>;

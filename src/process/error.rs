@@ -1,6 +1,5 @@
 //! The errors with which hushwire exits. Each names the failure, its cause and a fix.
 
-use std::fmt;
 use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -11,41 +10,70 @@ use crate::overlay;
 use crate::sys::sandbox::SandboxError;
 
 /// The reason why hushwire cannot start or continue.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The configuration has errors.
-    Configuration(config::Errors),
+    #[error(transparent)]
+    Configuration(#[from] config::Errors),
     /// The configuration has errors that only the worker can find, because it reads the keys.
+    #[error("{0}")]
     Refused(String),
     /// Another hushwire on this machine has an address of the configuration.
+    #[error("{0}")]
     Taken(String),
     /// The worker has failed, and has logged the reason.
+    #[error("the worker has exited ({0}); its last line in the log has the reason")]
     Worker(ExitStatus),
     /// The worker has not read its keys within this time.
+    #[error(
+        "the worker has not read its keys within {} s; check the files that the configuration names",
+        .0.as_secs()
+    )]
     Silent(Duration),
     /// The control socket cannot be created.
+    #[error(transparent)]
     Control(BindError),
     /// The underlay port cannot be opened. The error names the port and the fix.
+    #[error("{0}")]
     Underlay(io::Error),
     /// The metrics port cannot be opened. The error names the port and the fix.
+    #[error("{0}")]
     Metrics(io::Error),
     /// The network driver's socket cannot be created.
+    #[error("{}", describe_driver_error(.0))]
     Driver(BindError),
     /// The overlay interface or its firewall cannot be created.
+    #[error(transparent)]
     Overlay(overlay::Error),
     /// The interface belongs in another network namespace, but a capability for that is missing.
+    #[error(
+        "another network namespace needs CAP_SYS_ADMIN, and that of a container CAP_SYS_PTRACE as well, which \
+         this hushwire does not have: start it again as root, or see hushwire.service.d/container.conf"
+    )]
     NoRightToEnter,
     /// Docker's network driver needs a capability that is missing.
+    #[error(
+        "`plugin = true` in [docker] needs CAP_SYS_ADMIN, which this hushwire does not have: remove that \
+         line, and on machines with Docker use hushwire.service.d/docker-plugin.conf"
+    )]
     NoRightForDocker,
     /// Privileges cannot be dropped.
+    #[error(transparent)]
     Sandbox(SandboxError),
     /// The descriptor in this environment variable is not of the right kind.
+    #[error("{0}: {1}")]
     Adopt(&'static str, io::Error),
     /// The system refused a basic resource, such as a thread.
+    #[error("cannot set up {0}: {1}")]
     Start(&'static str, io::Error),
     /// The last interface of the network namespace was removed, because its container has exited.
+    #[error(
+        "{0}, the last interface of this network namespace, was removed, because its container has \
+         exited; start hushwire again in the new container (a restart policy does that)"
+    )]
     Stranded(String),
     /// The packet loop has stopped, which is a bug.
+    #[error("the packet loop stopped unexpectedly, which is a bug: please report the lines above")]
     PacketLoop,
 }
 
@@ -83,54 +111,13 @@ impl Error {
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Configuration(errors) => errors.fmt(f),
-            Self::Refused(error) | Self::Taken(error) => f.write_str(error),
-            Self::Worker(status) => write!(f, "the worker has exited ({status}); its last line in the log has the reason"),
-            Self::Silent(time) => write!(
-                f,
-                "the worker has not read its keys within {} s; check the files that the configuration names",
-                time.as_secs()
-            ),
-            Self::Control(error) => error.fmt(f),
-            Self::Underlay(error) | Self::Metrics(error) => error.fmt(f),
-            Self::Driver(BindError::InUse(path)) => write!(
-                f,
-                "another hushwire serves {}; a machine has one network driver: stop that one, or remove \
-                 `plugin = true` from [docker]",
-                path.display()
-            ),
-            Self::Driver(error) => write!(f, "network driver: {error}"),
-            Self::Overlay(error) => error.fmt(f),
-            Self::NoRightForDocker => f.write_str(
-                "`plugin = true` in [docker] needs CAP_SYS_ADMIN, which this hushwire does not have: remove that \
-                 line, and on machines with Docker use hushwire.service.d/docker-plugin.conf",
-            ),
-            Self::NoRightToEnter => f.write_str(
-                "another network namespace needs CAP_SYS_ADMIN, and that of a container CAP_SYS_PTRACE as well, which \
-                 this hushwire does not have: start it again as root, or see hushwire.service.d/container.conf",
-            ),
-            Self::Sandbox(error) => error.fmt(f),
-            Self::Adopt(variable, error) => write!(f, "{variable}: {error}"),
-            Self::Start(resource, error) => write!(f, "cannot set up {resource}: {error}"),
-            Self::Stranded(interface) => write!(
-                f,
-                "{interface}, the last interface of this network namespace, was removed, because its container has \
-                 exited; start hushwire again in the new container (a restart policy does that)"
-            ),
-            Self::PacketLoop => f.write_str(
-                "the packet loop stopped unexpectedly, which is a bug: please report the lines above",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
-
-impl From<config::Errors> for Error {
-    fn from(errors: config::Errors) -> Self {
-        Self::Configuration(errors)
+fn describe_driver_error(error: &BindError) -> String {
+    match error {
+        BindError::InUse(path) => format!(
+            "another hushwire serves {}; a machine has one network driver: stop that one, or remove \
+             `plugin = true` from [docker]",
+            path.display()
+        ),
+        _ => format!("network driver: {error}"),
     }
 }

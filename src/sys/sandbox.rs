@@ -101,28 +101,15 @@ impl fmt::Display for Landlock {
 }
 
 /// A privilege that could not be dropped, and the reason.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot restrict {right}: {error}; hushwire refuses to run with privileges that it does not need: {}",
+    if is_out_of_files(error) { MORE_FILES } else { "allow the system calls capset and prctl" }
+)]
 pub struct SandboxError {
     right: &'static str,
     error: io::Error,
 }
-
-impl fmt::Display for SandboxError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let fix = if is_out_of_files(&self.error) {
-            MORE_FILES
-        } else {
-            "allow the system calls capset and prctl"
-        };
-        write!(
-            f,
-            "cannot restrict {}: {}; hushwire refuses to run with privileges that it does not need: {fix}",
-            self.right, self.error
-        )
-    }
-}
-
-impl std::error::Error for SandboxError {}
 
 fn step<T>(
     right: &'static str,

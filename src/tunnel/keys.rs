@@ -20,26 +20,15 @@ pub const KEY_LEN: usize = 32;
 pub const KEY_BASE64_LEN: usize = 44;
 
 /// The reason why a text is not a key. It does not contain the text, which may be a secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The length is wrong: the number of characters found. Base64 has 44, hexadecimal 64.
+    #[error("a key has {KEY_BASE64_LEN} characters, this has {0}")]
     Length(usize),
     /// The length is right, but the text is not a valid encoding of 32 bytes.
+    #[error("these {KEY_BASE64_LEN} characters are not base64 of 32 bytes")]
     Encoding,
 }
-
-impl fmt::Display for KeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            KeyError::Length(n) => write!(f, "a key has {KEY_BASE64_LEN} characters, this has {n}"),
-            KeyError::Encoding => {
-                write!(f, "these {KEY_BASE64_LEN} characters are not base64 of 32 bytes")
-            }
-        }
-    }
-}
-
-impl std::error::Error for KeyError {}
 
 fn from_base64(text: &str) -> Result<Zeroizing<[u8; KEY_LEN]>, KeyError> {
     if text.len() != KEY_BASE64_LEN {

@@ -15,7 +15,6 @@
 mod events;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -45,7 +44,8 @@ const MESSAGE: usize = 200;
 const ONE_OFF: &str = "com.docker.compose.oneoff";
 
 /// The reason why a container has no process, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{0}")]
 pub enum Absent {
     /// It is not running.
     NotRunning(String),
@@ -53,13 +53,6 @@ pub enum Absent {
     Unknown(String),
     /// This user has no permission to query Docker.
     Denied(String),
-}
-
-impl fmt::Display for Absent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::NotRunning(reason) | Self::Unknown(reason) | Self::Denied(reason)) = self;
-        f.write_str(reason)
-    }
 }
 
 impl Absent {

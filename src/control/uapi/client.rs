@@ -28,9 +28,13 @@ const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
 const REPLY_LIMIT: u64 = 64 << 20;
 
 /// The reason why there is no reply.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The socket does not exist, or no process listens on it.
+    #[error(
+        "no hushwire runs for interface {interface}: no process listens on {path}; start it with \
+         `{start}`, or name another interface with --interface"
+    )]
     NotRunning {
         interface: String,
         path: PathBuf,
@@ -38,49 +42,23 @@ pub enum ClientError {
         start: String,
     },
     /// This user has no permission to open the socket.
+    #[error("only the owner of {0} may open it; run this as root or as the owner")]
     Denied(PathBuf),
     /// The reply is not from hushwire.
+    #[error(
+        "the process that listens on {0} is not a hushwire of this version; if it is another \
+         WireGuard, use `wg show`, else restart it"
+    )]
     NotHushwire(PathBuf),
     /// The reply did not arrive within this time.
+    #[error(
+        "hushwire listens on {0} but did not answer within {seconds} s; check its log",
+        seconds = (.1.as_secs_f64() * 10.0).round() / 10.0
+    )]
     Silent(PathBuf, Duration),
-    System {
-        path: PathBuf,
-        error: io::Error,
-    },
+    #[error("{path}: {error}")]
+    System { path: PathBuf, error: io::Error },
 }
-
-impl std::fmt::Display for ClientError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            ClientError::NotRunning { interface, path, start } => write!(
-                f,
-                "no hushwire runs for interface {interface}: no process listens on {}; start it with \
-                 `{start}`, or name another interface with --interface",
-                path.display()
-            ),
-            ClientError::Denied(path) => write!(
-                f,
-                "only the owner of {} may open it; run this as root or as the owner",
-                path.display()
-            ),
-            ClientError::NotHushwire(path) => write!(
-                f,
-                "the process that listens on {} is not a hushwire of this version; if it is another \
-                 WireGuard, use `wg show`, else restart it",
-                path.display()
-            ),
-            ClientError::Silent(path, waited) => write!(
-                f,
-                "hushwire listens on {} but did not answer within {} s; check its log",
-                path.display(),
-                (waited.as_secs_f64() * 10.0).round() / 10.0
-            ),
-            ClientError::System { path, error } => write!(f, "{}: {error}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for ClientError {}
 
 impl ClientError {
     /// Sets the command that starts hushwire, which depends on the machine.

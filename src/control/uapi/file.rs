@@ -17,42 +17,26 @@ use super::directory::{connect_path, is_served, listen_path};
 use crate::text::shell;
 
 /// The reason why a socket cannot be created.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// Another process listens on the path.
+    #[error("another process serves {0}; stop that process, or choose another interface name")]
     InUse(PathBuf),
     /// The path is a file of another type.
+    #[error("{0} is not a socket; move it away, because hushwire creates its socket there")]
     NotASocket(PathBuf),
     /// Other users may write to the directory, and could replace our socket with their own.
+    #[error("other users may write to {0}; run `chmod go-w {quoted}`", quoted = shell::quote(.0))]
     OpenDirectory(PathBuf),
+    #[error("cannot listen on {0}: {reason}", reason = with_fix(.0, .1))]
     System(PathBuf, io::Error),
 }
 
-impl std::fmt::Display for BindError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            BindError::InUse(path) => write!(
-                f,
-                "another process serves {}; stop that process, or choose another interface name",
-                path.display()
-            ),
-            BindError::NotASocket(path) => write!(
-                f,
-                "{} is not a socket; move it away, because hushwire creates its socket there",
-                path.display()
-            ),
-            BindError::OpenDirectory(path) => {
-                let quoted = shell::quote(path);
-                write!(f, "other users may write to {}; run `chmod go-w {quoted}`", path.display())
-            }
-            BindError::System(path, error) => {
-                write!(f, "cannot listen on {}: {error}", path.display())?;
-                match error.kind() {
-                    io::ErrorKind::PermissionDenied => write!(f, "; {}", fix_for_denial(path)),
-                    _ => Ok(()),
-                }
-            }
-        }
+/// Returns the text of an error, followed by its fix if there is one.
+fn with_fix(path: &Path, error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => format!("{error}; {}", fix_for_denial(path)),
+        _ => error.to_string(),
     }
 }
 
@@ -75,8 +59,6 @@ fn fix_for_denial(path: &Path) -> String {
         _ => "run this as root".to_owned(),
     }
 }
-
-impl std::error::Error for BindError {}
 
 /// Listens on the control socket of an interface.
 ///

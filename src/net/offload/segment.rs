@@ -2,8 +2,6 @@
 //!
 //! Each gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and udp_offload.c.
 
-use std::fmt;
-
 use super::checksum::{fold, sum};
 use crate::net::ip::{Headers, TCP, UDP};
 use crate::net::vnet::{
@@ -15,16 +13,9 @@ const PSH: u8 = 0x08;
 const CWR: u8 = 0x80;
 
 /// The error for a packet that does not match its virtio header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the packet does not match its virtio header")]
 pub struct Unusable;
-
-impl fmt::Display for Unusable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the packet does not match its virtio header")
-    }
-}
-
-impl std::error::Error for Unusable {}
 
 /// The segments of a large packet, or the packet itself if it is not large.
 #[derive(Debug)]
