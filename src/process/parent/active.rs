@@ -1,6 +1,7 @@
 //! The configuration in service, with its overlay, its sockets and its worker.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::rc::Rc;
 use std::time::Duration;
@@ -96,6 +97,7 @@ impl Active {
             exposure: Exposure::default(),
             lacks_socket_list: false,
         };
+
         // An Alertmanager that listens before the interface exists has no join to wait for.
         active.poll_alertmanager();
         active
@@ -148,18 +150,22 @@ impl Active {
         next: Generation,
         declaration: Declaration,
     ) -> Result<Replaced, Error> {
-        let (is_reload, fwmark) = (self.is_reload(&next.loaded), self.config().interface.fwmark);
+        let is_reload = self.is_reload(&next.loaded);
+        let fwmark = self.config().interface.fwmark;
         let reconciler = self.overlay.change(declaration, is_reload, || {
             next.sockets.change_fwmark(fwmark, next.config.interface.fwmark)
         })?;
+
         if is_reload {
             self.refusal = None;
         }
         self.summary.clear();
         self.is_proven = false;
+
         let previous = std::mem::replace(&mut self.current, next);
         self.exposure.invalidate();
         self.poll_alertmanager();
+
         let overlay = reconciler.map(|reconciler| (reconciler, previous.sockets));
         Ok(Replaced { worker: self.worker.take(), overlay })
     }
@@ -173,6 +179,7 @@ impl Active {
         parent: &ParentStatus,
     ) {
         self.sockets().store(service);
+
         let paths = Paths::open(self.config().interface.fwmark);
         let paths = paths.fds().map(|path| (Socket::Path, path));
         let tun = self.overlay.reconciler().tun().map(|tun| (Socket::Tun, tun.as_fd()));
@@ -181,13 +188,17 @@ impl Active {
         let all = all.chain([(Socket::Watchdog, worker.start_watchdog())]);
         let (sockets, fds): (Vec<_>, Vec<_>) = all.unzip();
         worker.send(&ToWorker::Serve { sockets, heartbeat: service.ping_interval() }, &fds);
+
         self.worker = Some(worker);
         self.exit.worker_replaced();
         self.publish(parent);
         if let Some(time) = self.member.joining_for() {
             self.send(&ToWorker::AlertmanagerStarted(time));
         }
-        self.worker.iter().for_each(|worker| self.sockets().report_port(worker));
+        if let Some(worker) = &self.worker {
+            self.sockets().report_port(worker);
+        }
+
         service.reloaded(self.status_line());
     }
 
@@ -215,6 +226,7 @@ impl Active {
             self.overlay.set_blocked(blocked);
             self.scans.on_host_change();
         }
+
         let pass = self.overlay.reconcile(service, self.worker.as_ref());
         self.route_conflicts = None;
         if pass.has_come_up {
@@ -225,12 +237,14 @@ impl Active {
 
     /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of removed files.
     pub(super) fn restore_sockets(&mut self, service: &Service) -> u64 {
-        let (Generation { config, sockets, .. }, worker) =
-            (&mut self.current, self.worker.as_ref());
+        let Generation { config, sockets, .. } = &mut self.current;
+        let worker = self.worker.as_ref();
+
         let removed = sockets.restore(&config.interface.name, worker);
         for path in &removed {
             warn!("another program had removed {}: corrected", path.display());
         }
+
         if let Some(address) = sockets.restore_metrics(config, worker) {
             info!(%address, "the port for Prometheus is free: serving metrics");
         }
@@ -238,13 +252,15 @@ impl Active {
             info!(port = config.interface.listen_port, "the UDP port is free: using it");
         }
         sockets.restore_tcp(config.interface.fwmark, worker);
+
         removed.len() as u64
     }
 
     /// Adds time to the worker's silence, and kills it if it has timed out.
     pub(super) fn tick(&mut self, elapsed: Duration) {
-        self.worker.iter_mut().for_each(|worker| worker.tick(elapsed));
-        if self.worker.as_ref().is_some_and(|worker| worker.is_silent_for(WORKER_TIMEOUT)) {
+        let Some(worker) = &mut self.worker else { return };
+        worker.tick(elapsed);
+        if worker.is_silent_for(WORKER_TIMEOUT) {
             warn!("the worker is unresponsive, and is replaced");
             self.worker = None;
         }
@@ -253,46 +269,66 @@ impl Active {
     /// Returns the time of the next check if an event will announce every urgent change; `None` if polls must find them.
     pub(super) fn rests_until(&self) -> Option<Instant> {
         let is_up = self.overlay.status().is_up;
-        let is_served = self.worker.as_ref().is_some_and(|it| !it.is_silent_for(Duration::ZERO));
+        let is_served =
+            self.worker.as_ref().is_some_and(|worker| !worker.is_silent_for(Duration::ZERO));
+
         // A start on the overlay is announced by the worker. One outside it is not, and `strict` must close its port.
         let may_stray = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
         let needs_polls = may_stray || self.exit.needs_polls(self.has_member());
+
         (is_up && is_served && self.sockets().are_complete() && !needs_polls)
             .then(|| self.scans.next_scan())
     }
 
     /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start or an exit.
     pub(super) fn poll_alertmanager(&mut self) {
-        let config = &self.current.config;
-        let (port, reconciler) = (config.gossip_port(), self.overlay.reconciler());
-        let (list, polled) = (move || sockets::Sockets::list(port).ok(), monotonic());
+        let polled = monotonic();
+        let port = self.config().gossip_port();
+        let member = self.config().own_address().map(|own| SocketAddr::new(own, port));
+
+        let reconciler = self.overlay.reconciler();
         let is_elsewhere = *reconciler.place() != NetnsTarget::Own;
-        let there = is_elsewhere.then(|| reconciler.in_its_namespace(list).flatten());
-        let here = list();
+        let there =
+            is_elsewhere.then(|| reconciler.in_its_namespace(|| list_sockets(port)).flatten());
+        let here = list_sockets(port);
         self.lacks_socket_list = here.is_none();
+
         let of_member = there.as_ref().unwrap_or(&here).as_ref();
-        if let Some(own) = config.own_address()
-            && let Some(news) = self.exit.update(reconciler, (own, port).into(), of_member, polled)
+        if let Some(member) = member
+            && let Some(news) = self.exit.update(reconciler, member, of_member, polled)
         {
             self.send(&news);
         }
-        let there = there.map(Option::unwrap_or_default);
-        let observed = NamespaceSockets { here: here.unwrap_or_default(), there };
 
-        let before = self.exposure.warning(false);
-        let rules = self.exposure.update(config, self.is_sidecar, &observed);
-        rules.into_iter().for_each(|rules| self.overlay.set_strict(rules));
-        if self.exposure.warning(false) != before {
+        let observed = NamespaceSockets {
+            here: here.unwrap_or_default(),
+            there: there.map(Option::unwrap_or_default),
+        };
+        self.update_exposure(&observed);
+        if let Some(member) = member {
+            self.announce_start(member, &observed);
+        }
+    }
+
+    /// Declares the rules of `strict` for these sockets, and schedules a scan if their warning has changed.
+    fn update_exposure(&mut self, observed: &NamespaceSockets) {
+        let before = self.exposure.warning();
+        if let Some(rules) = self.exposure.update(&self.current.config, self.is_sidecar, observed) {
+            self.overlay.set_strict(rules);
+        }
+        if self.exposure.warning() != before {
             self.scans.invalidate();
         }
-        let Some(own) = config.own_address() else { return };
-        let listeners = observed.of_member().accepting((own, port).into());
-        if self.member.has_started(listeners.map(|socket| socket.cookie).collect()) {
+    }
+
+    /// Tells the worker and the firewall if the member's address has a new listener.
+    fn announce_start(&mut self, member: SocketAddr, observed: &NamespaceSockets) {
+        let listeners = observed.of_member().accepting(member);
+        if self.member.update_listeners(listeners.map(|socket| socket.cookie).collect()) {
             self.send(&ToWorker::AlertmanagerStarted(Duration::ZERO));
-            let watch = || JoinSignal::Watching.send((own, port).into());
-            self.overlay.reconciler().in_its_namespace(watch);
+            self.overlay.reconciler().in_its_namespace(|| JoinSignal::Watching.send(member));
         }
     }
 
@@ -307,20 +343,24 @@ impl Active {
 
     /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks are not blocked.
     pub(super) fn scan_conflicts(&mut self, unblocked: &[Warning]) {
-        let (Generation { config, sockets, .. }, reconciler) =
-            (&self.current, self.overlay.reconciler());
-        let find = || RouteConflicts::find(config, &self.overlay);
-        let RouteConflicts { overlaps, misrouted } = self.route_conflicts.get_or_insert_with(find);
+        let Generation { config, sockets, .. } = &self.current;
+        let RouteConflicts { overlaps, misrouted } =
+            self.route_conflicts.get_or_insert_with(|| RouteConflicts::find(config, &self.overlay));
+
         let mut found = [overlaps, unblocked].concat();
         found.extend(describe_misrouted(misrouted, &config.interface.name));
         found.extend(sockets.problems());
         if self.lacks_socket_list && config.interface.has_alertmanager {
             found.push(Warning::no_socket_list());
         }
-        let has_strays = self.member.has_strays(reconciler.strays());
-        let has_refused = has_strays && config.is_strict();
-        let stray = has_strays.then(|| Outside::StrayMember.into());
-        found.extend(self.exposure.warning(has_refused).or(stray));
+
+        let has_strays = self.member.update_strays(self.overlay.reconciler().strays());
+        let exposure = match has_strays && config.is_strict() {
+            true => self.exposure.warning_after_refused_gossip(),
+            false => self.exposure.warning(),
+        };
+        found.extend(exposure.or_else(|| has_strays.then(|| Outside::StrayMember.into())));
+
         self.conflicts.update(found, misrouted);
         self.scans.on_scan();
     }
@@ -338,6 +378,7 @@ impl Active {
             service.status(self.status_line());
             return false;
         }
+
         service.ready(self.status_line());
         !std::mem::replace(&mut self.is_proven, true)
     }
@@ -347,6 +388,7 @@ impl Active {
         if self.loaded().problem().is_some() {
             return;
         }
+
         let problem = source.save(self.loaded());
         if let (Some(problem), None) = (&problem, &self.unsaved) {
             warn!("{problem}");
@@ -364,7 +406,9 @@ impl Active {
     /// Sends the worker the state of the host, if it has changed.
     pub(super) fn publish(&mut self, parent: &ParentStatus) {
         let Some(worker) = &mut self.worker else { return };
-        let (Generation { loaded, config, .. }, status) = (&self.current, self.overlay.status());
+        let Generation { loaded, config, .. } = &self.current;
+        let status = self.overlay.status();
+
         worker.publish(State {
             attached: status.is_up,
             detail: status.detail.clone(),
@@ -397,6 +441,12 @@ impl Active {
         let refused = if self.refusal.is_some() { "; reload refused, see the log" } else { "" };
         let is_fallback = self.loaded().problem().is_some();
         let fallback = if is_fallback { "; old configuration, see the log" } else { "" };
+
         format!("{name}: {peers}{separator}{detail}{refused}{fallback}")
     }
+}
+
+/// Lists the sockets of this network namespace. The next scan warns of a kernel that cannot.
+fn list_sockets(gossip_port: u16) -> Option<sockets::Sockets> {
+    sockets::Sockets::list(gossip_port).ok()
 }

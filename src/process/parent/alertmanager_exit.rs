@@ -46,9 +46,11 @@ impl ExitWatch {
         };
         let none = Sockets::default();
         let sockets = if has_stopped { &none } else { sockets? };
+
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
         let mut bound = sockets.udp.iter().map(|socket| socket.address.ip());
         self.has_udp = bound.any(|ip| ip == address.ip() || ip.is_unspecified());
+
         // The kernel's list of all listeners can skip one while others change, so the UDP socket must be gone too.
         let has_exited = listeners.is_empty() && !self.has_udp && !self.listeners.is_empty();
         self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled));
@@ -56,14 +58,16 @@ impl ExitWatch {
             let is_wanted = has_exited && !self.is_turned_off;
             return is_wanted.then_some(ToWorker::GossipPortClosed(polled));
         }
+
         if listeners != self.listeners {
-            let check = move || leave_opt_out::is_turned_off(address);
             self.is_turned_off = match reconciler.place() {
-                NetnsTarget::Own => check(),
-                _ => reconciler.in_its_namespace(check)?,
+                NetnsTarget::Own => leave_opt_out::is_turned_off(address),
+                _ => reconciler.in_its_namespace(|| leave_opt_out::is_turned_off(address))?,
             };
-            (self.listeners, self.has_told) = (listeners, false);
+            self.listeners = listeners;
+            self.has_told = false;
         }
+
         let is_news = !std::mem::replace(&mut self.has_told, true);
         is_news.then_some(ToWorker::SendsLeave(!self.is_turned_off))
     }

@@ -20,14 +20,17 @@ pub(super) struct MemberWatch {
 }
 
 impl MemberWatch {
-    /// Returns true if the gossip port has a new listener since the last call.
-    pub(super) fn has_started(&mut self, listeners: Vec<u64>) -> bool {
+    /// Records the listeners of the gossip port. Returns true if one is new since the last call.
+    pub(super) fn update_listeners(&mut self, listeners: Vec<u64>) -> bool {
         let before = self.listeners.replace(listeners.clone());
-        let is_new = before.is_some_and(|before| listeners.iter().any(|it| !before.contains(it)));
+        let is_new =
+            before.is_some_and(|before| listeners.iter().any(|cookie| !before.contains(cookie)));
+
         if is_new {
             self.last_start = Some(Instant::now());
             // The stray gossip so far was its predecessor's.
-            (self.strays, self.last_stray) = (None, None);
+            self.strays = None;
+            self.last_stray = None;
         }
         is_new
     }
@@ -42,8 +45,8 @@ impl MemberWatch {
         self.listeners.as_ref().is_some_and(|listeners| !listeners.is_empty())
     }
 
-    /// Returns true if the count of stray datagrams has increased recently.
-    pub(super) fn has_strays(&mut self, count: u64) -> bool {
+    /// Records the count of stray datagrams. Returns true if it has increased recently.
+    pub(super) fn update_strays(&mut self, count: u64) -> bool {
         if self.strays.replace(count).is_some_and(|before| count > before) {
             self.last_stray = Some(Instant::now());
         }

@@ -51,11 +51,13 @@ impl BlockedPrefixes {
         if !self.interfaces.contains(&config.interface.name) {
             self.interfaces.push(config.interface.name.clone());
         }
+
         let before = self.removed.addresses().to_vec();
         self.removed.update(config);
         if self.removed.addresses().iter().any(|address| !before.contains(address)) {
             self.last_removal = Instant::now();
         }
+
         self.close(config)
     }
 
@@ -95,10 +97,12 @@ impl BlockedPrefixes {
         let released = removed.release(|address| foreign::have_route(address, interfaces));
         let (closed, reasons) = split(networks, interfaces);
         *open = reasons;
+
         if !released.is_empty() {
             info!(addresses = %join(&released), "another interface has a route to addresses of removed machines: unblocked");
             self.save();
         }
+
         let removed = self.removed.addresses().iter().map(|address| IpNet::from(*address));
         closed.into_iter().chain(removed).collect()
     }
@@ -117,10 +121,13 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>
     for network in networks {
         match foreign::owner(network, interfaces) {
             None => closed.push(*network),
-            Some((address, name)) => open.push(Warning::new(Kind::OpenNetwork(*network), format!(
-                "{network} is not blocked outside the tunnel, because {name} has {address}; choose a network for the \
-                 overlay that no interface has"
-            ))),
+            Some((address, name)) => {
+                let reason = format!(
+                    "{network} is not blocked outside the tunnel, because {name} has {address}; choose a network \
+                     for the overlay that no interface has"
+                );
+                open.push(Warning::new(Kind::OpenNetwork(*network), reason));
+            }
         }
     }
     (closed, open)
@@ -128,7 +135,8 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>
 
 /// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of the overlay interface.
 pub(crate) fn open_network_warnings(config: &Config, interfaces: &[String]) -> Vec<Warning> {
-    split(&config.network, interfaces).1
+    let (_, reasons) = split(&config.network, interfaces);
+    reasons
 }
 
 /// Returns the prefixes that are blocked while hushwire is stopped. Writes nothing.
@@ -140,6 +148,8 @@ pub(crate) fn blocked_while_stopped(
     removed.update(config);
     let interface = std::slice::from_ref(&config.interface.name);
     removed.release(|address| foreign::have_route(address, interface));
+
     let removed = removed.addresses().iter().map(|address| IpNet::from(*address));
-    split(&config.network, interface).0.into_iter().chain(removed).collect()
+    let (closed, _) = split(&config.network, interface);
+    closed.into_iter().chain(removed).collect()
 }

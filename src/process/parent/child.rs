@@ -66,6 +66,7 @@ impl Child {
     ) -> io::Result<Self> {
         let (link, theirs) = Link::pair()?;
         let watchdog = readable(watchdog::create()?)?;
+
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hushwire").arg("worker").stdin(Stdio::from(theirs));
         if let Some(level) = log_level {
@@ -73,9 +74,11 @@ impl Child {
         }
         // Only the parent talks to the service manager.
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
+
         // It also exits by itself, unless it is suspended: then it would keep the control socket from the next hushwire.
         let process = end_with_starter(&mut command).spawn()?;
         let worker = Self { process, link, watchdog, silence: Silence::default(), published: None };
+
         let mut file = File::from(rustix::fs::memfd_create("configuration", MemfdFlags::CLOEXEC)?);
         file.write_all(loaded.text().as_bytes())?;
         let path = std::path::absolute(config)?;
@@ -148,6 +151,7 @@ impl Child {
     pub(super) async fn stop(self) {
         if self.link.close().is_ok() {
             let exit = async { while Self::next(Some(&self)).await.is_some() {} };
+            // A worker that takes longer is killed when it is dropped.
             let _ = timeout(STOP_TIMEOUT, exit).await;
         }
     }
@@ -160,6 +164,8 @@ impl Child {
             }
             sleep(Duration::from_millis(1)).await;
         }
+
+        // Both calls fail only for a process that is already gone.
         let _ = self.process.kill();
         self.process.wait().unwrap_or_default()
     }
@@ -167,6 +173,7 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
+        // Both calls fail only for a process that is already gone.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

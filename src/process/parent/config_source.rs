@@ -37,7 +37,9 @@ impl ConfigSource {
 
     /// Reads the file.
     pub(super) fn read(&mut self) -> Result<LoadedConfig, Error> {
-        self.watch.iter_mut().for_each(Watch::reset);
+        if let Some(watch) = &mut self.watch {
+            watch.reset();
+        }
         Ok(LoadedConfig::parse(config::read(&self.path)?, &self.path)?)
     }
 
@@ -58,16 +60,21 @@ impl ConfigSource {
 
     /// Returns the last good configuration, if there is one and the file has caused this error.
     pub(super) fn fallback(&mut self, error: &Error) -> Option<LoadedConfig> {
-        let text = self.last_known_good.read().filter(|_| error.is_caused_by_file())?;
-        let loaded = LoadedConfig::parse(text, &self.path).ok()?;
+        if !error.is_caused_by_file() {
+            return None;
+        }
+        // Without a usable copy, the caller reports the error of the file.
+        let loaded = LoadedConfig::parse(self.last_known_good.read()?, &self.path).ok()?;
         error!("{error}");
+
         let fault = if error.lacks_capability() { "needs more capabilities" } else { "has errors" };
         let mut problem = format!(
             "{} {fault}; hushwire runs with the last good configuration, {}",
             self.path.display(),
             self.last_known_good.usable_path().display()
         );
-        // A machine may have been removed from the file since.
+
+        // A machine may have been removed from the file since. A file that cannot be read revokes nobody.
         let current = config::read(&self.path).unwrap_or_default();
         let revoked = loaded.for_all().keys_missing_in(&current);
         match revoked.len() {
@@ -76,12 +83,14 @@ impl ConfigSource {
             count => problem += &format!(", without {count} public keys that are not in the file"),
         }
         error!("{problem}; fix this, then run `hushwire reload`");
+
         self.polled = Some(current);
         Some(loaded.into_fallback(problem, revoked))
     }
 
     /// Returns the file if it is valid, and unchanged since the last call: an editor may not have finished writing.
     pub(super) fn poll_repaired(&mut self) -> Option<LoadedConfig> {
+        // The status already says that the file has errors.
         let text = config::read(&self.path).ok()?;
         let is_stable = self.polled.replace(text.clone()).as_ref() == Some(&text);
         LoadedConfig::parse(text, &self.path).ok().filter(|_| is_stable)
@@ -92,6 +101,7 @@ impl ConfigSource {
         let error = self.last_known_good.write(loaded.text()).err()?;
         let path = self.last_known_good.path();
         let problem = format!("cannot copy the configuration to {}: {error}", path.display());
+
         let fix = match (error.kind(), path.exists()) {
             (_, true) => "delete that file, or a start with an invalid file will use it",
             // A container without a volume for the copy.

@@ -27,7 +27,7 @@ impl Conflicts {
     /// Stores the result of a scan, and logs the new conflicts.
     pub(super) fn update(&mut self, mut warnings: Vec<Warning>, misrouted: &[(IpAddr, String)]) {
         warnings.truncate(MAX_CONFLICTS);
-        for new in warnings.iter().filter(|it| !self.warnings.contains(it)) {
+        for new in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
             // Every setup passes through this state.
             if *new == Warning::not_attached_yet() {
                 info!("{}", new.text);
@@ -35,8 +35,10 @@ impl Conflicts {
                 warn!("{}", new.text);
             }
         }
-        let misrouted = misrouted.iter().map(|(address, _)| *address).take(MAX_MISROUTED).collect();
-        *self = Self { warnings, misrouted };
+
+        self.warnings = warnings;
+        self.misrouted =
+            misrouted.iter().map(|(address, _)| *address).take(MAX_MISROUTED).collect();
     }
 
     pub(super) fn warnings(&self) -> &[Warning] {
@@ -71,12 +73,14 @@ pub(super) fn describe_misrouted(misrouted: &[(IpAddr, String)], interface: &str
     for (address, other) in misrouted {
         by_interface.entry(other).and_modify(|(_, more)| *more += 1).or_insert((address, 0));
     }
-    let describe = |(other, (address, more))| {
+
+    let mut warnings = Vec::new();
+    for (other, (address, more)) in by_interface {
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-        format!(
+        warnings.push(Warning::other(format!(
             "packets to {address}{more} leave by {other} instead of {interface}; `ip rule` and `ip route get {address}` show \
              the reason: exclude the overlay addresses from that VPN or route"
-        )
-    };
-    by_interface.into_iter().map(describe).map(Warning::other).collect()
+        )));
+    }
+    warnings
 }

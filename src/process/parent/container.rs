@@ -29,11 +29,13 @@ pub(super) fn is_plain(container: &Endpoint) -> bool {
 
 /// Returns the container that had the interface when hushwire exited. `tun` is the interface if it still exists.
 pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
+    // Without a valid file, the interface shows which container has it.
     let text = file::read(Path::new(FILE), file::MAX_LEN).ok();
     let remembered = text.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_plain);
+
     // hushwire 0.1 has no such file, and that of another version may be older than the interface.
     match tun.and_then(with_interface) {
-        Some(found) if remembered.as_ref().is_none_or(|it| it.sandbox != found.sandbox) => {
+        Some(found) if remembered.as_ref().is_none_or(|stored| stored.sandbox != found.sandbox) => {
             Some(found)
         }
         _ => remembered,
@@ -42,9 +44,11 @@ pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
 
 /// Returns the container whose namespace has an interface. Docker is not queried: it may be waiting for hushwire.
 fn with_interface(tun: &Tun) -> Option<Endpoint> {
+    // A namespace that cannot be opened belongs to a container that has exited, and without Docker there is no directory.
     let there = Namespace::from(tun.namespace().ok()?);
     let files = fs::read_dir(SANDBOXES).ok()?.flatten();
     let names = files.filter_map(|file| file.file_name().into_string().ok());
+
     let mut containers = names.map(|sandbox| Endpoint { sandbox, ..Endpoint::default() });
     containers.find(|container| {
         is_plain(container)

@@ -29,6 +29,7 @@ impl ContainerEvents {
                 netlink::closed_udp_sockets(gossip_port),
             )
         })?;
+
         Some(Self {
             process: process.clone(),
             gossip_port,
@@ -46,6 +47,7 @@ impl ContainerEvents {
 
     /// Discards the notifications. Returns true if there were any.
     pub(super) fn take(&self) -> bool {
+        // Not `||`, which would leave the notifications of the later ones.
         self.routes.take() | self.tables.take() | self.closed_ports.take()
     }
 

@@ -37,13 +37,16 @@ impl ContainerWatcher {
             Some(Netns::Container(container)) => Some(container),
             _ => None,
         };
-        if self.helper.as_ref().map(|it| &it.container) == wanted {
+        if self.helper.as_ref().map(|helper| &helper.container) == wanted {
             return;
         }
+
         self.helper = None;
         let now = Instant::now();
         let Some(container) = wanted.filter(|_| self.failures.allow_start(now)) else { return };
-        match Helper::start(container, self.failures.0.is_some()) {
+
+        let is_quiet = self.failures.0.is_some();
+        match Helper::start(container, is_quiet) {
             Ok(helper) => self.helper = Some(helper),
             Err(error) => {
                 if self.failures.add(now) {
@@ -63,7 +66,9 @@ impl ContainerWatcher {
 
     /// Records that the helper works.
     pub(super) fn on_report(&mut self) {
-        self.helper.iter_mut().for_each(|helper| helper.has_worked = true);
+        if let Some(helper) = &mut self.helper {
+            helper.has_worked = true;
+        }
         self.failures = Failures::default();
     }
 
@@ -104,6 +109,7 @@ impl Helper {
     /// Starts the process. Its errors go to the log, unless `is_quiet`.
     fn start(container: &Container, is_quiet: bool) -> io::Result<Self> {
         let (link, theirs) = Link::pair()?;
+
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hushwire").arg("follow-container").arg(&container.socket);
         command.arg(Netns::Container(container.clone()).to_string());
@@ -113,12 +119,14 @@ impl Helper {
         }
         // Only the parent talks to the service manager.
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
+
         let process = end_with_starter(&mut command).spawn()?;
         Ok(Self { container: container.clone(), process, link, has_worked: false })
     }
 
     /// Waits for the next report. Returns `None` once the process has exited.
     async fn next(&self) -> Option<NetnsTarget> {
+        // A broken link counts as an exit, after which another helper starts.
         let (news, fds) = self.link.receive::<Result<i32, Absent>>().await.ok()??;
         Some(match news {
             Ok(number) => {
@@ -135,6 +143,7 @@ impl Helper {
 
 impl Drop for Helper {
     fn drop(&mut self) {
+        // Both calls fail only for a process that is already gone.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -41,10 +41,11 @@ pub(crate) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
 /// Such a route would cut the host off from that subnet. A host route cuts off nothing else, and always stays.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
     let foreign = LazyCell::new(|| foreign_addresses(config, tun, |_, _| true));
-    let is_usable = |route: &IpNet| {
-        is_single(route) || !foreign.iter().any(|(address, _)| route.contains(address))
-    };
-    routes(config).filter(is_usable).collect()
+    routes(config)
+        .filter(|route| {
+            is_single(route) || !foreign.iter().any(|(address, _)| route.contains(address))
+        })
+        .collect()
 }
 
 /// Returns the addresses that overlap with a configuration, of other interfaces that `include` selects by name and group.
@@ -53,9 +54,10 @@ pub(super) fn foreign_addresses(
     tun: Option<&Tun>,
     include: impl Fn(&str, u32) -> bool,
 ) -> Vec<UsedAddress> {
-    // Another program may have renamed our interface.
+    // Another program may have renamed our interface. One that it has deleted has no name, and no address either.
     let current = tun.and_then(|tun| Tun::present_name(tun).ok());
     let networks: Vec<_> = routes(config).chain(config.interface.address.iter().copied()).collect();
+
     overlay::addresses_of_others_in(&networks, |other, group| {
         other == config.interface.name
             || Some(other) == current.as_deref()

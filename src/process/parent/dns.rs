@@ -32,27 +32,35 @@ impl Resolvers {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
             // Nobody will read the results of the previous worker's lookups.
             let now = Instant::now();
-            self.running.iter_mut().for_each(|(_, end)| *end = now);
+            for (_, end) in &mut self.running {
+                *end = now;
+            }
         }
+
+        // The worker waits for a response, so it gets one without a descriptor after an error.
         let output = self.start(active, name);
-        let output = output.inspect_err(|error| warn!(%error, "cannot resolve the name of a peer"));
-        let output = output.ok();
+        if let Err(error) = &output {
+            warn!(%error, "cannot resolve the name of a peer");
+        }
         let fds: Vec<_> = output.iter().map(AsFd::as_fd).collect();
         worker.send(&ToWorker::Resolving(name), &fds);
     }
 
     fn start(&mut self, active: &Active, name: NameOf) -> io::Result<io::PipeReader> {
         self.reap();
+
         let endpoint =
             active.config().peers.get(name.peer).and_then(|peer| peer.endpoints.get(name.endpoint));
         let Some(PeerEndpoint { host: Host::Name(name), .. }) = endpoint else {
             return Err(io::Error::other("it has none"));
         };
+
         let now = Instant::now();
         // Those that were killed may not have exited yet.
         if self.running.iter().filter(|(_, end)| *end > now).count() >= MAX_PROCESSES {
             return Err(io::Error::other("too many DNS lookups are pending"));
         }
+
         let (answer, output) = io::pipe()?;
         let lookup = Question::start_hiding(active.loaded().key_files(), name, output)?;
         self.running.push((lookup, now + resolver::LIMIT));

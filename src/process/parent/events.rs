@@ -53,14 +53,27 @@ impl Events {
             let closed = netlink::closed_udp_sockets(port);
             self.exits = Some((port, Notifications::new("the gossip port", closed)));
         }
+
         let mut has_ipsec_changed = self.ipsec.as_ref().is_some_and(Notifications::take);
-        if self.ipsec.is_none() && config.interface.address.iter().any(|it| it.addr().is_ipv6()) {
-            self.ipsec = overlay::ipsec_changes().map(|it| Notifications::new("IPsec", it));
+        if self.ipsec.is_none() && config.interface.address.iter().any(|own| own.addr().is_ipv6()) {
+            self.ipsec =
+                overlay::ipsec_changes().map(|changes| Notifications::new("IPsec", changes));
             has_ipsec_changed = self.ipsec.is_some();
         }
-        let exits = self.exits.iter().map(|(_, exits)| exits);
-        exits.chain([&self.files]).for_each(|it| _ = it.take());
-        self.lacks_watches = files.filter(|file| self.watch(file) == Err(Errno::NOSPC)).count() > 0;
+
+        if let Some((_, exits)) = &self.exits {
+            exits.take();
+        }
+        self.files.take();
+
+        self.lacks_watches = false;
+        for file in files {
+            // After any other error, such as a missing directory, the periodic check finds the change.
+            if self.watch(file) == Err(Errno::NOSPC) {
+                self.lacks_watches = true;
+            }
+        }
+
         has_ipsec_changed
     }
 
@@ -88,6 +101,7 @@ impl Events {
         let itself = WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::MOVE_SELF;
         let entries = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE;
         let directory = file.parent().map(|parent| parent.join(".")).unwrap_or_default();
+
         // The file may be missing, or unreadable for the parent.
         let _ = inotify::add_watch(inotify, file, itself | WatchFlags::MODIFY);
         inotify::add_watch(inotify, directory, itself | entries | WatchFlags::CLOSE_WRITE).map(drop)
@@ -101,9 +115,12 @@ impl Events {
                 None => pending().await,
             }
         }
+
+        // Without all watches, the parent must poll instead of resting.
         if self.lacks_watches {
             return;
         }
+
         let in_container = async {
             match &mut self.container {
                 Some(events) => events.next().await,

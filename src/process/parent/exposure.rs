@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::alertmanager::observe::sockets::{Socket, Sockets};
+use crate::alertmanager::observe::sockets::Sockets;
 use crate::alertmanager::strict::{self, Confinement};
 use crate::config::model::Config;
 use crate::config::strict::Strict;
@@ -20,6 +20,11 @@ impl NamespaceSockets {
     /// Returns the sockets in the namespace of the interface.
     pub(super) fn of_member(&self) -> &Sockets {
         self.there.as_ref().unwrap_or(&self.here)
+    }
+
+    /// Returns the cookies of the TCP listeners in hushwire's own namespace.
+    fn listeners_here(&self) -> Vec<u64> {
+        self.here.tcp.iter().map(|socket| socket.cookie).collect()
     }
 }
 
@@ -51,6 +56,7 @@ impl Exposure {
             return None;
         }
         self.observed = Some(observed.clone());
+
         let strict = &config.strict;
         let expects_member = config.interface.has_alertmanager;
         let own = strict::in_own_namespace(strict, config, is_sidecar);
@@ -63,38 +69,58 @@ impl Exposure {
         let own = config.own_address().map(|ip| SocketAddr::new(ip, config.gossip_port()));
         let is_member_missing =
             expects_member && !sockets.tcp.iter().any(|socket| Some(socket.address) == own);
-        let has_port = |socket: &Socket| {
-            socket.address.port() == config.gossip_port() && !socket.address.ip().is_loopback()
-        };
-        self.is_member_replaced = is_member_missing && sockets.tcp.iter().any(has_port);
-        let earlier = self
-            .earlier
-            .get_or_insert_with(|| observed.here.tcp.iter().map(|socket| socket.cookie).collect());
-        let is_outdated =
-            |socket: &Socket| observed.there.is_none() && strict::is_outdated(socket.address);
-        let confined = if observed.there.is_some() { &there } else { &here };
-        self.warning = if !is_member_missing {
-            self.neighbours = observed.here.tcp.iter().map(|socket| socket.cookie).collect();
-            None
-        } else if sockets.gossiping().any(is_outdated) {
-            Some(Outside::OutdatedAddress.into())
-        } else if let Some(socket) = strict::outside_overlays(sockets, config).first() {
-            Some(match confined.iter().any(|rules| rules.users.contains(socket.uid)) {
-                true if earlier.contains(&socket.cookie) => Warning::not_attached_yet(),
+        self.is_member_replaced = is_member_missing
+            && sockets.tcp.iter().any(|socket| {
+                socket.address.port() == config.gossip_port() && !socket.address.ip().is_loopback()
+            });
+
+        self.earlier.get_or_insert_with(|| observed.listeners_here());
+        if is_member_missing {
+            let confined = if observed.there.is_some() { &there } else { &here };
+            self.warning = self.explain_missing_member(config, observed, confined.as_ref());
+        } else {
+            self.neighbours = observed.listeners_here();
+            self.warning = None;
+        }
+        Some([here, there])
+    }
+
+    /// Returns a warning if a socket suggests that the member gossips outside the overlay.
+    ///
+    /// `confined` are the rules in the namespace of the interface.
+    fn explain_missing_member(
+        &self,
+        config: &Config,
+        observed: &NamespaceSockets,
+        confined: Option<&Confined>,
+    ) -> Option<Warning> {
+        let sockets = observed.of_member();
+        let is_elsewhere = observed.there.is_some();
+        if !is_elsewhere && sockets.gossiping().any(|socket| strict::is_outdated(socket.address)) {
+            return Some(Outside::OutdatedAddress.into());
+        }
+
+        if let Some(socket) = strict::outside_overlays(sockets, config).first() {
+            let is_confined = confined.is_some_and(|rules| rules.users.contains(socket.uid));
+            let is_earlier = self.earlier.iter().flatten().any(|cookie| *cookie == socket.cookie);
+            return Some(match is_confined {
+                true if is_earlier => Warning::not_attached_yet(),
                 true => Outside::CutOff.into(),
                 false => Outside::Plaintext.into(),
-            })
-        } else if observed.there.is_some() {
+            });
+        }
+
+        if is_elsewhere {
             // Docker holds the published port of a container that hushwire does not know.
             let mut on_host = strict::outside_overlays(&observed.here, config);
             on_host.retain(|socket| !self.neighbours.contains(&socket.cookie));
-            on_host.first().map(|socket| Warning::port_on_host(socket.address))
-        } else if is_here && matches!(strict, Strict::Users(_)) {
-            self.here.other_port(config).map(Warning::other_port)
-        } else {
-            None
-        };
-        Some([here, there])
+            return on_host.first().map(|socket| Warning::port_on_host(socket.address));
+        }
+
+        match config.strict {
+            Strict::Users(_) => self.here.other_port(config).map(Warning::other_port),
+            Strict::Off | Strict::Namespace => None,
+        }
     }
 
     /// Makes the next update derive the rules again, because a reload has changed the configuration.
@@ -103,12 +129,17 @@ impl Exposure {
         self.here.forget_users();
     }
 
-    /// Returns the warning for the log and the status. `has_refused` is true if `strict` has lately refused gossip.
-    pub(super) fn warning(&self, has_refused: bool) -> Option<Warning> {
+    /// Returns the warning for the log and the status.
+    pub(super) fn warning(&self) -> Option<Warning> {
+        self.warning.clone()
+    }
+
+    /// Returns the warning if `strict` has lately refused gossip.
+    pub(super) fn warning_after_refused_gossip(&self) -> Option<Warning> {
         // Only refused gossip shows that `strict` cuts a cluster, or that a listener with TLS is Alertmanager.
         let is_unexplained =
             self.warning.as_ref().is_none_or(|known| *known == Warning::not_attached_yet());
-        if has_refused && self.is_member_replaced && is_unexplained {
+        if self.is_member_replaced && is_unexplained {
             return Some(Outside::CutOff.into());
         }
         self.warning.clone()

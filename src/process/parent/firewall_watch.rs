@@ -40,6 +40,7 @@ impl FirewallWatch {
                 monitor.get_ref().has_changed(ALL_TABLES)
             });
             self.next = Instant::now() + INTERVAL;
+
             match has_changed {
                 Ok(true) => return,
                 Ok(false) => {}
@@ -49,6 +50,7 @@ impl FirewallWatch {
                 }
             }
         }
+
         sleep_until(self.next).await;
         self.next = Instant::now() + CHECK_INTERVAL;
     }

@@ -35,9 +35,17 @@ impl LoadedConfig {
     pub(super) fn parse(text: String, path: &Path) -> Result<Self, Errors> {
         let config = parser::parse_for_all(&text, path)?;
         let key_files = config.key_files.all.iter().map(|file| path.with_file_name(file)).collect();
-        let (revoked, settings, loaded_at) = (Revoked::new(), OnceCell::new(), clock::unix_time());
-        let hash = config::hash(&text);
-        Ok(Self { text, config, key_files, problem: None, revoked, settings, hash, loaded_at })
+
+        Ok(Self {
+            hash: config::hash(&text),
+            text,
+            config,
+            key_files,
+            problem: None,
+            revoked: Revoked::new(),
+            settings: OnceCell::new(),
+            loaded_at: clock::unix_time(),
+        })
     }
 
     /// Marks this as the fallback for an unusable file.
@@ -73,10 +81,12 @@ impl LoadedConfig {
 
     /// Returns the memory file for the changes of `wg set`.
     pub(super) fn settings(&self) -> io::Result<BorrowedFd<'_>> {
-        if self.settings.get().is_none() {
-            let _ = self.settings.set(memfd_create("settings", MemfdFlags::CLOEXEC)?);
+        if let Some(file) = self.settings.get() {
+            return Ok(file.as_fd());
         }
-        self.settings.get().map(AsFd::as_fd).ok_or_else(|| io::ErrorKind::NotFound.into())
+
+        let file = memfd_create("settings", MemfdFlags::CLOEXEC)?;
+        Ok(self.settings.get_or_init(|| file).as_fd())
     }
 
     /// Returns the configuration for all machines, including revoked ones.
@@ -87,7 +97,8 @@ impl LoadedConfig {
     /// Returns the configuration of the machine with this `[[peer]]` block.
     pub(super) fn for_block(&self, block: Option<usize>) -> Config {
         let mut config = self.config.clone().for_block(block);
-        // The worker has just read this file too, and refers to an endpoint by its position.
+        // The worker has just read this file too, and refers to an endpoint by its position. `hushwire check` warns of
+        // an invalid one.
         if let (Some(_), Ok(Some(site))) = (block, Site::read(&config.path)) {
             site.add_services(&mut config);
         }

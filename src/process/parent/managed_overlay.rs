@@ -73,24 +73,31 @@ impl ManagedOverlay {
             self.set_container(None);
             state = self.reconciler.apply();
         }
+
         if self.reconciler.has_new_tun() {
-            match self.reconciler.tun() {
-                Some(tun) => {
-                    service.store("tun", tun);
-                    if let Some(worker) = worker {
-                        worker.send(&ToWorker::Tun, &[tun.as_fd()]);
-                    }
-                }
-                None => service.remove_stored("tun"),
-            }
+            self.pass_tun_on(service, worker);
         }
         for part in self.reconciler.corrected() {
             warn!("another program had changed {part}: corrected");
         }
+
         Pass {
             corrections: self.reconciler.corrected().len() as u64,
             has_come_up: self.update_status(&state),
             error: if let State::Down(error) = state { Some(error) } else { None },
+        }
+    }
+
+    /// Gives the service manager and the worker the present TUN.
+    fn pass_tun_on(&self, service: &Service, worker: Option<&Child>) {
+        let Some(tun) = self.reconciler.tun() else {
+            service.remove_stored("tun");
+            return;
+        };
+
+        service.store("tun", tun);
+        if let Some(worker) = worker {
+            worker.send(&ToWorker::Tun, &[tun.as_fd()]);
         }
     }
 
@@ -100,10 +107,13 @@ impl ManagedOverlay {
             std::mem::replace(&mut self.status, OverlayStatus::of(state, &self.reconciler));
         let OverlayStatus { is_up, detail, .. } = &self.status;
         let has_come_up = *is_up && !before.is_up;
+
         if has_come_up {
             let Overlay { interface, addresses, mtu, .. } = self.reconciler.overlay();
             info!(interface, address = %join(addresses), mtu, "overlay up");
-            if let Some(Err(error)) = self.container.as_ref().map(container::remember) {
+            if let Some(container) = &self.container
+                && let Err(error) = container::remember(container)
+            {
                 warn!(%error, "cannot remember the container: restart it after hushwire restarts");
             }
         } else if *detail != before.detail {
@@ -132,24 +142,33 @@ impl ManagedOverlay {
             State::Down(error) if must_work => Err(Error::Overlay(error)),
             _ => commit(),
         };
+
         let before = self.reconciler.overlay().clone();
         let replaced = if before.interface == wanted.interface {
             let target_before = self.reconciler.place().clone();
             self.reconciler.declare(wanted, target);
-            commit(self.reconciler.apply())
-                .inspect_err(|_| self.reconciler.declare(before, target_before))?;
+            if let Err(error) = commit(self.reconciler.apply()) {
+                self.reconciler.declare(before, target_before);
+                return Err(error);
+            }
             None
         } else {
             // Create the interface first: its name may be taken, and the firewall would interrupt the current overlay.
             let tun = match overlay::make_bare(&wanted.interface, wanted.mtu) {
                 Err(error) if must_work => return Err(Error::Overlay(error)),
+                // The reconciler tries again, and reports the error.
                 created => created.ok(),
             };
+
             let mut next = Reconciler::new(wanted, target, tun);
-            commit(next.apply()).inspect_err(|_| next.remove())?;
+            if let Err(error) = commit(next.apply()) {
+                next.remove();
+                return Err(error);
+            }
             self.status = OverlayStatus::default();
             Some(std::mem::replace(&mut self.reconciler, next))
         };
+
         self.container = container;
         Ok(replaced)
     }
@@ -161,11 +180,12 @@ impl ManagedOverlay {
                 sandbox: container::namespace(container),
                 routes: {
                     let all = self.reconciler.overlay().routes.iter().copied();
-                    all.filter(|it| container.has_ipv6 || it.addr().is_ipv4()).collect()
+                    all.filter(|route| container.has_ipv6 || route.addr().is_ipv4()).collect()
                 },
             },
             None => NetnsTarget::Nowhere,
         });
+
         self.container = container;
         if self.container.is_none() {
             container::forget();

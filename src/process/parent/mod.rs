@@ -138,13 +138,18 @@ pub fn run(options: Options, service: Service) -> Result<(), Error> {
 pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(), Error> {
     // Do this first: a child process must not regain capabilities.
     sandbox::drop_rights(BASE_CAPABILITIES | NETNS_CAPABILITIES).map_err(Error::Sandbox)?;
+
     let docker = service.copy_stored(sockets::DOCKER);
     block_on(async {
         let mut parent = Parent::new(mode, options, service)?;
         let result = parent.run().await;
         let has_started = parent.service.has_started();
         drop(parent);
-        if let (Err(error), Some(docker), false) = (&result, docker, has_started) {
+
+        if !has_started
+            && let Err(error) = &result
+            && let Some(docker) = docker
+        {
             refuse_docker(docker, error).await;
         }
         result
@@ -164,6 +169,7 @@ pub(crate) fn netns_capabilities(
         None if !config.docker_plugin => CapabilitySet::empty(),
         _ => CapabilitySet::SYS_ADMIN,
     };
+
     match needed.iter_names().all(|(name, _)| given.contains(&format!("CAP_{name}"))) {
         true => Ok(needed),
         false if config.docker_plugin => Err(Error::NoRightForDocker),
@@ -174,8 +180,9 @@ pub(crate) fn netns_capabilities(
 /// Briefly serves Docker the reason why hushwire cannot start. Otherwise Docker would hang on systemd's socket.
 async fn refuse_docker(socket: OwnedFd, error: &Error) {
     // This process is about to exit, and must not read untrusted input with the parent's capabilities.
-    if let (Ok(()), Ok(socket)) =
-        (sandbox::drop_rights(CapabilitySet::empty()), inherit::listener(socket))
+    // If this fails too, the error to report is still that of the start.
+    if sandbox::drop_rights(CapabilitySet::empty()).is_ok()
+        && let Ok(socket) = inherit::listener(socket)
     {
         let why = error.to_string();
         driver::refuse(socket, why.lines().next().unwrap_or_default()).await;
@@ -214,6 +221,7 @@ impl Parent {
     fn new(mode: Mode, options: Options, mut service: Service) -> Result<Self, Error> {
         let last_known_good =
             LastKnownGood::of(&options.config, options.state_directory.as_deref());
+
         Ok(Self {
             force_docker_plugin: options.docker_plugin,
             is_sidecar: mode.is_sidecar,
@@ -222,6 +230,7 @@ impl Parent {
             blocked: BlockedPrefixes::new(&last_known_good),
             outage_log: OutageFile::beside(&last_known_good),
             source: ConfigSource::new(options.config, last_known_good, mode.watch),
+            // The interface may have been deleted since. The reconciler then creates another one.
             stored_tun: service.take_stored("tun").and_then(|tun| Tun::from_fd(tun).ok()),
             service,
             active: None,
@@ -243,13 +252,16 @@ impl Parent {
         let mut firewall = FirewallWatch::new();
         // The worker watches too, but a sidecar that waits for a fix has none.
         let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
-        let (timer, mut exit_at) = (Timer::new()?, None);
+        let timer = Timer::new()?;
+        let mut exit_at = None;
+
         self.start()?;
         loop {
             // Publish before the next event, so that a status request sees all earlier ones.
             if let Some(active) = &mut self.active {
                 active.publish(&self.status);
             }
+
             let rests_until = self.rests_until();
             let next_check = self.next_check.max(rests_until.unwrap_or(self.next_check));
             let worker = self.active.as_ref().and_then(Active::worker);
@@ -268,12 +280,7 @@ impl Parent {
                     None => self.on_worker_exit().await?,
                 },
                 message = Child::next(self.startup.worker()) => match message {
-                    Some(FromWorker::PublicKey(key)) => {
-                        self.active.iter().for_each(|it| it.send(&ToWorker::Successor(vec![key])));
-                    }
-                    Some(FromWorker::Machine(block)) => self.on_keys_read(block).await?,
-                    Some(FromWorker::Refused(errors)) => self.startup.set_refusal(errors),
-                    Some(_) => {}
+                    Some(message) => self.on_startup_message(message).await?,
                     None => self.on_startup_exit().await?,
                 },
                 target = self.container_watcher.next() => self.on_container_change(target),
@@ -289,33 +296,51 @@ impl Parent {
                 () = timer.sleep_until(next_check) => self.check().await?,
             }
         }
+
+        self.stop().await;
+        Ok(())
+    }
+
+    /// Shuts down after a signal. The firewall stays.
+    async fn stop(&mut self) {
         self.service.stopping();
         if let Some(active) = &self.active {
             active.overlay().reconciler().remove_rules();
             info!(interface = active.config().interface.name, "overlay down");
         }
+
         self.stop_worker().await;
         self.outage_log.end();
-        Ok(())
     }
 
     /// Returns the time of the next check if the parent may rest until then.
     fn rests_until(&self) -> Option<Instant> {
         let is_busy =
             self.startup.is_busy() || self.source.is_changing() || !self.resolvers.is_idle();
-        let active = self.active.as_ref().filter(|_| !self.has_news && !is_busy)?;
-        active.rests_until().filter(|_| self.events.cover(active.overlay().reconciler().place()))
+        if self.has_news || is_busy {
+            return None;
+        }
+
+        let active = self.active.as_ref()?;
+        if !self.events.cover(active.overlay().reconciler().place()) {
+            return None;
+        }
+        active.rests_until()
     }
 
     /// Stops the worker, which leaves its buffered gossip to the next start. That may have a new key, which the file lists.
     async fn stop_worker(&mut self) {
         let Some(active) = &mut self.active else { return };
+
+        // An invalid file names no new key. The next start reports its errors.
         if let (Ok(next), Some(address)) = (self.source.read(), active.config().own_address()) {
             let blocks = next.for_all().peers.iter();
-            let own = blocks.filter(|it| it.single_addresses().any(|it| it.addr() == address));
-            let keys = own.flat_map(|it| it.other_key.into_iter().chain([it.public_key]));
+            let own =
+                blocks.filter(|block| block.single_addresses().any(|own| own.addr() == address));
+            let keys = own.flat_map(|block| block.other_key.into_iter().chain([block.public_key]));
             active.send(&ToWorker::Successor(keys.collect()));
         }
+
         if let Some(worker) = active.set_worker(None) {
             worker.stop().await;
         }
@@ -331,13 +356,13 @@ impl Parent {
     }
 
     fn tun(&self) -> Option<&Tun> {
-        let active = self.active.as_ref().and_then(|it| it.overlay().reconciler().tun());
+        let active = self.active.as_ref().and_then(|active| active.overlay().reconciler().tun());
         active.or(self.stored_tun.as_ref())
     }
 
     /// Starts the first worker.
     fn start(&mut self) -> Result<(), Error> {
-        let started = self.source.read().and_then(|loaded| self.spawn(loaded, false));
+        let started = self.source.read().and_then(|loaded| self.spawn(Attempt::requested(loaded)));
         started.or_else(|error| self.start_fallback(error)).or_else(|error| self.give_up(error))
     }
 
@@ -348,26 +373,30 @@ impl Parent {
             // This reload supersedes one that is under way.
             self.startup.cancel();
         }
-        if let Err(error) = self.source.read().and_then(|loaded| self.spawn(loaded, false)) {
+
+        if let Err(error) =
+            self.source.read().and_then(|loaded| self.spawn(Attempt::requested(loaded)))
+        {
             self.refuse_reload(&error);
         }
     }
 
     /// Starts a worker with a new configuration.
-    fn spawn(&mut self, loaded: LoadedConfig, is_speculative: bool) -> Result<(), Error> {
+    fn spawn(&mut self, attempt: Attempt) -> Result<(), Error> {
         // The firewalls of two overlays with the same addresses would block the gossip of both.
-        let config = loaded.for_all();
+        let config = attempt.loaded.for_all();
         let others = foreign_addresses(config, self.tun(), overlay::is_hushwires);
         match others.iter().find_map(|(address, name)| config.overlap(*address, name)) {
             Some(overlap) => Err(Error::Taken(overlap)),
-            None => self.startup.spawn(Attempt { loaded: Rc::new(loaded), is_speculative }),
+            None => self.startup.spawn(attempt),
         }
     }
 
     /// Starts a worker with the last good configuration if the file is at fault. Otherwise returns the error.
     fn start_fallback(&mut self, error: Error) -> Result<(), Error> {
         match self.source.fallback(&error) {
-            Some(loaded) => self.spawn(loaded, false).map_err(|_| error),
+            // If the copy fails too, the operator still has to fix the file.
+            Some(loaded) => self.spawn(Attempt::requested(loaded)).map_err(|_| error),
             None => Err(error),
         }
     }
@@ -377,6 +406,7 @@ impl Parent {
         if !self.is_sidecar {
             return Err(error);
         }
+
         self.startup.wait_for_fix(&error);
         Ok(())
     }
@@ -388,15 +418,31 @@ impl Parent {
         }
     }
 
+    /// Handles a message from the worker that is starting.
+    async fn on_startup_message(&mut self, message: FromWorker) -> Result<(), Error> {
+        match message {
+            FromWorker::PublicKey(key) => {
+                if let Some(active) = &self.active {
+                    active.send(&ToWorker::Successor(vec![key]));
+                }
+            }
+            FromWorker::Machine(block) => self.on_keys_read(block).await?,
+            FromWorker::Refused(errors) => self.startup.set_refusal(errors),
+            // Accepted only from the worker that serves.
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Handles a starting worker that has read its keys and found its `[[peer]]` block.
     async fn on_keys_read(&mut self, block: Option<usize>) -> Result<(), Error> {
         let Some((worker, attempt)) = self.startup.take_ready() else { return Ok(()) };
-        match self.activate(worker, attempt.loaded.clone(), block).await {
-            Err(error) => return self.on_failure(&attempt, error),
-            Ok(()) if attempt.is_speculative => {
-                info!("the configuration file has no errors any more");
-            }
-            Ok(()) => {}
+        if let Err(error) = self.activate(worker, attempt.loaded.clone(), block).await {
+            return self.on_failure(&attempt, error);
+        }
+
+        if attempt.is_speculative {
+            info!("the configuration file has no errors any more");
         }
         Ok(())
     }
@@ -417,10 +463,12 @@ impl Parent {
             self.refuse_reload(&error);
             return Ok(());
         }
+
         self.active = None;
         if self.startup.delay(attempt, &error) {
             return Ok(());
         }
+
         let is_fallback = attempt.loaded.problem().is_some();
         let started = if is_fallback { Err(error) } else { self.start_fallback(error) };
         started.or_else(|error| self.give_up(error))
@@ -436,7 +484,10 @@ impl Parent {
         let mut config = loaded.for_block(block);
         config.docker_plugin |= self.force_docker_plugin;
         let needed = netns_capabilities(&config, &sandbox::capabilities())?;
-        config.warnings.iter().for_each(|warning| warn!("{warning}"));
+        for warning in &config.warnings {
+            warn!("{warning}");
+        }
+
         let current = self.active.as_ref().map(|active| (active.config(), active.sockets()));
         let is_first = current.is_none();
         let sockets = Sockets::open(&config, current, &mut self.service).await?;
@@ -444,17 +495,20 @@ impl Parent {
         if let Some(error) = self.reconcile().filter(|error| is_first && error.is_lasting()) {
             return Err(Error::Overlay(error));
         }
+
         if is_first {
             self.remove_old_firewalls();
         }
         if let Err(error) = self.publish_membership() {
             info!(%error, "cannot write to the state directory: `hushwire exec` needs the configuration file");
         }
+
         let mut is_reload_pending = false;
         if let Some(previous) = replaced.worker {
             is_reload_pending = self.drain(previous).await;
             info!("configuration reloaded");
         }
+
         self.startup.clear_failure();
         self.has_news = true;
         if let Some(active) = &mut self.active {
@@ -466,6 +520,7 @@ impl Parent {
             active.scan_conflicts(self.blocked.open());
             self.container_watcher.watch(active.config().interface.netns.as_ref());
         }
+
         sandbox::drop_rights(BASE_CAPABILITIES | needed).map_err(Error::Sandbox)?;
         if is_reload_pending {
             // The file may have changed since it was read.
@@ -479,17 +534,23 @@ impl Parent {
         let config = &next.config;
         let (target, container) = self.netns_target(config);
         let removed = self.blocked.removed().clone();
-        let mtu = self.active.as_ref().map(|it| it.overlay().reconciler().overlay().mtu);
-        let (closed, routes) = (self.blocked.declare(config), usable_routes(config, self.tun()));
+        let mtu = self.active.as_ref().map(|active| active.overlay().reconciler().overlay().mtu);
+        let closed = self.blocked.declare(config);
+        let routes = usable_routes(config, self.tun());
         let overlay = Overlay { closed, routes, ..declared(config, mtu) };
         let declaration = Declaration { overlay, target, container };
+
         let Some(active) = &mut self.active else {
             // The stored interface may have an old name. In a container, Docker has chosen it.
-            let is_ours = |tun: &Tun| config.docker_plugin || tun.name() == config.interface.name;
-            let overlay = ManagedOverlay::new(declaration, self.stored_tun.take().filter(is_ours));
+            let tun = self
+                .stored_tun
+                .take()
+                .filter(|tun| config.docker_plugin || tun.name() == config.interface.name);
+            let overlay = ManagedOverlay::new(declaration, tun);
             self.active = Some(Active::new(next, overlay, self.is_sidecar));
             return Ok(Replaced::default());
         };
+
         let changed = active.change(next, declaration);
         if changed.is_err() {
             let blocked = self.blocked.restore(active.config(), removed);
@@ -501,19 +562,20 @@ impl Parent {
 
     /// Returns where the interface of a configuration belongs, and the container that has it.
     fn netns_target(&self, config: &Config) -> (NetnsTarget, Option<Endpoint>) {
-        let is_same = |active: &&Active| {
-            active.config().docker_plugin == config.docker_plugin
-                && active.config().interface.netns == config.interface.netns
-        };
-        match self.active.as_ref().filter(is_same).map(Active::overlay) {
-            Some(overlay) => (overlay.reconciler().place().clone(), overlay.container().cloned()),
-            None if config.docker_plugin => match container::previous(self.stored_tun.as_ref()) {
-                Some(container) => {
-                    (NetnsTarget::At(container::namespace(&container)), Some(container))
-                }
-                None => (NetnsTarget::Nowhere, None),
-            },
-            None => (container_watcher::initial_target(config.interface.netns.as_ref()), None),
+        if let Some(active) = &self.active
+            && active.config().docker_plugin == config.docker_plugin
+            && active.config().interface.netns == config.interface.netns
+        {
+            let overlay = active.overlay();
+            return (overlay.reconciler().place().clone(), overlay.container().cloned());
+        }
+        if !config.docker_plugin {
+            return (container_watcher::initial_target(config.interface.netns.as_ref()), None);
+        }
+
+        match container::previous(self.stored_tun.as_ref()) {
+            Some(container) => (NetnsTarget::At(container::namespace(&container)), Some(container)),
+            None => (NetnsTarget::Nowhere, None),
         }
     }
 
@@ -524,13 +586,17 @@ impl Parent {
         worker.send(&ToWorker::End, &[]);
         let Some(active) = &mut self.active else { return false };
         active.set_worker(Some(worker));
-        let (deadline, mut is_reload_pending) = (Instant::now() + DRAIN_TIMEOUT, false);
+
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
+        let mut is_reload_pending = false;
         while let Ok(Some(message)) = timeout_at(deadline, Child::next(self.worker())).await {
             match message {
                 FromWorker::Count | FromWorker::Docker(_) => self.on_message(message),
-                _ => is_reload_pending |= message == FromWorker::Reload,
+                FromWorker::Reload => is_reload_pending = true,
+                _ => {}
             }
         }
+
         if let Some(active) = &mut self.active {
             active.set_worker(None);
         }
@@ -544,8 +610,11 @@ impl Parent {
         if let Err(error) = overlay::remove_legacy(target) {
             warn!(%error, "cannot remove rules and routes of hushwire 0.1");
         }
+
         // The table that protects the addresses of an invalid file has no interface name.
         overlay::remove_firewall("", target);
+
+        // Without a last good configuration, the interface has had no other name.
         if let Ok(previous) = config::interface_name(self.source.last_known_good().path())
             && previous != active.config().interface.name
         {
@@ -557,10 +626,15 @@ impl Parent {
     fn publish_membership(&mut self) -> std::io::Result<()> {
         let membership = self.active.as_ref().and_then(|active| Membership::of(active.config()));
         let path = Membership::path_beside(self.source.last_known_good().path());
-        // Without the file, the launcher reads the configuration. An outdated one would mislead it.
         let published = membership.map_or(Ok(()), |membership| membership.publish(&path));
         self.is_membership_published = published.is_ok();
-        published.inspect_err(|_| drop(std::fs::remove_file(&path)))
+
+        if published.is_err() {
+            // Without the file, the launcher reads the configuration. An outdated one would mislead it.
+            // If this fails too, it has the same cause as the error that is returned.
+            let _ = std::fs::remove_file(&path);
+        }
+        published
     }
 
     /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is down.
@@ -569,8 +643,10 @@ impl Parent {
         let active = self.active.as_mut()?;
         active.route_removed(self.blocked.routed());
         let pass = active.reconcile(blocked, &self.service);
+
         self.status.corrections += pass.corrections;
-        (self.last_reconcile, self.is_membership_published) = (Instant::now(), false);
+        self.last_reconcile = Instant::now();
+        self.is_membership_published = false;
         self.next_check = Instant::now() + active.overlay().status().poll_interval;
         self.report();
         pass.error
@@ -596,17 +672,21 @@ impl Parent {
     async fn check(&mut self) -> Result<(), Error> {
         let elapsed = std::mem::replace(&mut self.last_check, Instant::now()).elapsed();
         self.next_check = Instant::now() + CHECK_INTERVAL;
+
         let mut is_quiet = self.rests_until().is_some();
         self.has_news = false;
         if let Some(active) = &self.active {
             let files = active.sockets().files().chain(self.source.watched());
             is_quiet &= !self.events.renew(active.config(), files);
-            let (reconciler, port) = (active.overlay().reconciler(), active.config().gossip_port());
-            is_quiet &= !self.events.renew_container(reconciler, port);
+            let port = active.config().gossip_port();
+            is_quiet &= !self.events.renew_container(active.overlay().reconciler(), port);
         }
+
         self.resolvers.reap();
-        let netns = self.active.as_ref().and_then(|it| it.config().interface.netns.as_ref());
+        let netns =
+            self.active.as_ref().and_then(|active| active.config().interface.netns.as_ref());
         self.container_watcher.watch(netns);
+
         if let Some(active) = &mut self.active {
             active.poll_alertmanager();
             active.route_removed(self.blocked.routed());
@@ -616,17 +696,20 @@ impl Parent {
         } else {
             self.reconcile();
         }
+
         if self.startup.tick(elapsed) {
             self.on_startup_exit().await?;
         }
         self.startup.spawn_delayed()?;
         self.poll_files()?;
+
         let Some(active) = &mut self.active else { return Ok(()) };
         self.status.corrections += active.restore_sockets(&self.service);
         active.tick(elapsed);
         if active.worker().is_none() && self.startup.respawn(active.loaded())? {
             self.status.worker_restarts += 1;
         }
+
         if active.is_conflict_scan_due() {
             active.scan_conflicts(self.blocked.open());
         }
@@ -642,6 +725,7 @@ impl Parent {
         if self.startup.is_busy() {
             return Ok(());
         }
+
         let has_changed = self.source.has_changed();
         if self.active.is_none() && (has_changed || self.startup.is_retry_due()) {
             self.start()?;
@@ -656,13 +740,15 @@ impl Parent {
     fn repair(&mut self) {
         let Some(active) = &mut self.active else { return };
         active.retry_save(&self.source);
+
         if active.loaded().problem().is_some()
             && !self.startup.is_busy()
             && let Some(loaded) = self.source.poll_repaired()
         {
             // The next call tries again.
-            let _ = self.spawn(loaded, true);
+            let _ = self.spawn(Attempt::speculative(loaded));
         }
+
         if !self.is_membership_published {
             // Its first failure was logged.
             let _ = self.publish_membership();
@@ -671,14 +757,17 @@ impl Parent {
 
     /// Handles the exit of the active worker. The next one starts at once.
     async fn on_worker_exit(&mut self) -> Result<(), Error> {
-        let Some(mut worker) = self.active.as_mut().and_then(|it| it.set_worker(None)) else {
+        let Some(mut worker) = self.active.as_mut().and_then(|active| active.set_worker(None))
+        else {
             return Ok(());
         };
+
         let status = worker.reap().await;
         // A worker that exits with an error has logged it, and the next one would fail the same way.
         if status.code().is_some_and(|code| code != 0) {
             return Err(Error::Worker(status));
         }
+
         warn!(%status, "the worker has exited, and is replaced");
         self.check().await
     }
@@ -688,6 +777,7 @@ impl Parent {
         let Some(active) = &mut self.active else { return };
         let Some(worker) = active.worker() else { return };
         let fwmark = active.config().interface.fwmark;
+
         match message {
             FromWorker::Alive => self.service.alive(),
             FromWorker::Dialed => self.has_news = true,
@@ -702,7 +792,9 @@ impl Parent {
                 }
             }
             FromWorker::ChangePort => sockets::send_other_port(worker, fwmark),
-            FromWorker::TunFailed => drop(self.reconcile()),
+            FromWorker::TunFailed => {
+                self.reconcile();
+            }
             FromWorker::Resolve(name) => self.resolvers.resolve(active, worker, name),
             FromWorker::OpenTcp { number, is_ipv4 } => {
                 sockets::send_tcp(worker, number, is_ipv4, fwmark);
@@ -711,6 +803,7 @@ impl Parent {
                 // Check after the response: another program can hold the kernel's lock on routes for seconds.
                 self.has_news = true;
                 let reconciler = active.overlay().reconciler();
+                // A table that is missing has no counts, and that check reinstalls it.
                 let refused = reconciler.refused().unwrap_or_default();
                 active.send(&ToWorker::Counted(refused, reconciler.strays()));
             }
@@ -723,15 +816,17 @@ impl Parent {
 
     /// Gives the interface to a container that Docker is starting, or takes it from one that has stopped.
     fn on_docker_request(&mut self, container: Option<&Endpoint>) {
-        if let Some(active) = self.active.as_mut().filter(|it| it.config().docker_plugin) {
+        if let Some(active) = self.active.as_mut().filter(|active| active.config().docker_plugin) {
             active.overlay_mut().set_container(container.cloned().filter(container::is_plain));
             self.reconcile();
         }
+
         let Some(active) = &mut self.active else { return };
         if active.overlay().container().is_some() && active.overlay().reconciler().tun().is_none() {
             // Without an interface, Docker must not start the container.
             active.overlay_mut().set_container(None);
         }
+
         let response = match active.overlay().container() == container {
             true => Ok(()),
             false if !active.config().docker_plugin => Err(NO_DRIVER.to_owned()),
@@ -749,8 +844,10 @@ impl Parent {
             return self.container_watcher.on_exit();
         };
         self.container_watcher.on_report();
+
         // A Docker that is stopping never reports the exit, and the new target forgets the process that shows it.
         active.poll_alertmanager();
+
         let is_running = matches!(target, NetnsTarget::Of(..));
         active.overlay_mut().set_target(target);
         self.reconcile();

@@ -49,6 +49,7 @@ impl OverlayStatus {
                 (error.to_string(), RETRY_INTERVAL, *reconciler.place() != NetnsTarget::Own)
             }
         };
+
         let is_up = matches!(state, State::Up);
         let missing = if is_up { reconciler.missing_addresses() } else { Vec::new() };
         Self { is_up, detail, missing, poll_interval, can_end_start }

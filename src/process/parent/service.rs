@@ -52,22 +52,23 @@ enum Phase {
 impl Service {
     /// Connects to the service manager and takes its descriptors. Call this before opening other descriptors.
     pub fn connect(environment: &ServiceEnvironment) -> Self {
-        let number = |text: &Option<String>| text.as_ref()?.parse::<u64>().ok();
-        let is_us = |pid: Option<u64>| pid == Some(std::process::id().into());
         let count =
             number(&environment.listen_fds).filter(|_| is_us(number(&environment.listen_pid)));
         let names = environment.listen_fdnames.as_deref().unwrap_or_default();
         let stored =
             inherit::take_listen_descriptors(count.unwrap_or(0).try_into().unwrap_or(0), names);
+
         let notifier = environment.notify_socket.as_ref().and_then(|address| {
             let notifier = Notifier::connect(address);
             notifier
                 .inspect_err(|error| warn!(?address, %error, "cannot connect to NOTIFY_SOCKET"))
                 .ok()
         });
+
         let is_watched =
             environment.watchdog_pid.is_none() || is_us(number(&environment.watchdog_pid));
         let watchdog = number(&environment.watchdog_usec).filter(|&usec| usec > 0 && is_watched);
+
         Self {
             notifier,
             watchdog: watchdog.map(|usec| Duration::from_micros(usec) / 4),
@@ -86,6 +87,7 @@ impl Service {
     /// Returns a copy of a stored descriptor, which stays in the list.
     pub fn copy_stored(&self, name: &str) -> Option<OwnedFd> {
         let (_, stored) = self.stored.iter().find(|(stored, _)| stored == name)?;
+        // This fails only without free descriptors, which the start reports next.
         stored.try_clone().ok()
     }
 
@@ -101,6 +103,7 @@ impl Service {
     /// Makes the service manager close a stored descriptor.
     pub fn remove_stored(&self, name: &str) {
         if let Some(notifier) = &self.notifier {
+            // A service manager that cannot be reached has stored nothing, and `store` has warned of that.
             let _ = notifier.remove(name);
         }
     }
@@ -124,6 +127,7 @@ impl Service {
             return;
         }
         self.phase = Phase::Reloading;
+
         // systemd compares the time with its own clock.
         let now = clock_gettime(ClockId::Monotonic);
         let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1000;
@@ -140,7 +144,8 @@ impl Service {
 
     fn end(&mut self, status: String) {
         self.send(&format!("READY=1\nSTATUS={}", one_line(&status)));
-        (self.phase, self.status) = (Phase::Ready, status);
+        self.phase = Phase::Ready;
+        self.status = status;
     }
 
     /// Reports that hushwire is stopping.
@@ -175,6 +180,15 @@ impl Service {
             debug!(%error, lines, "cannot report to the service manager");
         }
     }
+}
+
+/// Parses a variable of the service manager. One that is not a number counts as unset.
+fn number(variable: &Option<String>) -> Option<u64> {
+    variable.as_ref()?.parse().ok()
+}
+
+fn is_us(pid: Option<u64>) -> bool {
+    pid == Some(std::process::id().into())
 }
 
 fn one_line(text: &str) -> String {

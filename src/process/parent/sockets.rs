@@ -61,45 +61,30 @@ impl Sockets {
         // Do not wait during a reload: the parent must check the overlay and the worker.
         let time = if present.is_none() { PREDECESSOR_TIMEOUT } else { Duration::ZERO };
         let (metrics, metrics_problem) = bind_metrics(config, present, time).await?;
-        let (wanted, before) = (&config.interface, present.map(|(before, _)| &before.interface));
-        let present = present.map(|(_, sockets)| sockets);
+
+        let wanted = &config.interface;
         let control = match present {
-            Some(present) if before.is_some_and(|before| before.name == wanted.name) => {
-                present.control.clone()
+            Some((before, sockets)) if before.interface.name == wanted.name => {
+                sockets.control.clone()
             }
             _ => Rc::new(bind_control(&wanted.name, time).await?),
         };
-        // A reload to a port that another program has changes nothing.
-        let may_wait = present.is_none_or(|present| present.port_problem.is_some());
-        let (udp, port_problem) = match present {
-            Some(present) if present.udp.port() == wanted.listen_port => {
-                (present.udp.clone(), None)
-            }
-            _ => match bind_underlay(service, wanted.listen_port, wanted.fwmark, time).await {
-                // To start, a container needs only its address, not a working tunnel.
-                Err(Error::Underlay(error))
-                    if config.docker_plugin && may_wait && is_in_use(&error) =>
-                {
-                    let other = Udp::bind(0, wanted.fwmark).map_err(Error::Underlay)?;
-                    let problem = format!("other machines cannot reach this one yet: {error}");
-                    (Rc::new(other), Some(problem))
-                }
-                bound => (Rc::new(bound?), None),
-            },
-        };
-        let docker = match present {
-            Some(present) => present.docker.clone(),
-            None => docker_of_manager(service),
-        };
-        let docker = match docker {
-            // Docker waits on this socket even if the running hushwire is not the driver.
-            Some(docker) if config.docker_plugin || docker.0.is_of_manager() => Some(docker),
-            _ if !config.docker_plugin => None,
-            _ => Some(Rc::new(driver::listen().map_err(Error::Driver)?)),
-        };
+
+        let present = present.map(|(_, sockets)| sockets);
+        let (udp, port_problem) = open_udp(config, present, service, time).await?;
+        let docker = open_docker(config, present, service)?;
         let tcp = TcpPorts::open(wanted, present.map(|present| &present.tcp));
-        let problem = None;
-        Ok(Self { udp, port_problem, control, docker, metrics, metrics_problem, problem, tcp })
+
+        Ok(Self {
+            udp,
+            port_problem,
+            control,
+            docker,
+            metrics,
+            metrics_problem,
+            problem: None,
+            tcp,
+        })
     }
 
     /// Changes the firewall mark of the underlay sockets. After an error, they keep the current one.
@@ -107,14 +92,26 @@ impl Sockets {
         if present == wanted {
             return Ok(());
         }
-        let set =
-            |fwmark| self.udp.set_fwmark(fwmark).and_then(|()| self.tcp.change_fwmark(fwmark));
-        set(wanted).inspect_err(|_| drop(set(present))).map_err(Error::Underlay)
+
+        if let Err(error) = self.set_fwmark(wanted) {
+            // The socket that has refused the new mark may refuse the old one too, but it still has that.
+            let _ = self.set_fwmark(present);
+            return Err(Error::Underlay(error));
+        }
+        Ok(())
+    }
+
+    fn set_fwmark(&self, fwmark: u32) -> io::Result<()> {
+        self.udp.set_fwmark(fwmark)?;
+        self.tcp.change_fwmark(fwmark)
     }
 
     /// Stores the underlay sockets with the service manager.
     pub(super) fn store(&self, service: &Service) {
-        for (family, socket) in self.udp.sockets().filter(|_| self.port_problem.is_none()) {
+        if self.port_problem.is_some() {
+            return;
+        }
+        for (family, socket) in self.udp.sockets() {
             service.store(stored_name(family), socket);
         }
     }
@@ -124,21 +121,21 @@ impl Sockets {
     /// Returns their paths. Without the control socket, `hushwire status` and `wg` find no hushwire.
     pub(super) fn restore(&mut self, interface: &str, worker: Option<&Child>) -> Vec<PathBuf> {
         type Listen<'a> = &'a dyn Fn() -> Result<Listener, BindError>;
-        let listen_for_interface = || uapi::listen_for(interface);
         let all: [(_, _, Listen<'_>); 2] = [
-            (Socket::Control, Some(&mut self.control), &listen_for_interface),
+            (Socket::Control, Some(&mut self.control), &|| uapi::listen_for(interface)),
             (Socket::Docker, self.docker.as_mut(), &driver::listen),
         ];
+
         let (mut restored, mut problem) = (Vec::new(), None);
         for (purpose, present, listen) in all {
             let Some(present) = present.filter(|present| present.0.is_gone()) else { continue };
             match listen() {
-                Ok(new) => {
+                Ok((file, listener)) => {
                     if let Some(worker) = worker {
-                        worker.send(&ToWorker::Listen(purpose), &[new.1.as_fd()]);
+                        worker.send(&ToWorker::Listen(purpose), &[listener.as_fd()]);
                     }
-                    restored.push(new.0.path().to_owned());
-                    *present = Rc::new(new);
+                    restored.push(file.path().to_owned());
+                    *present = Rc::new((file, listener));
                 }
                 // systemd created the directory for the service's user, which cannot recreate it.
                 Err(BindError::System(path, error))
@@ -150,7 +147,10 @@ impl Sockets {
                 Err(error) => problem = Some(error.to_string()),
             }
         }
-        if let Some(problem) = problem.as_ref().filter(|_| problem != self.problem) {
+
+        if problem != self.problem
+            && let Some(problem) = &problem
+        {
             warn!("another program has removed a socket of hushwire: {problem}");
         }
         self.problem = problem;
@@ -164,7 +164,9 @@ impl Sockets {
         worker: Option<&Child>,
     ) -> Option<SocketAddr> {
         let address = config.metrics.filter(|_| self.metrics.is_none())?;
+        // While this fails, the status shows `metrics_problem`.
         let listener = metrics::listen(address, None).ok()?;
+
         if let Some(worker) = worker {
             worker.send(&ToWorker::Listen(Socket::Metrics), &[listener.as_fd()]);
         }
@@ -184,9 +186,14 @@ impl Sockets {
         if self.port_problem.is_none() {
             return false;
         }
+        // While this fails, the status shows `port_problem`.
         let Ok(udp) = Udp::bind(interface.listen_port, interface.fwmark) else { return false };
-        worker.iter().for_each(|worker| send_port(worker, &udp));
-        (self.udp, self.port_problem) = (Rc::new(udp), None);
+
+        if let Some(worker) = worker {
+            send_port(worker, &udp);
+        }
+        self.udp = Rc::new(udp);
+        self.port_problem = None;
         self.store(service);
         true
     }
@@ -254,6 +261,52 @@ fn send_port(worker: &Child, udp: &Udp) {
     worker.send(&ToWorker::Port { port: udp.port(), sockets }, &fds);
 }
 
+/// Returns the UDP sockets of a configuration, and the reason if they are not bound to its port.
+async fn open_udp(
+    config: &Config,
+    present: Option<&Sockets>,
+    service: &mut Service,
+    time: Duration,
+) -> Result<(Rc<Udp>, Option<String>), Error> {
+    let wanted = &config.interface;
+    if let Some(present) = present
+        && present.udp.port() == wanted.listen_port
+    {
+        return Ok((present.udp.clone(), None));
+    }
+
+    // A reload to a port that another program has changes nothing.
+    let may_wait = present.is_none_or(|present| present.port_problem.is_some());
+    match bind_underlay(service, wanted.listen_port, wanted.fwmark, time).await {
+        // To start, a container needs only its address, not a working tunnel.
+        Err(Error::Underlay(error)) if config.docker_plugin && may_wait && is_in_use(&error) => {
+            let other = Udp::bind(0, wanted.fwmark).map_err(Error::Underlay)?;
+            let problem = format!("other machines cannot reach this one yet: {error}");
+            Ok((Rc::new(other), Some(problem)))
+        }
+        bound => Ok((Rc::new(bound?), None)),
+    }
+}
+
+/// Returns the socket of the network driver, if Docker expects one.
+fn open_docker(
+    config: &Config,
+    present: Option<&Sockets>,
+    service: &mut Service,
+) -> Result<Option<Rc<Listener>>, Error> {
+    let existing = match present {
+        Some(present) => present.docker.clone(),
+        None => docker_of_manager(service),
+    };
+
+    Ok(match existing {
+        // Docker waits on this socket even if the running hushwire is not the driver.
+        Some(docker) if config.docker_plugin || docker.0.is_of_manager() => Some(docker),
+        _ if !config.docker_plugin => None,
+        _ => Some(Rc::new(driver::listen().map_err(Error::Driver)?)),
+    })
+}
+
 /// Returns the socket for Docker that the service manager holds, if there is one.
 fn docker_of_manager(service: &mut Service) -> Option<Rc<Listener>> {
     let socket = service.take_stored(DOCKER)?;
@@ -273,8 +326,9 @@ pub(in crate::process) async fn bind_control(
     interface: &str,
     time: Duration,
 ) -> Result<Listener, Error> {
-    let is_in_use = |error: &BindError| matches!(error, BindError::InUse(_));
-    retry(time, is_in_use, || uapi::listen_for(interface)).await.map_err(Error::Control)
+    retry(time, |error| matches!(error, BindError::InUse(_)), || uapi::listen_for(interface))
+        .await
+        .map_err(Error::Control)
 }
 
 /// Returns the sockets that the service manager has stored, or new ones.
@@ -291,10 +345,11 @@ async fn bind_underlay(
             Ok(udp) => return Ok(udp),
             Err(error) => warn!(%error, "cannot use the stored sockets"),
         }
-        [Family::V4, Family::V6]
-            .iter()
-            .for_each(|family| service.remove_stored(stored_name(*family)));
+        for family in [Family::V4, Family::V6] {
+            service.remove_stored(stored_name(family));
+        }
     }
+
     retry(time, is_in_use, || Udp::bind(port, fwmark)).await.map_err(Error::Underlay)
 }
 
@@ -312,6 +367,7 @@ async fn bind_metrics(
     if before.is_some() && !is_changed {
         return Ok((before, None));
     }
+
     match retry(time, is_in_use, || metrics::listen(address, before.as_deref())).await {
         Ok(listener) => Ok((Some(Rc::new(listener)), None)),
         Err(error) if is_changed && !is_in_use(&error) => Err(Error::Metrics(error)),

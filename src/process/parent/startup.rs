@@ -31,9 +31,13 @@ pub(super) struct Attempt {
     pub(super) is_speculative: bool,
 }
 
-impl From<Rc<LoadedConfig>> for Attempt {
-    fn from(loaded: Rc<LoadedConfig>) -> Self {
-        Self { loaded, is_speculative: false }
+impl Attempt {
+    pub(super) fn requested(loaded: impl Into<Rc<LoadedConfig>>) -> Self {
+        Self { loaded: loaded.into(), is_speculative: false }
+    }
+
+    pub(super) fn speculative(loaded: LoadedConfig) -> Self {
+        Self { loaded: Rc::new(loaded), is_speculative: true }
     }
 }
 
@@ -71,22 +75,23 @@ impl Startup {
                 .map_err(|error| Error::Start("a memory file", error.into()))?,
         };
         service.store("endpoints", &endpoints);
-        let (starting, delayed, delayed_since, last_restart, failure) = Default::default();
+
         Ok(Self {
             config_path,
             log_level,
             endpoints,
-            starting,
-            delayed,
-            delayed_since,
-            last_restart,
-            failure,
+            starting: None,
+            delayed: None,
+            delayed_since: None,
+            last_restart: None,
+            failure: None,
         })
     }
 
     /// Starts a worker, replacing one that is still starting.
     pub(super) fn spawn(&mut self, attempt: Attempt) -> Result<(), Error> {
         self.delayed = None;
+
         let log_level = self.log_level.as_deref();
         let started = Child::start(&self.config_path, &attempt.loaded, &self.endpoints, log_level);
         let worker = started.map_err(|error| Error::Start("the worker", error))?;
@@ -96,11 +101,14 @@ impl Startup {
 
     /// Replaces a crashed worker, unless the last restart is too recent. Returns true if it has started one.
     pub(super) fn respawn(&mut self, loaded: &Rc<LoadedConfig>) -> Result<bool, Error> {
-        if self.is_busy() || self.last_restart.is_some_and(|it| it.elapsed() < RESTART_INTERVAL) {
+        if self.is_busy() || self.last_restart.is_some_and(|last| last.elapsed() < RESTART_INTERVAL)
+        {
             return Ok(false);
         }
+
         self.last_restart = Some(Instant::now());
-        self.spawn(loaded.clone().into()).map(|()| true)
+        self.spawn(Attempt::requested(loaded.clone()))?;
+        Ok(true)
     }
 
     /// Returns the worker that is starting.
@@ -119,10 +127,9 @@ impl Startup {
 
     /// Adds time to the silence of the worker that is starting. Returns true if it has timed out.
     pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
-        self.starting.as_mut().is_some_and(|starting| {
-            starting.worker.tick(elapsed);
-            starting.worker.is_silent_for(START_TIMEOUT)
-        })
+        let Some(Starting { worker, .. }) = &mut self.starting else { return false };
+        worker.tick(elapsed);
+        worker.is_silent_for(START_TIMEOUT)
     }
 
     /// Records the errors that the worker reports before it exits.
@@ -153,18 +160,22 @@ impl Startup {
         if !error.is_in_use() {
             return false;
         }
-        let since = *self.delayed_since.get_or_insert_with(|| {
+
+        if self.delayed_since.is_none() {
             warn!("{error}");
             warn!("trying again for {} s", IN_USE_TIMEOUT.as_secs());
-            Instant::now()
-        });
+        }
+        let since = *self.delayed_since.get_or_insert_with(Instant::now);
         self.delayed = (since.elapsed() < IN_USE_TIMEOUT).then(|| attempt.clone());
         self.delayed.is_some()
     }
 
     /// Retries a start that [`Self::delay`] has scheduled.
     pub(super) fn spawn_delayed(&mut self) -> Result<(), Error> {
-        self.delayed.take().map_or(Ok(()), |attempt| self.spawn(attempt))
+        match self.delayed.take() {
+            Some(attempt) => self.spawn(attempt),
+            None => Ok(()),
+        }
     }
 
     /// Records why a sidecar cannot start, and logs it if it is new.

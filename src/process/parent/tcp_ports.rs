@@ -42,20 +42,27 @@ impl TcpPorts {
 
     /// Opens the ports that were in use before, and sends them to the worker.
     pub(super) fn restore(&mut self, fwmark: u32, worker: Option<&Child>) {
-        self.closed.retain(|(port, _)| {
-            let Ok(listener) = tcp::listen(*port, fwmark) else { return true };
+        for (port, problem) in std::mem::take(&mut self.closed) {
+            let Ok(listener) = tcp::listen(port, fwmark) else {
+                // The status keeps showing the first reason.
+                self.closed.push((port, problem));
+                continue;
+            };
+
             info!(port, "the TCP port is free: using it");
             if let Some(worker) = worker {
                 worker.send(&ToWorker::Listen(Socket::Tcp), &[listener.as_fd()]);
             }
-            self.open.push((*port, Rc::new(listener)));
-            false
-        });
+            self.open.push((port, Rc::new(listener)));
+        }
     }
 
     /// Changes the firewall mark of the connections that peers will open.
     pub(super) fn change_fwmark(&self, fwmark: u32) -> io::Result<()> {
-        self.open.iter().try_for_each(|(_, listener)| tcp::change_fwmark(listener, fwmark))
+        for (_, listener) in &self.open {
+            tcp::change_fwmark(listener, fwmark)?;
+        }
+        Ok(())
     }
 
     /// Returns the reasons why ports are not open.

@@ -3,12 +3,31 @@
 //! It compares their metadata at each check. That follows the symbolic links which the kubelet swaps, and reads no key.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::config::{self, Environment, Site, parser};
 
-/// The inode, size and change time of each file; `None` for a missing one.
-type Fingerprint = Vec<Option<(u64, u64, i64, i64)>>;
+/// The version of each file; `None` for one that is missing or out of reach.
+type Fingerprint = Vec<Option<Version>>;
+
+#[derive(PartialEq)]
+struct Version {
+    inode: u64,
+    size: u64,
+    /// Seconds and nanoseconds.
+    changed: (i64, i64),
+}
+
+impl Version {
+    fn of(path: &Path) -> Option<Self> {
+        let file = path.metadata().ok()?;
+        Some(Self {
+            inode: file.ino(),
+            size: file.size(),
+            changed: (file.ctime(), file.ctime_nsec()),
+        })
+    }
+}
 
 pub(super) struct Watch {
     config: PathBuf,
@@ -22,18 +41,20 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn new(config: PathBuf, environment: Environment) -> Self {
-        let (paths, loaded, polled) = Default::default();
-        let mut watch = Self { config, environment, paths, loaded, polled };
+        let mut watch =
+            Self { config, environment, paths: Vec::new(), loaded: Vec::new(), polled: Vec::new() };
         watch.reset();
         watch
     }
 
     /// Records the current state of the files as loaded. Call this before reading them.
     pub(super) fn reset(&mut self) {
-        let parse = |text: String| parser::parse_for_all(&text, &self.config);
-        let parsed = config::read(&self.config).and_then(parse);
+        // An invalid file names no keys. The start or reload that follows reports its errors.
+        let parsed =
+            config::read(&self.config).and_then(|text| parser::parse_for_all(&text, &self.config));
         let keys = parsed.iter().flat_map(|config| &config.key_files.all);
         let keys = keys.flat_map(|key| config::key_paths(key, &self.config, &self.environment));
+
         self.paths = keys.chain([self.config.clone(), Site::path_beside(&self.config)]).collect();
         self.loaded = self.fingerprint();
     }
@@ -55,9 +76,6 @@ impl Watch {
     }
 
     fn fingerprint(&self) -> Fingerprint {
-        let files = self.paths.iter().map(|path| path.metadata().ok());
-        files
-            .map(|file| file.map(|it| (it.ino(), it.size(), it.ctime(), it.ctime_nsec())))
-            .collect()
+        self.paths.iter().map(|path| Version::of(path)).collect()
     }
 }

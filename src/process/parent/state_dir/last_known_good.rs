@@ -47,6 +47,7 @@ impl LastKnownGood {
 
     /// Returns the last good configuration, if there is one.
     pub fn read(&self) -> Option<String> {
+        // A copy that cannot be read is as good as none. The next configuration that works replaces it.
         let text = file::read(&self.0, file::MAX_LEN).ok()?;
         str::from_utf8(&text).ok().map(strict::reveal)
     }
@@ -56,23 +57,30 @@ impl LastKnownGood {
     /// # Errors
     /// The configuration was not copied. An older copy is then deleted, unless its directory is not writable.
     pub fn write(&self, text: &str) -> io::Result<()> {
-        let (verbatim, hidden) = (self.verbatim_path(), strict::hide(text));
+        let hidden = strict::hide(text);
+
         // Without the second copy, operators are pointed to the first, which this version reads in full.
-        if hidden == text || !has_text(&verbatim, text) && replace(&verbatim, text).is_err() {
+        let verbatim = self.verbatim_path();
+        let has_verbatim =
+            hidden != text && (has_text(&verbatim, text) || replace(&verbatim, text).is_ok());
+        if !has_verbatim {
+            // Usually there is none, and `usable_path` ignores an outdated one.
             let _ = fs::remove_file(&verbatim);
         }
+
         if self.read().as_deref() == Some(text) {
             return Ok(());
         }
-        let text = &hidden;
-        replace(&self.0, text).or_else(|error| {
-            // On a full disk, reuse the space of the older copy. That copy must not stay: it may contain the key of a
-            // removed machine.
-            overwrite(&self.0, text.as_bytes()).map_err(|_| {
-                let _ = fs::remove_file(&self.0);
-                error
-            })
-        })
+        let Err(error) = replace(&self.0, &hidden) else { return Ok(()) };
+
+        // On a full disk, reuse the space of the older copy.
+        if overwrite(&self.0, hidden.as_bytes()).is_ok() {
+            return Ok(());
+        }
+
+        // That copy must not stay: it may contain the key of a removed machine. The caller warns if it does.
+        let _ = fs::remove_file(&self.0);
+        Err(error)
     }
 }
 
@@ -93,12 +101,15 @@ pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
 fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let file = fs::File::options().write(true).open(path)?;
     let Some((first, rest)) = text.split_first() else { return file.set_len(0) };
+
     // This byte makes the file invalid TOML, so that a crash leaves no partial configuration to load.
     file.write_all_at(b"\0", 0)?;
     file.sync_data()?;
+
     file.write_all_at(rest, 1)?;
     file.set_len(text.len() as u64)?;
     file.sync_data()?;
+
     file.write_all_at(&[*first], 0)?;
     file.sync_all()
 }

@@ -35,10 +35,13 @@ impl OutageFile {
             Err(error) if is_first => {
                 let path = self.path.display();
                 info!(%error, "cannot keep the outage log in {path}: a restart will clear it");
+                // Without even that, the tunnel runs without an outage log.
                 self.file = memfd_create("record", MemfdFlags::CLOEXEC).ok().map(File::from);
             }
+            // The previous worker's file stays in use.
             Err(_) => {}
         }
+
         if !is_first {
             self.write(RunState::Replaced);
         }
@@ -62,10 +65,12 @@ fn open(path: &Path) -> io::Result<File> {
     if let Some(directory) = path.parent() {
         fs::create_dir_all(directory)?;
     }
+
     let flags = libc::O_NONBLOCK | libc::O_NOFOLLOW;
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false).mode(0o644).custom_flags(flags);
     let file = options.open(path)?;
+
     let is_file = file.metadata()?.is_file();
     if is_file { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
 }

@@ -40,8 +40,11 @@ pub struct Removed {
 impl Removed {
     /// Reads the list and the last good configuration: a machine may be removed while hushwire is stopped.
     pub(crate) fn read(last_known_good: &LastKnownGood) -> Self {
-        let parse = |text: String| parser::parse_for_all(&text, last_known_good.path());
-        let last = last_known_good.read().and_then(|text| parse(text).ok());
+        // After a rollback, this version may reject the copy. Then only the list applies.
+        let last = last_known_good
+            .read()
+            .and_then(|text| parser::parse_for_all(&text, last_known_good.path()).ok());
+
         Self {
             path: Self::path_beside(last_known_good),
             addresses: Vec::new(),
@@ -75,15 +78,12 @@ impl Removed {
         if self.is_written {
             self.addresses = read(&self.path);
         }
-        let present: Vec<_> = config.peers.iter().flat_map(|peer| &peer.allowed_ips).collect();
-        let is_present = |address: IpAddr| {
-            present.iter().any(|net| net.contains(&address))
-                || config.interface.address.iter().any(|own| own.addr() == address)
-        };
+
         let new = std::mem::replace(&mut self.earlier, config.single_addresses().collect());
         self.addresses.extend(new.iter().map(IpNet::addr));
+
         let mut known = BTreeSet::new();
-        self.addresses.retain(|address| !is_present(*address) && known.insert(*address));
+        self.addresses.retain(|address| !has_address(config, *address) && known.insert(*address));
         self.addresses.drain(..self.addresses.len().saturating_sub(MAX_ADDRESSES));
     }
 
@@ -99,15 +99,19 @@ impl Removed {
     pub(crate) fn write(&mut self) -> io::Result<()> {
         self.is_written = read(&self.path) == self.addresses;
         if !self.is_written {
-            let lines = self.addresses.iter().map(|address| format!("{address}\n"));
-            last_known_good::replace(
-                &self.path,
-                &(HEADER.to_owned() + &lines.collect::<String>()),
-            )?;
+            let lines: String =
+                self.addresses.iter().map(|address| format!("{address}\n")).collect();
+            last_known_good::replace(&self.path, &format!("{HEADER}{lines}"))?;
             self.is_written = true;
         }
         Ok(())
     }
+}
+
+/// Returns true if a machine of the configuration has this address, or a subnet with it.
+fn has_address(config: &Config, address: IpAddr) -> bool {
+    config.peers.iter().flat_map(|peer| &peer.allowed_ips).any(|net| net.contains(&address))
+        || config.own_addresses().contains(&address)
 }
 
 /// Returns the addresses in a list. Other lines are comments.
