@@ -3,6 +3,7 @@
 //! Reads each block, then compares them: names, keys and addresses belong to one machine each.
 
 use std::fmt::{self, Display};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ipnet::IpNet;
@@ -43,6 +44,7 @@ impl<'a> Block<'a> {
     pub(super) fn read(mut section: Section<'a>) -> Self {
         section.require("public_key", "the line that `hushwire init` printed on that machine");
         section.require("allowed_ips", ALLOWED_IPS);
+
         let name = section.text("name", values::machine_name);
         let public_keys = section.list("public_key", values::public_key);
         if public_keys.as_ref().is_some_and(|keys| ![1, MAX_KEYS].contains(&keys.len())) {
@@ -52,17 +54,20 @@ impl<'a> Block<'a> {
                 error.allowed("one key, or a list of the old and the new one"),
             );
         }
+
         let endpoints = endpoint::read(&mut section);
         let allowed_ips = section.list("allowed_ips", values::allowed_ip);
         if allowed_ips.as_ref().is_some_and(Vec::is_empty) {
             let error = ValueError::new("this list is empty").allowed(ALLOWED_IPS);
             section.error("allowed_ips", error);
         }
+
         let preshared = Preshared::read(&mut section);
         let keepalive = section.read_old(KEEPALIVE, |value| number(value, 0..=u16::MAX)).is_some();
         let allow = section.list("allow", values::rule);
         let has_alertmanager = section.read("alertmanager", boolean).unwrap_or(true);
         section.end();
+
         Self {
             section,
             name,
@@ -91,7 +96,16 @@ impl<'a> Block<'a> {
 
     /// Returns true if the machine may use this key.
     pub(super) fn has_key(&self, key: &PublicKey) -> bool {
-        self.public_keys.iter().any(|(_, it)| it == key)
+        self.public_keys.iter().any(|(_, own)| own == key)
+    }
+
+    /// Returns the addresses of the endpoints that are not host names.
+    pub(super) fn endpoint_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.endpoints.iter().filter_map(|(_, endpoint)| Some(endpoint.address()?.ip()))
+    }
+
+    fn has_endpoint(&self, endpoint: &PeerEndpoint) -> bool {
+        self.endpoints.iter().any(|(_, own)| own == endpoint)
     }
 
     /// Returns the allowed IPs that are single addresses.
@@ -114,12 +128,28 @@ impl Display for Block<'_> {
 
 /// Reports values that two machines have and only one can have, and warns about lines without an effect.
 pub(super) fn compare(blocks: &[Block<'_>]) {
-    for (block, error) in repeated(blocks, |block| block.name.clone()) {
-        block.section.error("name", error.hint("choose another name"));
+    compare_names(blocks);
+    compare_keys(blocks);
+    compare_endpoints(blocks);
+    warn_of_keepalive(blocks);
+    compare_addresses(blocks);
+}
+
+fn compare_names(blocks: &[Block<'_>]) {
+    for (index, block) in blocks.iter().enumerate() {
+        if block.name.is_some()
+            && let Some(other) = blocks.iter().take(index).find(|other| other.name == block.name)
+        {
+            let error = ValueError::new(format!("same as that of {other}"));
+            block.section.error("name", error.hint("choose another name"));
+        }
     }
+}
+
+fn compare_keys(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         for (place, (at, key)) in block.public_keys.iter().enumerate() {
-            let is_twice = block.public_keys.iter().take(place).any(|(_, it)| it == key);
+            let is_twice = block.public_keys.iter().take(place).any(|(_, earlier)| earlier == key);
             let error = match blocks.iter().take(index).find(|other| other.has_key(key)) {
                 Some(other) => ValueError::new(format!("same as that of {other}"))
                     .hint("a machine that was cloned needs a new key: `hushwire init`"),
@@ -130,65 +160,63 @@ pub(super) fn compare(blocks: &[Block<'_>]) {
             block.section.error_at(*at, "public_key", error);
         }
     }
-    compare_endpoints(blocks);
+}
+
+fn warn_of_keepalive(blocks: &[Block<'_>]) {
     if let Some(block) = blocks.iter().find(|block| block.keepalive) {
         let warning = ValueError::new("every peer gets a keepalive each second anyway");
         block
             .section
             .warn(KEEPALIVE, warning.hint("this line can go when no machine runs version 0.1"));
     }
+}
 
+/// Reports overlay addresses that overlap with an endpoint, or with those of an earlier block.
+fn compare_addresses(blocks: &[Block<'_>]) {
     // The firewall drops packets to overlay addresses outside of the tunnel, so no endpoint can have one.
-    let mut owners: Vec<(IpNet, &str, &dyn Display)> = Vec::new();
+    let mut owners: Vec<(IpNet, &str, &Block<'_>)> = Vec::new();
+
     for block in blocks {
-        let addresses = block.endpoints.iter().filter_map(|(_, endpoint)| endpoint.address());
-        owners
-            .extend(addresses.map(|it| (it.ip().into(), "the endpoint of", block as &dyn Display)));
+        for address in block.endpoint_addresses() {
+            owners.push((address.into(), "the endpoint of", block));
+        }
     }
+
     for block in blocks {
         for (at, net) in &block.allowed_ips {
-            let overlaps = |other: &IpNet| other.contains(net) || net.contains(other);
-            if let Some((other, kind, owner)) = owners.iter().find(|(other, ..)| overlaps(other)) {
+            let overlap =
+                owners.iter().find(|(other, ..)| other.contains(net) || net.contains(other));
+            if let Some((other, kind, owner)) = overlap {
                 let problem = format!("{net} overlaps with {other}, {kind} {owner}");
                 let error = ValueError::new(problem)
                     .allowed("addresses that no other machine, endpoint or interface has");
                 block.section.error_at(*at, "allowed_ips", error);
             }
         }
+
         for (_, net) in &block.allowed_ips {
             owners.push((*net, "an address of", block));
         }
     }
 }
 
-/// Finds blocks with the same value as an earlier one.
-fn repeated<'a, 'b, T: PartialEq>(
-    blocks: &'a [Block<'b>],
-    value: impl Fn(&Block<'_>) -> Option<T>,
-) -> Vec<(&'a Block<'b>, ValueError)> {
-    let values: Vec<_> = blocks.iter().map(|block| (block, value(block))).collect();
-    let with_earlier = values.iter().enumerate().filter_map(|(index, (block, own))| {
-        let (other, _) = values.iter().take(index).find(|(_, value)| value == own)?;
-        own.as_ref()?;
-        Some((*block, ValueError::new(format!("same as that of {other}"))))
-    });
-    with_earlier.collect()
-}
-
 /// Returns true if versions 0.1 and 0.2 refuse the endpoints of a block.
 pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
     // A value in a list has a place of its own.
-    let is_in_list = |at: usize| block.section.place(endpoint::KEY) != Some(at);
-    let is_new = |(at, it): &(usize, PeerEndpoint)| is_in_list(*at) || it.protocol == Protocol::Tcp;
-    block.endpoints.len() > 1 || block.endpoints.iter().any(is_new)
+    let place = block.section.place(endpoint::KEY);
+    block.endpoints.len() > 1
+        || block
+            .endpoints
+            .iter()
+            .any(|(at, endpoint)| Some(*at) != place || endpoint.protocol == Protocol::Tcp)
 }
 
 /// Warns of machines with the same endpoint: only one of them can be reached there. It may have replaced the other.
 fn compare_endpoints(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         for (at, endpoint) in &block.endpoints {
-            let has_it = |other: &&Block<'_>| other.endpoints.iter().any(|(_, it)| it == endpoint);
-            if let Some(other) = blocks.iter().take(index).find(has_it) {
+            let mut earlier = blocks.iter().take(index);
+            if let Some(other) = earlier.find(|other| other.has_endpoint(endpoint)) {
                 let warning = ValueError::new(format!("same as that of {other}"));
                 let hint = "machines behind one address need different ports";
                 block.section.warn_at(*at, endpoint::KEY, warning.hint(hint));
@@ -200,12 +228,16 @@ fn compare_endpoints(blocks: &[Block<'_>]) {
 /// Warns of endpoints at which this machine and its peers cannot reach each other. `listen_port` is 0 if the file has none.
 pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, listen_port: u16) {
     let Some(block) = blocks.get(own) else { return };
-    let mut by_udp = block.endpoints.iter().filter(|(_, it)| it.protocol == Protocol::Udp);
+    let mut by_udp =
+        block.endpoints.iter().filter(|(_, endpoint)| endpoint.protocol == Protocol::Udp);
     let port = match by_udp.clone().next() {
         Some((_, first)) if listen_port == 0 => first.port,
         _ => listen_port,
     };
-    if let Some((at, PeerEndpoint { port: other, .. })) = by_udp.find(|(_, it)| it.port != port) {
+
+    if let Some((at, PeerEndpoint { port: other, .. })) =
+        by_udp.find(|(_, endpoint)| endpoint.port != port)
+    {
         let warning = match listen_port {
             0 => ValueError::new(format!(
                 "peers send to port {other}, but this machine receives on {port}, the first port"
@@ -218,6 +250,7 @@ pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, liste
         };
         block.section.warn_at(*at, endpoint::KEY, warning);
     }
+
     if block.endpoints.is_empty() {
         let others = blocks.iter().enumerate().filter(|(at, _)| *at != own);
         for (_, other) in others.filter(|(_, other)| other.endpoints.is_empty()) {

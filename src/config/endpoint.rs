@@ -2,7 +2,6 @@
 //!
 //! It is a single value, or a list that is tried in order for failover. An entry with `tcp:` is the TCP fallback while
 //! UDP is blocked: the machine listens on its port, and the others connect to it.
-//! listens on its port, and the others connect to it.
 
 use std::fmt::{self, Display};
 use std::net::{IpAddr, SocketAddr};
@@ -11,6 +10,7 @@ use std::str::FromStr;
 
 use super::error::ValueError;
 use super::section::Section;
+use super::text::is_alphanumeric_or;
 use super::values::invalid;
 
 pub(super) const KEY: &str = "endpoint";
@@ -84,6 +84,7 @@ impl FromStr for PeerEndpoint {
         if text.is_empty() {
             return Err(ValueError::new("\"\" is not an endpoint").allowed(ALLOWED).hint(FOR_NAT));
         }
+
         let lower = text.to_lowercase();
         let (protocol, place) = match lower.strip_prefix(TCP) {
             // A machine can be named `tcp`.
@@ -93,6 +94,7 @@ impl FromStr for PeerEndpoint {
         if let Some((host, port)) = parse(place) {
             return Ok(Self { protocol, host, port });
         }
+
         let allowed = if lower.starts_with(TCP) { ALLOWED_FOR_TCP } else { ALLOWED };
         let error = invalid(KEY, text, allowed);
         Err(match lower.split_once(':') {
@@ -111,6 +113,7 @@ fn parse(text: &str) -> Option<(Host, u16)> {
         let is_reachable = !ip.is_unspecified() && !is_link_local && port != 0;
         return is_reachable.then_some((Host::Address(ip), port));
     }
+
     let (host, port) = text.rsplit_once(':')?;
     let port = port.parse::<NonZeroU16>().ok()?.get();
     is_host_name(host).then(|| (Host::Name(host.to_owned()), port))
@@ -119,8 +122,9 @@ fn parse(text: &str) -> Option<(Host, u16)> {
 /// Returns true for a valid DNS name. Underscores are allowed, because container names have them.
 fn is_host_name(text: &str) -> bool {
     let name = text.strip_suffix('.').unwrap_or(text);
-    let is_good = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
-    let are_labels_good = name.split('.').all(|it| !it.is_empty() && it.bytes().all(is_good));
+    let are_labels_good =
+        name.split('.').all(|label| !label.is_empty() && is_alphanumeric_or(label, "-_"));
+
     // A top-level domain is never a number: 192.0.2.256 is a mistyped address.
     let last = name.rsplit('.').next().unwrap_or_default();
     are_labels_good && !last.bytes().all(|b| b.is_ascii_digit())
@@ -131,6 +135,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
     let Some(mut endpoints) = section.list(KEY, str::parse::<PeerEndpoint>) else {
         return Vec::new();
     };
+
     if endpoints.is_empty() {
         let error = ValueError::new("this list is empty").allowed(ALLOWED).hint(FOR_NAT);
         section.error(KEY, error);
@@ -141,6 +146,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
         section.error(KEY, error.allowed(format!("1 to {MAX_ENDPOINTS} endpoints")).hint(hint));
         return Vec::new();
     }
+
     let is_list = endpoints.len() > 1;
     for (index, (at, endpoint)) in endpoints.iter().enumerate() {
         if is_list && matches!(&endpoint.host, Host::Name(name) if name == "tcp") {
@@ -152,15 +158,12 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
             section.error_at(*at, KEY, error.hint("remove one of the two"));
         }
     }
+
     // Only a warning: version 0.2 accepted such a name, although it never resolves.
-    endpoints.retain(|(at, endpoint)| {
-        if endpoint.is_unset() {
-            let problem =
-                format!("a template has no value for this machine and wrote \"{endpoint}\"");
-            section.warn_at(*at, KEY, ValueError::new(problem).hint(FOR_NAT));
-        }
-        !endpoint.is_unset()
-    });
+    for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.is_unset()) {
+        let problem = format!("a template has no value for this machine and wrote \"{endpoint}\"");
+        section.warn_at(at, KEY, ValueError::new(problem).hint(FOR_NAT));
+    }
     endpoints
 }
 

@@ -98,9 +98,12 @@ impl<'a> Report<'a> {
     /// Returns the value, or all errors. The value is `None` only after an error.
     pub(super) fn result<T>(&self, read: Option<T>) -> Result<T, Errors> {
         let errors = self.errors.take();
-        if let (Some(read), true) = (read, errors.is_empty()) {
+        if errors.is_empty()
+            && let Some(read) = read
+        {
             return Ok(read);
         }
+
         let count = match errors.len() {
             1 => "1 error".to_owned(),
             count @ ..=SHOWN_MAX => format!("{count} errors"),
@@ -117,12 +120,19 @@ impl<'a> Report<'a> {
     /// Returns the first messages in file order, each with its position.
     fn lines(&self, mut messages: Messages) -> Vec<String> {
         messages.sort_by_key(|(at, _)| at.unwrap_or(usize::MAX));
+        messages
+            .iter()
+            .take(SHOWN_MAX)
+            .map(|(at, message)| self.with_position(*at, message))
+            .collect()
+    }
+
+    fn with_position(&self, at: Option<usize>, message: &str) -> String {
         let file = self.path.display();
-        let line = |(at, message): &(Option<usize>, String)| match at.map(|at| self.place(at)) {
+        match at.map(|at| self.place(at)) {
             Some((line, column)) => format!("{file}:{line}:{column}: {message}"),
             None => format!("{file}: {message}"),
-        };
-        messages.iter().take(SHOWN_MAX).map(line).collect()
+        }
     }
 }
 
@@ -136,6 +146,7 @@ pub(super) fn printable(text: &str) -> String {
     if holds_key(text) {
         return "(not shown)".to_owned();
     }
+
     let short: String = text.chars().take(QUOTED_MAX).collect();
     let rest = if short.len() < text.len() { "…" } else { "" };
     format!("{}{rest}", short.escape_debug())

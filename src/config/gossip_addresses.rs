@@ -35,7 +35,7 @@ impl Config {
     pub(crate) fn gossips_with(&self, peer: &Peer) -> bool {
         self.interface.has_alertmanager
             && peer.has_alertmanager
-            && self.rules_for(peer).is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
+            && self.is_gossip_allowed_by(self.rules_for(peer))
     }
 
     /// Returns how many members the Alertmanager of this machine should list, itself included; 0 without one.
@@ -43,9 +43,13 @@ impl Config {
         if !self.interface.has_alertmanager {
             return 0;
         }
+
         // Rules that refuse gossip are a mistake, and must not hide the member that they cut off.
-        let is_member = |peer: &&Peer| peer.has_alertmanager && self.address_of(peer).is_some();
-        1 + self.peers.iter().filter(is_member).count()
+        let members = self
+            .peers
+            .iter()
+            .filter(|peer| peer.has_alertmanager && self.address_of(peer).is_some());
+        1 + members.count()
     }
 
     /// Returns the first address of the members' family, or else the first of the other one.
@@ -64,15 +68,18 @@ impl Config {
         let mut machines: Vec<_> = peers.collect();
         let own = self.interface.block.unwrap_or_default().min(machines.len());
         machines.insert(own, (self.interface.has_alertmanager, self.own_addresses()));
-        machines.retain(|(is_member, addresses)| *is_member && !addresses.is_empty());
-        let all_have = |is_ipv4: bool| {
-            machines.iter().all(|(_, it)| it.iter().any(|address| address.is_ipv4() == is_ipv4))
-        };
-        match (all_have(true), all_have(false)) {
-            (true, false) => true,
-            (false, true) => false,
-            _ => machines.first().is_none_or(|(_, it)| it.first().is_none_or(IpAddr::is_ipv4)),
+        let members: Vec<_> = machines
+            .into_iter()
+            .filter(|(has_alertmanager, addresses)| *has_alertmanager && !addresses.is_empty())
+            .map(|(_, addresses)| addresses)
+            .collect();
+
+        let all_have_ipv4 = members.iter().all(|addresses| addresses.iter().any(IpAddr::is_ipv4));
+        let all_have_ipv6 = members.iter().all(|addresses| addresses.iter().any(IpAddr::is_ipv6));
+        if all_have_ipv4 != all_have_ipv6 {
+            return all_have_ipv4;
         }
+        members.iter().flatten().next().is_none_or(IpAddr::is_ipv4)
     }
 
     pub(crate) fn own_addresses(&self) -> Vec<IpAddr> {

@@ -50,8 +50,9 @@ pub(crate) fn parse(
     let shared = text::plain(text);
     let report = Report::new(path, &shared);
     let document = document(&shared, &report)?;
-    let read =
-        for_this_machine(parser::read_document(text, &document, &report), &report, environment);
+    let parsed = parser::read_document(text, &document, &report);
+
+    let read = for_this_machine(parsed, &report, environment);
     if let Some(service) = &environment.service {
         service.check_configuration(&report);
     }
@@ -68,6 +69,7 @@ fn for_this_machine(
     let Parsed { for_all, interface, mut address, blocks, are_blocks_valid, .. } = parsed;
     let block = own.and_then(|own| blocks.get(own));
     let site = block.and_then(|block| read_site(block, &interface, report));
+
     // An error in a block can be the cause of a missing or wrong address.
     if are_blocks_valid {
         if address.is_empty() {
@@ -75,12 +77,16 @@ fn for_this_machine(
         }
         check_address(&address, &interface, &blocks, own, &keys.private.public_key());
     }
+
     let config = for_all?;
     if let Some(own) = own {
         blocks::compare_with_own_endpoints(&blocks, own, config.interface.listen_port);
     }
+
     let mut config = Config { warnings: report.warnings(), ..config }.for_block(own);
-    site.inspect(|site| site.add_services(&mut config));
+    if let Some(site) = site {
+        site.add_services(&mut config);
+    }
     Some((config, keys))
 }
 
@@ -92,17 +98,49 @@ fn read_keys(
     configuration: &Path,
     environment: &Environment,
 ) -> Option<(Option<usize>, Keys)> {
-    let private = find(&key_files.private, configuration, environment);
-    let private = private.map_err(|error| interface.error("private_key_file", error)).ok();
-    let read = |section: &Section<'_>, files: &Preshared<PathBuf>| {
-        files.load(|file| {
-            let key = find::<PresharedKey>(file, configuration, environment);
-            key.map_err(|error| section.error(preshared::KEY, error)).ok()
-        })
-    };
-    let cluster = key_files.preshared.as_ref().map(|files| read(interface, files));
+    let private = find::<PrivateKey>(&key_files.private, configuration, environment);
+    let private = interface.report("private_key_file", private);
+    let common =
+        read_preshared(key_files.preshared.as_ref(), interface, configuration, environment);
+
     // Without the private key, our own block is unknown. Its preshared key is a file that only peers have.
-    let private: PrivateKey = private?;
+    let private = private?;
+    refuse_published(&private, blocks);
+    let public_key = private.public_key();
+    let own = blocks.iter().position(|block| block.has_key(&public_key));
+
+    let mut keys =
+        Keys { private, preshared: Vec::with_capacity(blocks.len()), standby: BTreeMap::new() };
+    for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
+        let of_block =
+            read_preshared(block.preshared.as_ref(), &block.section, configuration, environment);
+        let Some(Preshared { first, second }) = of_block.as_ref().or(common.as_ref()) else {
+            keys.preshared.push(None);
+            continue;
+        };
+
+        keys.preshared.push(first.clone());
+        if let Some(second) = second
+            && let Some((_, peer)) = block.public_keys.first()
+        {
+            keys.standby.insert(*peer, second.clone());
+        }
+    }
+    Some((own, keys))
+}
+
+/// Reads the preshared keys that a section names, and reports those that cannot be read.
+fn read_preshared(
+    files: Option<&Preshared<PathBuf>>,
+    section: &Section<'_>,
+    configuration: &Path,
+    environment: &Environment,
+) -> Option<Preshared<PresharedKey>> {
+    Some(files?.load(|file| section.report(preshared::KEY, find(file, configuration, environment))))
+}
+
+/// Reports a block that has our private key in the place of a public one.
+fn refuse_published(private: &PrivateKey, blocks: &[Block<'_>]) {
     for block in blocks {
         if block.public_keys.iter().any(|(_, key)| key.as_bytes() == private.as_bytes()) {
             let error = ValueError::new("this is the private key of this machine");
@@ -110,22 +148,18 @@ fn read_keys(
             block.section.error("public_key", error.hint(hint));
         }
     }
-    let public_key = private.public_key();
-    let own = blocks.iter().position(|block| block.has_key(&public_key));
-    let (mut preshared, mut standby) = (Vec::with_capacity(blocks.len()), BTreeMap::new());
-    for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
-        let of_block = block.preshared.as_ref().map(|files| read(&block.section, files));
-        let keys = of_block.as_ref().or(cluster.as_ref());
-        preshared.push(keys.and_then(|keys| keys.first.clone()));
-        let peer = block.public_keys.first().map(|(_, key)| *key);
-        standby.extend(peer.zip(keys.and_then(|keys| keys.second.clone())));
-    }
-    Some((own, Keys { private, preshared, standby }))
 }
 
 /// Reads the Kubernetes site of this machine, and reports a private key that belongs to another pod.
 fn read_site(own: &Block<'_>, interface: &Section<'_>, report: &Report<'_>) -> Option<Site> {
-    let site = Site::read(report.path).inspect_err(|warning| report.warn(None, warning)).ok()??;
+    let site = match Site::read(report.path) {
+        Ok(site) => site?,
+        Err(warning) => {
+            report.warn(None, warning);
+            return None;
+        }
+    };
+
     let owner = own.name.clone().unwrap_or_else(|| own.to_string());
     if let Err(error) = site.check_key(&owner, own_ordinal()) {
         interface.error("private_key_file", error);
@@ -152,10 +186,11 @@ fn check_address(
         let error = ValueError::new("this machine has no overlay address").hint(hint);
         interface.error("address", error);
     }
+
     for (at, net) in addresses {
-        let is_in =
-            |block: &Block<'_>| block.allowed_ips.iter().any(|(_, it)| it.contains(&net.addr()));
-        let holder = blocks.iter().position(is_in);
+        let holder = blocks.iter().position(|block| {
+            block.allowed_ips.iter().any(|(_, allowed)| allowed.contains(&net.addr()))
+        });
         if holder != own {
             let problem = match holder.and_then(|holder| blocks.get(holder)) {
                 Some(holder) => format!("{net} belongs to {holder}"),
@@ -180,24 +215,27 @@ fn find<K: FromStr<Err = KeyError>>(
         }
         return read_key(&path);
     }
+
     let copied = environment.service.as_ref().and_then(|service| service.source(file));
     let path = configuration.with_file_name(copied.unwrap_or(file));
     let metadata = fs::metadata(&path).map_err(|error| {
         let error = unreadable(&path, &error);
         let tried: Vec<_> =
-            credentials(file, environment).map(|it| it.display().to_string()).collect();
+            credentials(file, environment).map(|path| path.display().to_string()).collect();
         if tried.is_empty() {
             error
         } else {
             error.hint(format!("also tried {}", tried.join(" and ")))
         }
     })?;
+
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         let problem = format!("{} has mode {mode:04o}: others can use the key", path.display());
         let hint = "run `chmod 600`; if others may have read the key, rotate it";
         return Err(ValueError::new(problem).hint(hint));
     }
+
     if let Some(service) = &environment.service {
         service.check_key(file, &path)?;
     }
@@ -224,6 +262,7 @@ pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
         [0, _, 0, ..] | [_, 0, _, 0, ..] => (0, true),
         _ => (0, false),
     };
+
     text.drain(..mark);
     if is_utf_16 {
         text.retain(|byte| *byte != 0);

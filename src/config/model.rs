@@ -63,17 +63,22 @@ impl Config {
             interface.behind = own.networks().collect();
             interface.public_key = Some(own.public_key);
             interface.is_key_changing = own.other_key.is_some();
+
             interface.has_endpoint = own.udp_endpoints().next().is_some();
-            interface.tcp_ports = own.tcp_endpoints().map(|it| it.port).collect();
+            interface.tcp_ports = own.tcp_endpoints().map(|endpoint| endpoint.port).collect();
             interface.tcp_ports.sort_unstable();
             interface.tcp_ports.dedup();
-            if let (0, Some(endpoint)) = (interface.listen_port, own.udp_endpoints().next()) {
+            if interface.listen_port == 0
+                && let Some(endpoint) = own.udp_endpoints().next()
+            {
                 interface.listen_port = endpoint.port;
             }
+
             interface.block = Some(block);
             interface.machine = own.name;
             interface.has_alertmanager = own.has_alertmanager;
         }
+
         if interface.listen_port == 0 {
             interface.listen_port = DEFAULT_LISTEN_PORT;
         }
@@ -108,31 +113,38 @@ impl Config {
 
     /// Returns true if the filter allows gossip with every other member of the cluster.
     pub(crate) fn allows_gossip(&self) -> bool {
-        let allow = |rules: Option<&[Rule]>| {
-            rules.is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
-        };
-        let mut members = self.peers.iter().filter(|peer| peer.has_alertmanager);
-        match self.peers.is_empty() {
-            _ if !self.interface.has_alertmanager => true,
-            true => allow(self.filter.as_deref()),
-            false => members.all(|peer| allow(self.rules_for(peer))),
+        if !self.interface.has_alertmanager {
+            return true;
         }
+        if self.peers.is_empty() {
+            return self.is_gossip_allowed_by(self.filter.as_deref());
+        }
+
+        let mut members = self.peers.iter().filter(|peer| peer.has_alertmanager);
+        members.all(|peer| self.is_gossip_allowed_by(self.rules_for(peer)))
+    }
+
+    /// Returns true if these rules allow gossip; `None` allows all.
+    pub(super) fn is_gossip_allowed_by(&self, rules: Option<&[Rule]>) -> bool {
+        rules.is_none_or(|rules| self.gossip_refused_by(rules).is_empty())
     }
 
     /// Returns the rules that are missing for gossip, which needs each port over both TCP and UDP.
     pub(crate) fn gossip_refused_by(&self, rules: &[Rule]) -> Vec<Rule> {
-        let is_allowed = |wanted: &Rule| {
-            rules.iter().any(|rule| match (rule, wanted) {
-                (Rule::All, _) => true,
-                (Rule::Tcp(ports), Rule::Tcp(wanted)) | (Rule::Udp(ports), Rule::Udp(wanted)) => {
-                    ports.contains(wanted.start())
-                }
-                _ => false,
-            })
-        };
-        let ports = self.gossip.ports.iter();
-        let wanted = ports.flat_map(|port| [Rule::Tcp(*port..=*port), Rule::Udp(*port..=*port)]);
-        wanted.filter(|wanted| !is_allowed(wanted)).collect()
+        if rules.contains(&Rule::All) {
+            return Vec::new();
+        }
+
+        let mut missing = Vec::new();
+        for &port in &self.gossip.ports {
+            if !rules.iter().any(|rule| rule.names_tcp_port(port)) {
+                missing.push(Rule::Tcp(port..=port));
+            }
+            if !rules.iter().any(|rule| rule.names_udp_port(port)) {
+                missing.push(Rule::Udp(port..=port));
+            }
+        }
+        missing
     }
 }
 
@@ -244,12 +256,12 @@ impl Peer {
 
     /// Returns the UDP endpoints.
     pub fn udp_endpoints(&self) -> impl Iterator<Item = &PeerEndpoint> {
-        self.endpoints.iter().filter(|it| it.protocol == Protocol::Udp)
+        self.endpoints.iter().filter(|endpoint| endpoint.protocol == Protocol::Udp)
     }
 
     /// Returns the endpoints of the TCP fallback.
     pub fn tcp_endpoints(&self) -> impl Iterator<Item = &PeerEndpoint> {
-        self.endpoints.iter().filter(|it| it.protocol == Protocol::Tcp)
+        self.endpoints.iter().filter(|endpoint| endpoint.protocol == Protocol::Tcp)
     }
 
     /// Returns its overlay addresses, without its subnets.
@@ -261,10 +273,10 @@ impl Peer {
     ///
     /// A subnet is omitted if the machine has no single address of that family: its overlay address is then in the subnet.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> {
-        let has_address = |network: &IpNet| {
-            let is_ipv4 = network.addr().is_ipv4();
-            self.single_addresses().any(|own| own.addr().is_ipv4() == is_ipv4)
-        };
-        self.allowed_ips.iter().copied().filter(move |net| !is_single(net) && has_address(net))
+        self.allowed_ips.iter().copied().filter(|net| !is_single(net) && self.has_family_of(net))
+    }
+
+    fn has_family_of(&self, network: &IpNet) -> bool {
+        self.single_addresses().any(|own| own.addr().is_ipv4() == network.addr().is_ipv4())
     }
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::error::{ValueError, quoted};
+use super::text::is_alphanumeric_or;
 
 /// The default of `socket` in `[docker]`.
 pub const DOCKER_SOCKET: &str = "/run/docker.sock";
@@ -64,7 +65,6 @@ impl Netns {
     /// # Errors
     /// The text has another form.
     pub fn parse(text: &str, socket: &Path) -> Result<Self, ValueError> {
-        let container = |which| Self::Container(Container { which, socket: socket.to_owned() });
         let netns = match text.split_once(':').map(|(kind, which)| (kind, which.trim())) {
             _ if text.contains(char::is_control) => None,
             _ if text.starts_with('/') => Some(Self::At(text.into())),
@@ -72,9 +72,11 @@ impl Netns {
                 name_of_ip(name).map(|name| Self::At(Path::new(NAMES).join(name)))
             }
             Some(("pid", number)) => number_of_process(number).map(Self::Process),
-            Some(("docker", which)) => selector(which).map(container),
+            Some(("docker", which)) => selector(which)
+                .map(|which| Self::Container(Container { which, socket: socket.to_owned() })),
             _ => None,
         };
+
         let allowed = "the path of a namespace, such as \"/run/netns/alertmanager\"; for a container of \
             Docker or podman \"docker:NAME\", \"docker:PROJECT/SERVICE\" or \"docker:label=KEY=VALUE\"; \
             for a process \"pid:NUMBER\"";
@@ -122,14 +124,14 @@ fn selector(text: &str) -> Option<Selector> {
         let is_key = !key.is_empty() && !key.contains(char::is_whitespace);
         return is_key.then(|| Selector::Label(label.to_owned()));
     }
+
     text.splitn(2, '/').all(is_docker_name).then(|| Selector::Name(text.to_owned()))
 }
 
 /// Returns true for a name that Docker and podman accept. Container IDs match as well.
 fn is_docker_name(text: &str) -> bool {
-    let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let begins_well = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    begins_well && text.bytes().all(is_good)
+    begins_well && is_alphanumeric_or(text, "_.-")
 }
 
 #[cfg(test)]

@@ -21,14 +21,15 @@ pub fn is_specific(prefix: &IpNet) -> bool {
 ///
 /// `others` are addresses outside the overlay. A subnet that contains one of them is omitted.
 pub fn around(addresses: impl IntoIterator<Item = IpNet>, others: &[IpAddr]) -> Vec<IpNet> {
-    let network = |address: IpNet| {
+    let mut networks = BTreeSet::new();
+    for address in addresses {
         let length = if address.addr().is_ipv4() { 24 } else { 64 };
-        IpNet::new(address.addr(), length).ok().map(|network| network.trunc())
-    };
-    let networks: BTreeSet<_> = addresses.into_iter().filter_map(network).collect();
-    let is_free = |network: &IpNet| !others.iter().any(|other| network.contains(other));
-    let networks: Vec<_> = networks.into_iter().filter(is_free).collect();
-    IpNet::aggregate(&networks)
+        let network = IpNet::new_assert(address.addr(), length).trunc();
+        if !others.iter().any(|other| network.contains(other)) {
+            networks.insert(network);
+        }
+    }
+    IpNet::aggregate(&Vec::from_iter(networks))
 }
 
 /// Returns the configuration line for these subnets.
@@ -52,6 +53,7 @@ impl Config {
         if !self.network.is_empty() || networks.is_empty() {
             return None;
         }
+
         let (place, section) = match self.filter {
             Some(_) => ("below [filter]", ""),
             None => ("to the file", "[filter]\nallow = [\"all\"]\n"),

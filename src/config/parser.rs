@@ -40,17 +40,24 @@ const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 /// The file cannot be read.
 pub fn read(path: &Path) -> Result<String, Errors> {
     let report = Report::new(path, "");
+    match read_text(path) {
+        Ok(text) => Ok(text),
+        Err(error) => {
+            report.add(None, error);
+            report.result(None)
+        }
+    }
+}
+
+fn read_text(path: &Path) -> Result<String, ValueError> {
     let bytes = file::read(path, file::MAX_LEN).map_err(|error| {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
         let hint = is_denied.then(|| hint_to_open(path)).flatten();
         let hint = hint.unwrap_or_else(|| "name the configuration file with --config".to_owned());
-        report.add(None, ValueError::new(format!("cannot be read: {error}")).hint(hint));
-    });
-    let text = bytes.and_then(|bytes| {
-        let shared = strict::reveal(&text::decode(&bytes));
-        own_netns::append(&shared, path).map_err(|error| report.add(None, error))
-    });
-    report.result(text.ok())
+        ValueError::new(format!("cannot be read: {error}")).hint(hint)
+    })?;
+
+    own_netns::append(&strict::reveal(&text::decode(&bytes)), path)
 }
 
 /// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.
@@ -61,6 +68,7 @@ pub(crate) fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
     let shared = text::plain(text);
     let report = Report::new(path, &shared);
     let document = document(&shared, &report)?;
+
     let config = report.result(read_document(text, &document, &report).for_all)?;
     Ok(Config { warnings: report.warnings(), ..config })
 }
@@ -74,6 +82,7 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
     let text = text::plain(&text);
     let report = Report::new(path, &text);
     let document = document(&text, &report)?;
+
     let mut interface = Section::root(&document, &report).section("interface");
     let name = interface.text("name", values::interface_name);
     report.result(Some(name.unwrap_or_else(|| DEFAULT_NAME.to_owned())))
@@ -99,19 +108,24 @@ pub(super) fn read_document<'a>(
 ) -> Parsed<'a> {
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
+
     let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
     blocks::compare(&blocks);
     let are_blocks_valid = report.is_empty();
+
     let mut filter_section = root.section("filter");
     let (filter, network) = filter(&mut filter_section, &blocks);
     let strict = filter_section.read("strict", Strict::read).unwrap_or_default();
     filter_section.end();
+
     let gossip = gossip(root.section("gossip"), filter.as_deref());
+
     let mut docker = root.section("docker");
     let docker_plugin = docker.read("plugin", boolean).unwrap_or(false);
     let socket = docker.text("socket", values::socket);
     let socket = socket.unwrap_or_else(|| DOCKER_SOCKET.into());
     docker.end();
+
     let mut metrics_section = root.section("metrics");
     let metrics = metrics_section.text("listen", values::listen_address);
     metrics_section.end();
@@ -124,6 +138,7 @@ pub(super) fn read_document<'a>(
         preshared: Preshared::read(&mut section),
     };
     blocks::refuse_two_rotations(files.preshared.as_ref(), &blocks);
+
     let address = section.list("address", values::overlay_address).unwrap_or_default();
     let own_netns = own_netns::parse(text, report.path, &socket).unwrap_or_else(|error| {
         report.add(None, error);
@@ -146,10 +161,12 @@ pub(super) fn read_document<'a>(
         netns: own_netns.or(section.text("netns", |text| Netns::parse(text, &socket))),
     };
     section.end();
+
     if docker_plugin && interface.netns.is_some() {
         let problem = "Docker chooses the namespace, because of plugin = true in [docker]";
         section.error("netns", ValueError::new(problem).hint("remove one of the two"));
     }
+
     let mut nets = blocks.iter().flat_map(|block| &block.allowed_ips).chain(&address);
     if let Mtu::Fixed(mtu @ ..Mtu::MIN_IPV6) = interface.mtu
         && nets.any(|(_, net)| net.addr().is_ipv6())
@@ -192,38 +209,49 @@ fn filter(section: &mut Section<'_>, blocks: &[Block<'_>]) -> (Option<Vec<Rule>>
     section.require("allow", "[\"tcp/9094\", \"udp/9094\", \"icmp\"], or [\"all\"]");
     let rules = section.list("allow", values::rule);
     let networks = section.list("network", values::network).unwrap_or_default();
+
     for (at, network) in &networks {
         // The firewall would drop the datagrams of the tunnel.
-        let is_in = |block: &&Block<'_>| {
-            let mut addresses = block.endpoints.iter().filter_map(|(_, it)| it.address());
-            addresses.any(|address| network.contains(&address.ip()))
-        };
-        if let Some(block) = blocks.iter().find(is_in) {
+        let inside = blocks
+            .iter()
+            .find(|block| block.endpoint_addresses().any(|address| network.contains(&address)));
+        if let Some(block) = inside {
             let problem = format!("{network} contains the endpoint of {block}");
             let error = ValueError::new(problem).allowed("a network for overlay addresses alone");
             section.error_at(*at, "network", error);
         }
     }
-    for block in blocks.iter().filter(|_| !networks.is_empty()) {
-        let is_in = |address: &IpNet| networks.iter().any(|(_, network)| network.contains(address));
-        if let Some((_, address)) = block.single_addresses().iter().find(|(_, it)| !is_in(it)) {
+
+    let networks: Vec<_> = networks.into_iter().map(|(_, network)| network).collect();
+    if !networks.is_empty() {
+        warn_of_addresses_outside(&networks, blocks);
+    }
+    (rules.map(|rules| rules.into_iter().map(|(_, rule)| rule).collect()), networks)
+}
+
+fn warn_of_addresses_outside(networks: &[IpNet], blocks: &[Block<'_>]) {
+    for block in blocks {
+        let outside = block
+            .single_addresses()
+            .into_iter()
+            .find(|(_, address)| !networks.iter().any(|network| network.contains(address)));
+        if let Some((_, address)) = outside {
             let hint = "correct the address, or add its network to the line below [filter]";
             let warning = ValueError::new(format!("{address} is outside of `network`"));
             block.section.warn("allowed_ips", warning.hint(hint));
         }
     }
-    let rules = rules.map(|rules| rules.into_iter().map(|(_, rule)| rule).collect());
-    (rules, networks.into_iter().map(|(_, network)| network).collect())
 }
 
 fn gossip(mut section: Section<'_>, filter: Option<&[Rule]>) -> Gossip {
     let rules = filter.unwrap_or_default();
-    let has_grafana = rules
-        .iter()
-        .any(|it| matches!(it, Rule::Tcp(ports) if ports.contains(&GRAFANA_PORT)))
-        && rules.iter().any(|it| matches!(it, Rule::Udp(ports) if ports.contains(&GRAFANA_PORT)));
     let mut default = vec![DEFAULT_GOSSIP_PORT];
-    default.extend(has_grafana.then_some(GRAFANA_PORT));
+    if rules.iter().any(|rule| rule.names_tcp_port(GRAFANA_PORT))
+        && rules.iter().any(|rule| rule.names_udp_port(GRAFANA_PORT))
+    {
+        default.push(GRAFANA_PORT);
+    }
+
     let gossip = Gossip {
         ports: section.read("port", ports).unwrap_or(default),
         resend: section.text("resend", values::resend).unwrap_or(DEFAULT_RESEND),

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use toml::de::DeValue;
+
 use super::error::ValueError;
 use super::section::{Section, string};
 use super::values;
@@ -21,26 +23,39 @@ pub(super) struct Preshared<T> {
 
 impl Preshared<PathBuf> {
     pub(super) fn read(section: &mut Section<'_>) -> Option<Self> {
-        let files = section.read(KEY, |value| {
-            let Some(list) = value.as_array() else {
-                return Ok(Self { first: Some(string(value, values::key_file)?), second: None });
-            };
-            let entry = |text: &str| (text != NONE).then(|| values::key_file(text)).transpose();
-            let entries = list.iter().map(|it| string(it.get_ref(), entry));
-            match &entries.collect::<Result<Vec<_>, _>>()?[..] {
-                [only] => Ok(Self { first: only.clone(), second: None }),
-                [old, new] if old != new => Ok(Self { first: old.clone(), second: Some(new.clone()) }),
-                _ => Err(ValueError::new("this list does not have two different entries").allowed(
-                    format!("one file, or a list of the old and the new one, where \"{NONE}\" stands for no key"),
-                )),
-            }
-        })?;
+        let files = section.read(KEY, Self::parse)?;
         if files.second.is_some() {
             let warning = ValueError::new("both entries are accepted");
             section
                 .warn(KEY, warning.hint("once all machines have this list, remove the old entry"));
         }
         Some(files)
+    }
+
+    fn parse(value: &DeValue<'_>) -> Result<Self, ValueError> {
+        let Some(list) = value.as_array() else {
+            return Ok(Self { first: Some(string(value, values::key_file)?), second: None });
+        };
+
+        let mut entries = Vec::new();
+        for entry in list.iter() {
+            entries.push(string(entry.get_ref(), |text| match text {
+                NONE => Ok(None),
+                file => values::key_file(file).map(Some),
+            })?);
+        }
+
+        match &entries[..] {
+            [only] => Ok(Self { first: only.clone(), second: None }),
+            [old, new] if old != new => Ok(Self { first: old.clone(), second: Some(new.clone()) }),
+            _ => {
+                let allowed = format!(
+                    "one file, or a list of the old and the new one, where \"{NONE}\" stands for no key"
+                );
+                Err(ValueError::new("this list does not have two different entries")
+                    .allowed(allowed))
+            }
+        }
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {

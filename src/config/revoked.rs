@@ -21,19 +21,25 @@ impl Config {
     /// empty file on a full disk.
     pub(crate) fn keys_missing_in(&self, text: &str) -> Revoked {
         let present = keys(text);
+        if present.is_empty() {
+            return Revoked::new();
+        }
+
         let all =
             self.peers.iter().flat_map(|peer| peer.other_key.into_iter().chain([peer.public_key]));
-        all.filter(|key| !present.is_empty() && !present.contains(key)).collect()
+        all.filter(|key| !present.contains(key)).collect()
     }
 
     /// Removes public keys, and the peers left without one, along with their preshared keys.
     pub(crate) fn revoke(&mut self, revoked: &Revoked, keys: Option<&mut Keys>) {
-        let stays: Vec<_> = self.peers.iter_mut().map(|peer| peer.revoke(revoked)).collect();
-        let mut next = stays.iter();
-        self.peers.retain(|_| next.next() == Some(&true));
+        let mut stays = Vec::new();
+        for peer in &mut self.peers {
+            stays.push(peer.revoke(revoked));
+        }
+
+        retain_marked(&mut self.peers, &stays);
         if let Some(keys) = keys {
-            let mut next = stays.iter();
-            keys.preshared.retain(|_| next.next() == Some(&true));
+            retain_marked(&mut keys.preshared, &stays);
         }
     }
 }
@@ -50,14 +56,19 @@ impl Peer {
     }
 }
 
+/// Keeps the items at whose index `marks` is true.
+fn retain_marked<T>(items: &mut Vec<T>, marks: &[bool]) {
+    let mut marks = marks.iter();
+    items.retain(|_| marks.next() == Some(&true));
+}
+
 /// Returns everything that looks like a key in a text, which may be invalid TOML.
 ///
 /// Comments are ignored: commenting out a block removes the machine.
 fn keys(text: &str) -> BTreeSet<PublicKey> {
     let text = plain(text);
     let code = text.lines().filter_map(|line| line.split('#').next());
-    let is_base64 = |c: char| c.is_ascii_alphanumeric() || c == '+' || c == '/';
-    code.flat_map(|line| line.split(move |c| !is_base64(c)))
+    code.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/'))
         .filter(|word| word.len() == LENGTH)
         .filter_map(|word| format!("{word}=").parse().ok())
         .collect()

@@ -54,6 +54,7 @@ impl<'a> Section<'a> {
             let table = value.as_table().or_else(|| only?.get_ref().as_table());
             table.ok_or_else(|| wrong_type(value, format!("one section [{key}]")))
         });
+
         let at = table.and_then(|_| self.place(key));
         self.open(format!("in [{key}]"), table, at)
     }
@@ -66,13 +67,20 @@ impl<'a> Section<'a> {
             if let Some(table) = value.as_table().filter(|table| table.contains_key("public_key")) {
                 return Ok(vec![(table, at)]);
             }
-            let wrong = || wrong_type(value, format!("sections [[{key}]], with two brackets"));
-            let list = value.as_array().ok_or_else(wrong)?.iter();
-            let tables = list.map(|one| Some((one.get_ref().as_table()?, one.span().start)));
-            tables.collect::<Option<Vec<_>>>().ok_or_else(wrong)
+
+            let tables: Option<Vec<_>> = value.as_array().and_then(|list| {
+                list.iter()
+                    .map(|item| Some((item.get_ref().as_table()?, item.span().start)))
+                    .collect()
+            });
+            tables
+                .ok_or_else(|| wrong_type(value, format!("sections [[{key}]], with two brackets")))
         });
-        let open = |(table, at)| self.open(format!("in [[{key}]]"), Some(table), Some(at));
-        tables.into_iter().flatten().map(open).collect()
+
+        let tables = tables.into_iter().flatten();
+        tables
+            .map(|(table, at)| self.open(format!("in [[{key}]]"), Some(table), Some(at)))
+            .collect()
     }
 
     /// Reads the value of a key. Returns `None` if it is missing or invalid.
@@ -101,7 +109,18 @@ impl<'a> Section<'a> {
         read: impl FnOnce(&'a DeValue<'a>) -> Result<T, ValueError>,
     ) -> Option<T> {
         let value = self.table?.get(key)?.get_ref();
-        read(value).map_err(|error| self.error(key, error)).ok()
+        self.report(key, read(value))
+    }
+
+    /// Returns the value of a key, or else reports its error.
+    pub(super) fn report<T>(&self, key: &str, result: Result<T, ValueError>) -> Option<T> {
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.error(key, error);
+                None
+            }
+        }
     }
 
     /// Reads a string.
@@ -127,19 +146,19 @@ impl<'a> Section<'a> {
             None if value.is_str() => Ok(vec![(at, value)]),
             None => Err(wrong_type(value, "text in quotes, or a list: [\"…\", \"…\"]")),
         })?;
-        let (mut right, is_empty) = (Vec::new(), list.is_empty());
+
+        let is_empty = list.is_empty();
+        let mut valid = Vec::new();
         for (at, value) in list {
-            let values = string(value, |text| {
+            let values: Result<Vec<_>, _> = string(value, |text| {
                 text.trim_end_matches(',').split(',').map(|part| read(part.trim())).collect()
             });
             match values {
-                Ok::<Vec<_>, _>(values) => {
-                    right.extend(values.into_iter().map(|value| (at, value)))
-                }
+                Ok(values) => valid.extend(values.into_iter().map(|value| (at, value))),
                 Err(error) => self.error_at(at, key, error),
             }
         }
-        (is_empty || !right.is_empty()).then_some(right)
+        (is_empty || !valid.is_empty()).then_some(valid)
     }
 
     /// Reports a required key if it is missing.
@@ -181,8 +200,11 @@ impl<'a> Section<'a> {
             let (at, key) = (key.span().start, key.get_ref().as_ref());
             if !self.known.contains(&key) && !self.old.contains(&key) {
                 let error = ValueError::new(format!("unknown key {}", self.name));
-                let error = error.allowed(self.known.join(", "));
-                self.error_at(at, key, self.hint(key).into_iter().fold(error, ValueError::hint));
+                let mut error = error.allowed(self.known.join(", "));
+                if let Some(hint) = self.hint(key) {
+                    error = error.hint(hint);
+                }
+                self.error_at(at, key, error);
             }
         }
     }
@@ -198,18 +220,20 @@ impl<'a> Section<'a> {
         if let Some((section, _)) = SECTIONS.iter().find(|(_, keys)| keys.contains(&key)) {
             return Some(format!("write this line below {section}"));
         }
-        // wg-quick writes ListenPort.
-        let plain = |key: &str| key.replace(['_', '-'], "").to_lowercase();
-        let is_meant = |known: &&&str| is_similar(&plain(key), &plain(known));
-        self.known.iter().find(is_meant).map(|known| format!("did you mean {known}?"))
+
+        let meant = self.known.iter().find(|known| is_similar(key, known))?;
+        Some(format!("did you mean {meant}?"))
     }
 }
 
 /// Returns true for a misspelling or a substring: `port` can mean `listen_port`.
 fn is_similar(one: &str, other: &str) -> bool {
+    // wg-quick writes ListenPort.
+    let [one, other] = [one, other].map(|key| key.replace(['_', '-'], "").to_lowercase());
+
     let shorter = one.len().min(other.len());
-    let is_part = one.contains(other) || other.contains(one);
-    strsim::osa_distance(one, other) <= shorter / 4 || is_part && shorter > 2
+    let is_part = one.contains(&other) || other.contains(&one);
+    strsim::osa_distance(&one, &other) <= shorter / 4 || is_part && shorter > 2
 }
 
 /// Reads a string. Surrounding whitespace is trimmed, and a number needs no quotes.
@@ -217,9 +241,12 @@ pub(super) fn string<T>(
     value: &DeValue<'_>,
     read: impl Fn(&str) -> Result<T, ValueError>,
 ) -> Result<T, ValueError> {
-    let number = value.as_integer().filter(|number| number.radix() == 10).map(|it| it.as_str());
+    let number =
+        value.as_integer().filter(|number| number.radix() == 10).map(|number| number.as_str());
     let given = value.as_str().or(number).ok_or_else(|| wrong_type(value, "text in quotes"))?;
     let given = given.trim();
+
+    // If both fail, the first error quotes the value as the operator wrote it.
     read(given).or_else(|error| read(&plain_value(given)).map_err(|_| error))
 }
 
@@ -245,6 +272,7 @@ pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
         }
         _ => return Err(wrong_type(value, &allowed)),
     };
+
     let number = number.and_then(|number| T::try_from(number).ok());
     number
         .filter(|number| range.contains(number))
@@ -253,8 +281,8 @@ pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
 
 /// Reads `true` or `false`. It may be quoted.
 pub(super) fn boolean(value: &DeValue<'_>) -> Result<bool, ValueError> {
-    let quoted = || plain_value(value.as_str()?).to_lowercase().parse().ok();
-    value.as_bool().or_else(quoted).ok_or_else(|| wrong_type(value, "true or false"))
+    let quoted = value.as_str().and_then(|text| plain_value(text).to_lowercase().parse().ok());
+    value.as_bool().or(quoted).ok_or_else(|| wrong_type(value, "true or false"))
 }
 
 fn wrong_type(value: &DeValue<'_>, allowed: impl AsRef<str>) -> ValueError {

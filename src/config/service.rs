@@ -25,7 +25,7 @@ impl ServiceUser {
     pub(super) fn check_configuration(&self, report: &Report<'_>) {
         // Text from standard input has no file yet.
         let is_checked = self.is_dynamic && !report.path.starts_with("/dev");
-        if let Some(hint) = hint_to_open(report.path).filter(|_| is_checked) {
+        if is_checked && let Some(hint) = hint_to_open(report.path) {
             let problem = format!("{}.service cannot read this file", self.name);
             report.add(None, ValueError::new(problem).hint(hint));
         }
@@ -42,8 +42,11 @@ impl ServiceUser {
         if !self.is_dynamic || self.source(file).is_some() {
             return Ok(());
         }
-        let (unit, path) = (&self.name, std::path::absolute(path).unwrap_or_default());
-        let (name, path) = (path.file_name().unwrap_or_default().display(), path.display());
+
+        let unit = &self.name;
+        let path = std::path::absolute(path).unwrap_or_default();
+        let name = path.file_name().unwrap_or_default().display();
+        let path = path.display();
         Err(ValueError::new(format!("{unit}.service cannot read {path}"))
             .allowed(format!("\"{name}\", if systemd copies the file for the service"))
             .hint(format!(
@@ -55,13 +58,16 @@ impl ServiceUser {
 /// Returns how to make a configuration world-readable, or `None` if it is. It contains no secrets.
 pub(super) fn hint_to_open(configuration: &Path) -> Option<String> {
     let path = std::path::absolute(configuration).unwrap_or_default();
-    let command = |part: &Path| {
-        let metadata = fs::metadata(part).ok()?;
+    let mut commands = Vec::new();
+    for part in path.ancestors() {
+        // A closed directory hides what is in it, and gets a command itself.
+        let Ok(metadata) = fs::metadata(part) else { continue };
         let (needed, change) = if metadata.is_dir() { (0o1, "a+x") } else { (0o4, "a+r") };
-        let is_closed = metadata.permissions().mode() & needed == 0;
-        is_closed.then(|| format!("`chmod {change} {}`", shell::quote(part)))
-    };
-    let commands: Vec<_> = path.ancestors().filter_map(command).collect();
+        if metadata.permissions().mode() & needed == 0 {
+            commands.push(format!("`chmod {change} {}`", shell::quote(part)));
+        }
+    }
+
     // The text is short, so that a command fits on one line.
     (!commands.is_empty()).then(|| format!("it has no secret: run {}", commands.join(" and ")))
 }

@@ -10,6 +10,7 @@ use toml::de::DeTable;
 
 use super::error::ValueError;
 use super::model::Config;
+use super::text::is_alphanumeric_or;
 use super::{Host, PeerEndpoint};
 use crate::sys::{self, file};
 
@@ -42,15 +43,18 @@ impl Site {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => error.to_string(),
         };
+
         Err(ValueError::new(format!("{FILE} is ignored: {problem}"))
             .allowed("TOML with a line such as site = \"west\""))
     }
 
     fn parse(text: &str) -> Option<Self> {
         let table = DeTable::parse(text).ok()?.into_inner();
-        let is_plain = |text: &&str| text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-        let value = |key| Some(table.get(key)?.get_ref().as_str().filter(is_plain)?.to_owned());
-        Some(Self { name: value("site")?, service_prefix: value("service_prefix") })
+        let [name, service_prefix] = ["site", "service_prefix"].map(|key| {
+            let value = table.get(key)?.get_ref().as_str()?;
+            is_alphanumeric_or(value, "-").then(|| value.to_owned())
+        });
+        Some(Self { name: name?, service_prefix })
     }
 
     /// Checks that the pod with this ordinal may use the key of the block named `owner`.
@@ -64,6 +68,7 @@ impl Site {
             (_, Some(ordinal)) => format!("{site}-{ordinal}"),
             (None, None) => format!("in {site}"),
         };
+
         Err(ValueError::new(format!("this is the key of {owner}, but this pod is {pod}")).hint(
             format!(
                 "create the Secret from the directory {site} of `hushwire init-site`, or correct the chart's value `site`"
@@ -75,13 +80,16 @@ impl Site {
     pub(crate) fn add_services(&self, config: &mut Config) {
         let Some(prefix) = &self.service_prefix else { return };
         for peer in &mut config.peers {
-            let Some(name) = peer.name.as_ref().filter(|it| self.ordinal_of(it).is_some()) else {
+            let Some(name) = peer.name.as_ref().filter(|name| self.ordinal_of(name).is_some())
+            else {
                 continue;
             };
+
             let host = Host::Name(format!("{prefix}{name}"));
             // The Service has the ports on which the replica listens.
             let ports = peer.udp_endpoints().take(1).chain(peer.tcp_endpoints());
-            let services = ports.map(|it| PeerEndpoint { host: host.clone(), ..*it });
+            let services = ports.map(|endpoint| PeerEndpoint { host: host.clone(), ..*endpoint });
+
             let mut endpoints = Vec::new();
             for endpoint in services.chain(peer.endpoints.iter().cloned()) {
                 if !endpoints.contains(&endpoint) {

@@ -3,6 +3,8 @@
 //! Version 0.3 rejects this key. So that it can still start after a rollback, the last good configuration is
 //! stored with the key behind a special comment mark, which later versions remove when they read any file.
 
+use std::ops::RangeInclusive;
+
 use toml::de::{DeTable, DeValue};
 
 use super::error::{ValueError, quoted};
@@ -28,15 +30,18 @@ impl Strict {
         if let Ok(is_on) = boolean(value) {
             return Ok(if is_on { Self::Namespace } else { Self::Off });
         }
+
         let values = match value.as_array() {
             Some(list) if list.is_empty() => return Err(invalid("this list is empty".into())),
             Some(list) => list.iter().map(|item| item.get_ref()).collect(),
             None => vec![value],
         };
+
         let mut users = Vec::new();
         for value in values {
-            let split = |text: &str| text.split(',').map(|name| user(name.trim())).collect();
-            users.extend::<Vec<_>>(string(value, split)?);
+            let names: Vec<_> =
+                string(value, |text| text.split(',').map(|name| user(name.trim())).collect())?;
+            users.extend(names);
         }
         Ok(Self::Users(users))
     }
@@ -44,9 +49,10 @@ impl Strict {
 
 /// Validates a user name or a uid.
 pub(crate) fn user(text: &str) -> Result<String, ValueError> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-.@$".contains(c);
-    let is_switch = ["yes", "no", "on", "off"].iter().any(|it| text.eq_ignore_ascii_case(it));
-    if text.is_empty() || text.starts_with('-') || is_switch || !text.chars().all(is_allowed) {
+    let is_name = text::is_alphanumeric_or(text, "_-.@$");
+    let is_switch =
+        ["yes", "no", "on", "off"].iter().any(|switch| text.eq_ignore_ascii_case(switch));
+    if text.is_empty() || text.starts_with('-') || is_switch || !is_name {
         return Err(invalid(format!("{} is not a user", quoted(text))));
     }
     Ok(text.to_owned())
@@ -61,21 +67,29 @@ fn invalid(problem: String) -> ValueError {
 
 /// Returns a configuration with `strict` commented out. A key within an inline table stays.
 pub(crate) fn hide(text: &str) -> String {
-    let lines_of_key = || {
-        let plain = text::plain(text);
-        let document = DeTable::parse(&plain).ok()?;
-        let filter = document.get_ref().get("filter")?.get_ref().as_table()?;
-        let span = filter.get("strict")?.span();
-        let line_at = |at| Some(plain.get(..at)?.matches('\n').count());
-        let first = line_at(span.start)?;
-        let (key, _) = text.lines().nth(first)?.split_once('=')?;
-        key.contains("strict").then_some(first..=line_at(span.end)?)
-    };
-    let Some(hidden) = lines_of_key() else { return text.to_owned() };
-    let lines = text.split_inclusive('\n').enumerate();
-    lines
-        .flat_map(|(number, line)| [if hidden.contains(&number) { HIDDEN } else { "" }, line])
-        .collect()
+    let Some(hidden) = lines_of_key(text) else { return text.to_owned() };
+
+    let mut result = String::new();
+    for (number, line) in text.split_inclusive('\n').enumerate() {
+        if hidden.contains(&number) {
+            result += HIDDEN;
+        }
+        result += line;
+    }
+    result
+}
+
+/// Returns the numbers of the lines that hold `strict` and its value, from 0. Invalid TOML has none.
+fn lines_of_key(text: &str) -> Option<RangeInclusive<usize>> {
+    let plain = text::plain(text);
+    let document = DeTable::parse(&plain).ok()?;
+    let filter = document.get_ref().get("filter")?.get_ref().as_table()?;
+    let span = filter.get("strict")?.span();
+
+    let first = plain.get(..span.start)?.matches('\n').count();
+    let last = plain.get(..span.end)?.matches('\n').count();
+    let (key, _) = text.lines().nth(first)?.split_once('=')?;
+    key.contains("strict").then_some(first..=last)
 }
 
 /// Undoes [`hide`].

@@ -23,11 +23,11 @@ const WG_QUICK: [[&str; 2]; 8] = [
 /// Parses TOML. Reports only the first error, because the parser can misread everything after it.
 pub(super) fn document<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable<'a>, Errors> {
     let (document, errors) = DeTable::parse_recoverable(text);
-    let start = |error: &Error| error.span().unwrap_or_default().start;
     // The parser can report a follow-up error first. The root cause has the lowest position.
     let Some(first) = errors.iter().min_by_key(|error| start(error)) else {
         return Ok(document.into_inner());
     };
+
     let (at, error) = if let Some(at) = wg_quick_line(text) {
         let problem = "this is written for wg-quick, and hushwire reads TOML";
         (at, ValueError::new(problem).hint(WG_QUICK_HINT).table(&WG_QUICK))
@@ -41,93 +41,111 @@ pub(super) fn document<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable
     report.result(None)
 }
 
+fn start(error: &Error) -> usize {
+    error.span().unwrap_or_default().start
+}
+
 /// Returns a parser error in an operator's terms, with its position.
 fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
     let (before, after) = text.split_at_checked(at).unwrap_or((text, ""));
     let start_of_line = before.rfind('\n').map_or(0, |newline| newline + 1);
     let line = text.get(start_of_line..).and_then(|rest| rest.lines().next()).unwrap_or_default();
     let problem = message.split(", expected").next().unwrap_or_default();
-    let error = |at, problem: &str, hint: &str| {
-        (at, ValueError::new(format!("this is not TOML: {problem}")).hint(hint))
-    };
-    let is_mark_of_git = |mark| line.starts_with(mark);
-    if ["<<<<<<<", "=======", ">>>>>>>"].into_iter().any(is_mark_of_git) {
-        return error(
+
+    if ["<<<<<<<", "=======", ">>>>>>>"].iter().any(|mark| line.starts_with(mark)) {
+        return not_toml(
             start_of_line,
             "a git conflict marker",
             "finish the merge, and remove the markers",
         );
     }
+
     // The parser treats every value that begins with t or f as a boolean.
     let word = after.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
-    let is_boolean = ["true", "false"].into_iter().any(|it| word.eq_ignore_ascii_case(it));
+    let is_boolean =
+        ["true", "false"].into_iter().any(|boolean| word.eq_ignore_ascii_case(boolean));
+
     match problem {
         _ if are_numbers(after) => {
-            error(at, "numbers without a comma between them", "write a list: key = [1, 2]")
+            not_toml(at, "numbers without a comma between them", "write a list: key = [1, 2]")
         }
         "duplicate key" if !line.trim_start().starts_with('[') => {
-            error(at, problem, "remove one; the block of another machine begins with [[peer]]")
+            not_toml(at, problem, "remove one; the block of another machine begins with [[peer]]")
         }
         "duplicate key" if after.starts_with("peer") => {
-            error(at, problem, "write [[peer]], with two brackets, before each machine")
+            not_toml(at, problem, "write [[peer]], with two brackets, before each machine")
         }
-        "duplicate key" => error(at, problem, "only [[peer]] may be in the file more than once"),
+        "duplicate key" => not_toml(at, problem, "only [[peer]] may be in the file more than once"),
         // If the list is unterminated, the position is on the next line.
         "missing comma between array elements" => {
             let hint = "write a comma between two values, and ] after the last";
-            error(before.trim_end().len(), problem, hint)
+            not_toml(before.trim_end().len(), problem, hint)
         }
         "unclosed array table" | "unquoted keys cannot be empty" if line.contains("peer") => {
-            error(at, problem, "write [[peer]]")
+            not_toml(at, problem, "write [[peer]]")
         }
-        "invalid boolean" if is_boolean => error(at, problem, "write true or false, in lowercase"),
-        "string values must be quoted" | "missing opening quote" | "invalid boolean" => {
-            error(at, "text without quotes", "write key = \"text\" or key = [\"text\", \"text\"]")
+        "invalid boolean" if is_boolean => {
+            not_toml(at, problem, "write true or false, in lowercase")
         }
+        "string values must be quoted" | "missing opening quote" | "invalid boolean" => not_toml(
+            at,
+            "text without quotes",
+            "write key = \"text\" or key = [\"text\", \"text\"]",
+        ),
         // An address without quotes begins like a number.
         "invalid float" => {
-            let digits = |c: char| c.is_ascii_alphanumeric() || c == '.';
-            let at = before.trim_end_matches(digits).len();
-            error(at, "text without quotes", "write key = \"text\" or key = [\"text\", \"text\"]")
+            let at = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || c == '.').len();
+            not_toml(
+                at,
+                "text without quotes",
+                "write key = \"text\" or key = [\"text\", \"text\"]",
+            )
         }
         "invalid basic string" | "invalid literal string" => {
-            error(at, problem, "write a quote at both ends of a text, in one line")
+            not_toml(at, problem, "write a quote at both ends of a text, in one line")
         }
         "missing escaped value" | "invalid escape sequence" => {
-            error(at, problem, "write a text with \\ in single quotes: '…'")
+            not_toml(at, problem, "write a text with \\ in single quotes: '…'")
         }
         "unexpected key or value" if after.starts_with([',', ';']) => {
-            error(at, problem, "end the line after the value")
+            not_toml(at, problem, "end the line after the value")
         }
         "invalid unquoted key" if line.trim_start().starts_with(['/', ';']) => {
-            error(at, problem, "begin a comment with #")
+            not_toml(at, problem, "begin a comment with #")
         }
-        _ => error(at, problem, "write key = \"text\", key = 1 or key = [\"text\", \"text\"]"),
+        _ => not_toml(at, problem, "write key = \"text\", key = 1 or key = [\"text\", \"text\"]"),
     }
+}
+
+fn not_toml(at: usize, problem: &str, hint: &str) -> (usize, ValueError) {
+    (at, ValueError::new(format!("this is not TOML: {problem}")).hint(hint))
 }
 
 /// Returns true if the text begins with a value of several numbers.
 fn are_numbers(text: &str) -> bool {
     let value = text.split([',', ']', '#', '\n']).next().unwrap_or_default();
     let mut numbers = value.split_whitespace();
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    numbers.clone().count() > 1 && numbers.all(is_number)
+    numbers.clone().count() > 1
+        && numbers.all(|word| word.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 /// Returns the position of the first wg-quick line: a known key with an unquoted value.
 fn wg_quick_line(text: &str) -> Option<usize> {
-    let is_for_wg_quick = |line: &str| {
-        let Some((key, value)) = line.split_once('=') else { return false };
-        let keys = ["PrivateKey", "PublicKey", "PresharedKey", "AllowedIPs", "Address"];
-        keys.iter().any(|known| key.trim().eq_ignore_ascii_case(known))
-            && !value.trim_start().starts_with(['"', '\'', '['])
-    };
     let mut at = 0;
-    text.split_inclusive('\n').find_map(|line| {
-        let start = at;
+    for line in text.split_inclusive('\n') {
+        if is_for_wg_quick(line) {
+            return Some(at);
+        }
         at += line.len();
-        is_for_wg_quick(line).then_some(start)
-    })
+    }
+    None
+}
+
+fn is_for_wg_quick(line: &str) -> bool {
+    let Some((key, value)) = line.split_once('=') else { return false };
+    let keys = ["PrivateKey", "PublicKey", "PresharedKey", "AllowedIPs", "Address"];
+    keys.iter().any(|known| key.trim().eq_ignore_ascii_case(known))
+        && !value.trim_start().starts_with(['"', '\'', '['])
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ pub(super) fn decode(bytes: &[u8]) -> String {
         // Invalid UTF-8 is harmless in a comment. Elsewhere, no value accepts the replacement character.
         _ => return String::from_utf8_lossy(bytes).into_owned(),
     };
+
     let (units, _) = bytes.as_chunks();
     String::from_utf16_lossy(&units.iter().copied().map(unit).collect::<Vec<_>>())
 }
@@ -41,6 +42,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     if text.is_ascii() && !has_other_newlines && !is_fenced {
         return text.into();
     }
+
     let mut visible = text.replace(is_invisible, "");
     if has_other_newlines {
         visible = visible.replace('\r', "\n");
@@ -49,6 +51,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
         let lines = visible.lines().map(|line| if line.starts_with(FENCE) { "" } else { line });
         visible = lines.collect::<Vec<_>>().join("\n");
     }
+
     // Valid TOML keeps these characters: they may be in a comment or a path.
     if DeTable::parse(&visible).is_err() {
         visible = visible.chars().map(ascii).collect();
@@ -67,6 +70,11 @@ pub(crate) fn hash(text: &str) -> u64 {
 pub(super) fn plain_value(value: &str) -> String {
     let value: String = value.chars().map(ascii).collect();
     value.trim_matches(|c: char| c.is_whitespace() || "\"'".contains(c)).to_owned()
+}
+
+/// Returns true if a text has only ASCII letters and digits, and characters of `others`.
+pub(super) fn is_alphanumeric_or(text: &str, others: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
 }
 
 /// Returns true for a byte order mark or a zero-width character. Concatenated files can have a byte order mark in the

@@ -13,6 +13,7 @@ use ipnet::IpNet;
 
 use super::error::{ValueError, holds_key, quoted};
 use super::network::is_specific;
+use super::text::is_alphanumeric_or;
 use crate::tunnel::{KEY_BASE64_LEN, PublicKey};
 
 /// Alertmanagers exchange their full state every 60 s, which makes older gossip useless.
@@ -34,6 +35,16 @@ pub enum Rule {
     Udp(RangeInclusive<u16>),
 }
 
+impl Rule {
+    pub(super) fn names_tcp_port(&self, port: u16) -> bool {
+        matches!(self, Self::Tcp(ports) if ports.contains(&port))
+    }
+
+    pub(super) fn names_udp_port(&self, port: u16) -> bool {
+        matches!(self, Self::Udp(ports) if ports.contains(&port))
+    }
+}
+
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (protocol, ports) = match self {
@@ -42,6 +53,7 @@ impl fmt::Display for Rule {
             Rule::Tcp(ports) => ("tcp", ports),
             Rule::Udp(ports) => ("udp", ports),
         };
+
         write!(f, "{protocol}/{}", ports.start())?;
         if ports.start() == ports.end() { Ok(()) } else { write!(f, "-{}", ports.end()) }
     }
@@ -52,12 +64,12 @@ impl fmt::Display for Rule {
 /// # Errors
 /// Linux or wg-quick does not allow this name.
 pub fn interface_name(text: &str) -> Result<String, ValueError> {
-    let is_good = |b: u8| b.is_ascii_alphanumeric() || b"_=+.-".contains(&b);
     // In /proc/sys/net/ipv4/conf, "all" and "default" are not interfaces.
     let is_reserved = matches!(text, "." | ".." | "all" | "default" | "lo");
-    if (1..=15).contains(&text.len()) && text.bytes().all(is_good) && !is_reserved {
+    if (1..=15).contains(&text.len()) && is_alphanumeric_or(text, "_=+.-") && !is_reserved {
         return Ok(text.to_owned());
     }
+
     let allowed = "1 to 15 letters, digits and _ = + . -, but not \"all\", \"default\" or \"lo\"";
     Err(invalid("name for an interface", text, allowed))
 }
@@ -67,11 +79,11 @@ pub fn interface_name(text: &str) -> Result<String, ValueError> {
 /// # Errors
 /// The name contains characters that are special in a shell or a log line.
 pub fn machine_name(text: &str) -> Result<String, ValueError> {
-    let is_good = |b: u8| b.is_ascii_alphanumeric() || b"_.-".contains(&b);
     let begins_well = text.starts_with(|c: char| c.is_ascii_alphanumeric());
-    if begins_well && text.len() <= MACHINE_NAME_MAX && text.bytes().all(is_good) {
+    if begins_well && text.len() <= MACHINE_NAME_MAX && is_alphanumeric_or(text, "_.-") {
         return Ok(text.to_owned());
     }
+
     let allowed =
         format!("1 to {MACHINE_NAME_MAX} letters, digits and _ . -, a letter or digit first");
     Err(invalid("name for a machine", text, &allowed))
@@ -119,6 +131,7 @@ pub fn network(text: &str) -> Result<IpNet, ValueError> {
         let hint = format!("write \"{}\"", net.trunc());
         return Err(ValueError::new(format!("{net} is an address in a network")).hint(hint));
     }
+
     let is_network = is_specific(&net) && net.prefix_len() < net.max_prefix_len();
     is_network.then_some(net).ok_or_else(|| invalid("network", text, allowed))
 }
@@ -128,6 +141,7 @@ fn prefix(text: &str) -> Result<IpNet, ValueError> {
     let parts: Vec<_> = text.split('/').map(|part| part.trim().replace(['[', ']'], "")).collect();
     let plain = parts.join("/");
     let net = plain.parse().or_else(|_| plain.parse().map(|address: IpAddr| IpNet::from(address)));
+
     let net = net.ok().filter(|net: &IpNet| {
         let address = net.addr();
         let is_special =
@@ -148,6 +162,7 @@ pub fn public_key(text: &str) -> Result<PublicKey, ValueError> {
     if whole.len() + 1 == KEY_BASE64_LEN && !whole.ends_with('=') {
         whole.push('=');
     }
+
     let reason = match whole.parse().or_else(|_| text.parse::<PublicKey>()) {
         Ok(key) if !key.is_low_order() => return Ok(key),
         Ok(_) => "no private key belongs to it".to_owned(),
@@ -168,7 +183,9 @@ pub fn resend(text: &str) -> Result<Duration, ValueError> {
         let number = lower.strip_suffix(unit)?.trim_end();
         number.parse::<u64>().ok()?.checked_mul(*milliseconds)
     });
-    let duration = milliseconds.map(Duration::from_millis).filter(|it| *it <= RESEND_MAX);
+
+    let duration =
+        milliseconds.map(Duration::from_millis).filter(|duration| *duration <= RESEND_MAX);
     let allowed = "up to 10 minutes, such as \"30s\", \"500ms\" or \"2m\"; \"0s\" is off";
     duration.ok_or_else(|| invalid("duration", text, allowed))
 }
@@ -189,6 +206,7 @@ pub fn rule(text: &str) -> Result<Rule, ValueError> {
         ("all", "") => Some(Rule::All),
         _ => None,
     };
+
     let allowed =
         "\"tcp/9094\", \"udp/9000-9100\" (all ports from 9000 to 9100), \"icmp\" or \"all\"";
     rule.ok_or_else(|| invalid("rule", text, allowed))
@@ -196,8 +214,9 @@ pub fn rule(text: &str) -> Result<Rule, ValueError> {
 
 fn ports(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once(['-', ':']).unwrap_or((text, text));
-    let port = |text: &str| text.trim().parse::<NonZeroU16>().ok().map(NonZeroU16::get);
-    Some(port(first)?..=port(last)?).filter(|ports| !ports.is_empty())
+    let first: NonZeroU16 = first.trim().parse().ok()?;
+    let last: NonZeroU16 = last.trim().parse().ok()?;
+    (first <= last).then(|| first.get()..=last.get())
 }
 
 /// Parses a TCP address to listen on: `127.0.0.1:9586`, `[::1]:9586`, or `:9586` for all addresses of the machine.
@@ -210,6 +229,7 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, ValueError> {
         Some(port) => port.parse().ok().map(|port| (Ipv6Addr::UNSPECIFIED, port).into()),
         None => text.parse().ok(),
     };
+
     let allowed =
         "\"127.0.0.1:9586\" for this machine alone, \":9586\" for all addresses of each machine";
     address
@@ -226,6 +246,7 @@ pub fn socket(text: &str) -> Result<PathBuf, ValueError> {
     if path.starts_with('/') && !path.contains(char::is_control) {
         return Ok(path.into());
     }
+
     let allowed = "the path of a socket, \"/run/docker.sock\" or \"/run/podman/podman.sock\"";
     Err(invalid("path", text, allowed))
 }
@@ -262,6 +283,7 @@ fn oversight(given: &str) -> Option<String> {
     if ["{{", "${", "{%", "<no value>"].iter().any(|mark| given.contains(mark)) {
         return Some("a template has not filled in this value".to_owned());
     }
+
     // Some letters of other alphabets look like Latin ones. A path may contain them.
     let other = given.chars().find(|c| !c.is_ascii()).filter(|_| !given.contains('/'))?;
     Some(format!("{} is the character U+{:04X}", quoted(&other.to_string()), u32::from(other)))
