@@ -59,15 +59,18 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let read = |text: &str| loader::parse(text, path, &environment.config);
-    let (config, _) = read_or_last_known_good(path, environment, read)?;
+    let (config, _) = read_or_last_known_good(path, environment, |text| {
+        loader::parse(text, path, &environment.config)
+    })?;
     let (mut flags, remarks) = cluster_flags(&config);
     for text in remarks {
         remark(text);
     }
+
     if let Some(file) = &arguments.remove_from {
         return remove_from(file, flags.first().map_or("", String::as_str), out);
     }
+
     if arguments.peer_name {
         let Some(name) = &config.interface.machine else {
             return Err(Failure::failed(format_args!(
@@ -78,6 +81,7 @@ pub(super) fn run(
         };
         flags.push(format!("--cluster.peer-name={name}"));
     }
+
     let separator = if arguments.one_per_line { "\n" } else { " " };
     Ok(writeln!(out, "{}", flags.join(separator))?)
 }
@@ -91,6 +95,7 @@ fn remove_from(file: &Path, own: &str, out: &mut dyn Write) -> Result<(), Failur
     let Some((flags, backup)) = removed else {
         return Ok(writeln!(out, "{name} has no flags of the overlay")?);
     };
+
     if !file.ends_with(debian::DEFAULTS.trim_start_matches('/')) {
         remark(
             "hushwire: without flags, Alertmanager opens its gossip port to everyone.\nBefore it restarts, run `hushwire attach UNIT` or `hushwire detach UNIT`.",
@@ -103,6 +108,7 @@ fn remove_from(file: &Path, own: &str, out: &mut dyn Write) -> Result<(), Failur
 pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
     let Some(membership) = Membership::of(config) else { return (Vec::new(), Vec::new()) };
     let own = membership.own.ip();
+
     let mut remarks = Vec::new();
     if !config.interface.has_alertmanager {
         remarks.push(
@@ -111,6 +117,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
                 .to_owned(),
         );
     }
+
     for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
         let name = peer.label();
         match config.address_of(peer) {
@@ -128,6 +135,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
             )),
         }
     }
+
     (membership.flags(), remarks)
 }
 

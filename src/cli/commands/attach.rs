@@ -16,6 +16,7 @@ use crate::alertmanager::systemd::{self, Service};
 use crate::cli::ConfigFile;
 use crate::config::model::Config;
 use crate::config::parser;
+use crate::health::status::Status;
 use crate::health::warning::switch_advice;
 use crate::text::wrap;
 
@@ -89,23 +90,70 @@ pub(super) fn attach(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let (service, path) = (load(&arguments.unit)?, arguments.file.path());
+    let service = load(&arguments.unit)?;
+    let path = arguments.file.path();
     let config =
         read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path))?;
-    let outside = attach::members_outside(&service, &config);
-    if !arguments.force && arguments.migrate.is_none() && !outside.is_empty() {
-        return Err(Failure::failed(format_args!(
-            "{} is in a live cluster with {}, outside the overlay. Nothing was changed.\n\
-             {}\n\
-             With --force, expect duplicate notifications until all members are attached.",
-            service.name(),
-            outside.join(" and "),
-            switch_advice(),
-        )));
+    if !arguments.force {
+        match arguments.migrate {
+            None => refuse_live_cluster(&service, &config)?,
+            Some(_) => refuse_blocked_migration(&service, &config)?,
+        }
     }
-    if !arguments.force
-        && arguments.migrate.is_some()
-        && let Some(port) = attach::gossip_port(&service).filter(|it| *it != config.gossip_port())
+
+    let running = running_with(path);
+    if running.is_none() {
+        let start = enable_command(path);
+        remark(format_args!(
+            "hushwire: the tunnel is not running, so there is no cluster until `{start}`"
+        ));
+    }
+
+    let state = match arguments.migrate {
+        None => "attached to the overlay",
+        Some(_) => "migrating, with its gossip port open",
+    };
+    // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
+    let must_join = !arguments.force && (running.is_some() || arguments.migrate.is_some());
+    let restart = if must_join { Restart::OnOverlay } else { Restart::Yes };
+    let mode = Mode::Overlay {
+        config: path,
+        migration: arguments.migrate,
+        adds_timers: !arguments.no_timers,
+        published: running.and_then(|status| member_address(&status, &config)),
+    };
+    change(&service, Some(mode), &arguments.unit, restart, state, Some(&config), out)?;
+
+    // A migration keeps the old transport for now.
+    if arguments.migrate.is_none()
+        && let Some(warning) = attach::tls_warning(&service)
+    {
+        remark(format_args!("warning: {warning}"));
+    }
+    Ok(())
+}
+
+/// Fails if attaching the service would split its cluster.
+fn refuse_live_cluster(service: &Service, config: &Config) -> Result<(), Failure> {
+    let outside = attach::members_outside(service, config);
+    if outside.is_empty() {
+        return Ok(());
+    }
+
+    Err(Failure::failed(format_args!(
+        "{} is in a live cluster with {}, outside the overlay. Nothing was changed.\n\
+         {}\n\
+         With --force, expect duplicate notifications until all members are attached.",
+        service.name(),
+        outside.join(" and "),
+        switch_advice(),
+    )))
+}
+
+/// Fails if the configuration would cut the service off from its old cluster.
+fn refuse_blocked_migration(service: &Service, config: &Config) -> Result<(), Failure> {
+    if let Some(port) = attach::gossip_port(service)
+        && port != config.gossip_port()
     {
         return Err(Failure::failed(format_args!(
             "{} gossips on port {port}, and must keep it while it migrates.\n\
@@ -113,52 +161,26 @@ pub(super) fn attach(
             service.name()
         )));
     }
-    if !arguments.force && arguments.migrate.is_some() && config.is_strict() {
+
+    if config.is_strict() {
         return Err(Failure::failed(format_args!(
             "strict blocks the gossip of the old cluster: remove it from {} on all machines, and reload",
-            path.display()
+            config.path.display()
         )));
     }
-    let running = running_with(path);
-    let is_running = running.is_some();
-    let own = running.iter().flat_map(|status| &status.interface.address).map(IpNet::addr);
-    let block = config
+    Ok(())
+}
+
+/// Returns the gossip address of this machine, whose block is found by the addresses of the running hushwire.
+fn member_address(status: &Status, for_all: &Config) -> Option<SocketAddr> {
+    let own: Vec<_> = status.interface.address.iter().map(IpNet::addr).collect();
+    let block = for_all
         .peers
         .iter()
-        .position(|peer| own.clone().any(|ip| config.address_of(peer) == Some(ip)));
-    let own = config.clone().for_block(block).own_address().filter(|_| is_running);
-    if !is_running {
-        let start = enable_command(path);
-        remark(format_args!(
-            "hushwire: the tunnel is not running, so there is no cluster until `{start}`"
-        ));
-    }
-    let state = match arguments.migrate {
-        None => "attached to the overlay",
-        Some(_) => "migrating, with its gossip port open",
-    };
-    // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
-    let must_join = !arguments.force && (is_running || arguments.migrate.is_some());
-    let restart = if must_join { Restart::OnOverlay } else { Restart::Yes };
-    change(
-        &service,
-        Some(Mode::Overlay {
-            config: path,
-            migration: arguments.migrate,
-            adds_timers: !arguments.no_timers,
-            published: own.map(|ip| (ip, config.gossip_port()).into()),
-        }),
-        &arguments.unit,
-        restart,
-        state,
-        Some(&config),
-        out,
-    )?;
-    // A migration keeps the old transport for now.
-    if let Some(warning) = attach::tls_warning(&service).filter(|_| arguments.migrate.is_none()) {
-        remark(format_args!("warning: {warning}"));
-    }
-    Ok(())
+        .position(|peer| for_all.address_of(peer).is_some_and(|address| own.contains(&address)));
+
+    let address = for_all.clone().for_block(block).own_address()?;
+    Some(SocketAddr::new(address, for_all.gossip_port()))
 }
 
 pub(super) fn detach(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failure> {
@@ -172,6 +194,7 @@ pub(super) fn detach(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), 
             (needs_record.then_some(Mode::Unchanged), "back on its own cluster flags")
         }
     };
+
     change(&service, mode, &arguments.unit, Restart::Yes, state, None, out)
 }
 
@@ -184,8 +207,10 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::failed("only root can change a systemd service"));
     }
+
     // The operator may just have edited the unit.
     systemd::systemctl(&["daemon-reload"]).map_err(Failure::failed)?;
+
     // A record would make the generator wrap whatever service was named by mistake.
     let service = Service::load(&choice.unit).and_then(|service| {
         if service.may_run_alertmanager() || record::read(service.name()).is_some() {
@@ -194,7 +219,8 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
         Err(io::Error::other(format!("{} runs no Alertmanager", service.name())))
     });
     service.map_err(|error| {
-        let known: Vec<_> = Service::all().iter().map(|it| format!("\n  {}", it.name())).collect();
+        let known: Vec<_> =
+            Service::all().iter().map(|service| format!("\n  {}", service.name())).collect();
         let hint = if known.is_empty() { "" } else { "; these run an Alertmanager:" };
         Failure::failed(format_args!("{error}{hint}{}", known.concat()))
     })
@@ -211,6 +237,7 @@ fn change(
 ) -> Result<(), Failure> {
     let name = service.name();
     let restart = if choice.no_restart { Restart::No } else { restart };
+
     let text = match attach::apply(service, mode, restart).map_err(Failure::failed)? {
         Applied::Unchanged => format!("{name} is already {state}"),
         Applied::Restarted { gossip: None, .. } if matches!(mode, Some(Mode::Overlay { .. })) => {
@@ -223,10 +250,9 @@ fn change(
             format!("restarted {name}: it is {state}{}", members.unwrap_or_default())
         }
         Applied::Pending => {
-            let is_disabled = || systemd::systemctl(&["is-enabled", name]).is_err();
             let verb = match service.should_run() {
                 true => "restart",
-                false if is_disabled() => "enable --now",
+                false if systemd::systemctl(&["is-enabled", name]).is_err() => "enable --now",
                 false => "start",
             };
             format!("{name} is {state}, from its next start: `systemctl {verb} {name}`")
@@ -240,14 +266,25 @@ fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
     let Some(Peers { joined, apart, absent }) = peers else {
         return "\nmembers not checked, because of TLS".to_owned();
     };
-    let name = |address: &SocketAddr| {
+
+    let mut text = String::new();
+    if !joined.is_empty() {
+        text += &format!("\njoined: {}", names(&joined, config));
+    }
+
+    let others = [apart, absent].concat();
+    if !others.is_empty() {
+        let advice = "once they are attached and running, run `hushwire doctor`";
+        text += &format!("\nnot joined yet: {}; {advice}", names(&others, config));
+    }
+    text
+}
+
+/// Returns the names of members. One that has none is shown by its address.
+fn names(members: &[SocketAddr], config: &Config) -> String {
+    let names = members.iter().map(|address| {
         let peer = config.peers.iter().find(|peer| config.address_of(peer) == Some(address.ip()));
         peer.and_then(|peer| peer.name.clone()).unwrap_or_else(|| address.to_string())
-    };
-    let line = |label: &str, peers: &[SocketAddr], advice: &str| {
-        let names = peers.iter().map(name).reduce(|all, name| format!("{all}, {name}"));
-        names.map(|names| format!("\n{label}: {names}{advice}")).unwrap_or_default()
-    };
-    let advice = "; once they are attached and running, run `hushwire doctor`";
-    line("joined", &joined, "") + &line("not joined yet", &[apart, absent].concat(), advice)
+    });
+    names.collect::<Vec<_>>().join(", ")
 }

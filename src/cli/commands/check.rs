@@ -4,7 +4,7 @@
 
 use std::fmt::Display;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::Args;
 
@@ -16,6 +16,7 @@ use crate::config::strict::Strict;
 use crate::config::{self, DEFAULT_NAME, Errors, Interface, Mtu, Rule, loader, parser};
 use crate::doctor::drift::Drift;
 use crate::doctor::{find_conflicts, missing_forwarding};
+use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay;
@@ -70,48 +71,54 @@ pub(super) fn check_file(
         let loaded = parse(&text, path, environment)?;
         Ok((loaded, parser::parse_for_all(&text, path)?))
     });
+
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
     // If the copy fails as well, the cause is elsewhere: an ordinary user cannot read the key, but the service can.
-    let stands_in = |copy: String| is_invalid || parse(&copy, path, environment).is_ok();
-    if loaded.is_err() && last_known_good.read().is_some_and(stands_in) {
+    if loaded.is_err()
+        && let Some(copy) = last_known_good.read()
+        && (is_invalid || parse(&copy, path, environment).is_ok())
+    {
         remark(format_args!(
             "hushwire: with these errors, a start falls back to the last good configuration, {}",
             last_known_good.usable_path().display()
         ));
     }
+
     let ((config, keys), for_all) = loaded?;
-    config.warnings.iter().for_each(remark);
+    for warning in &config.warnings {
+        remark(warning);
+    }
+
     let place = place_of(path, &config);
     let mut obstacles = sandbox::obstacles(place, &config.key_files.all);
-    let errors: Vec<_> = obstacles.extract_if(.., |it| it.is_certain).map(|it| it.text).collect();
+    let errors: Vec<_> = obstacles
+        .extract_if(.., |obstacle| obstacle.is_certain)
+        .map(|obstacle| obstacle.text)
+        .collect();
     if !errors.is_empty() {
         return Err(Failure::Configuration(errors.join("\n")));
     }
+
     let mut risks = Vec::from_iter(one_sided_key(&config, &for_all, environment));
     risks.extend(one_sided_filter(&config, &for_all));
-    risks.extend(obstacles.into_iter().map(|it| it.text));
+    risks.extend(obstacles.into_iter().map(|obstacle| obstacle.text));
     let verdict = match risks.is_empty() && config.allows_gossip() {
         true => "good",
         false => "valid, but gossip may fail with it",
     };
+
     let running = running_with(place);
-    let missing_privilege = missing_privilege(&config, place, running.as_deref());
-    let conflicts = find_conflicts(&config, running.as_ref()).into_iter();
-    let conflicts = conflicts.map(|warning| warning.text).chain(missing_privilege);
-    // A cluster that strict has cut lists no other member any more.
-    let cut_off = Warning::from(Outside::CutOff);
-    let is_cut_off = running.iter().any(|running| running.warnings.contains(&cut_off));
-    let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
-    let live = live_cluster::warning(&config.strict, &config).or(cut_off);
-    for warning in
-        conflicts.chain(strict::scope_warning(&config.strict, &config)).chain(live).chain(risks)
-    {
+    for warning in host_warnings(&config, place, running.as_ref()).into_iter().chain(risks) {
         remark(wrap::words("warning: ".to_owned(), 2, &warning).trim_end());
     }
+
     let mut text = format!("{}: {verdict}\n", config.path.display());
     text += &summary(&config, &keys);
-    let drift = running.and_then(|it| Drift::detect(&it, environment.state_directory.as_deref()));
-    text.extend(drift.map(|it| row("not loaded", it.warning())));
+    if let Some(running) = running
+        && let Some(drift) = Drift::detect(&running, environment.state_directory.as_deref())
+    {
+        text += &row("not loaded", drift.warning());
+    }
     let removed = Removed::listed(&last_known_good);
     if !removed.is_empty() {
         let path = Removed::path_beside(&last_known_good);
@@ -120,52 +127,76 @@ pub(super) fn check_file(
     Ok(out.write_all(text.as_bytes())?)
 }
 
+/// Returns the conflicts of a configuration with this machine, and with the Alertmanager that runs on it.
+fn host_warnings(config: &Config, place: &Path, running: Option<&DaemonState>) -> Vec<String> {
+    let conflicts = find_conflicts(config, running);
+    let mut warnings: Vec<_> = conflicts.into_iter().map(|conflict| conflict.text).collect();
+    warnings.extend(missing_privilege(config, place, running.map(|running| &running.status)));
+    warnings.extend(strict::scope_warning(&config.strict, config));
+
+    // A cluster that strict has cut lists no other member any more.
+    let cut_off = Warning::from(Outside::CutOff);
+    let is_cut_off = running.is_some_and(|running| running.warnings.contains(&cut_off));
+    let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
+    warnings.extend(live_cluster::warning(&config.strict, config).or(cut_off));
+    warnings
+}
+
 /// Reads a configuration as the service does.
 pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
     parse(&config::read(path)?, path, environment)
 }
 
 fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    let parse = |place: Option<&Path>| {
-        let service = place.and_then(Unit::find).as_ref().map(Unit::user);
-        let environment = config::Environment { service, ..environment.config.clone() };
-        loader::parse(text, path, &environment)
-    };
-    if !path.starts_with("/dev") {
-        return parse(Some(path));
+    let mut environment = config::Environment { service: None, ..environment.config.clone() };
+
+    // Only the content of standard input tells which service it is for.
+    let mut place = path;
+    if path.starts_with("/dev") {
+        let (config, _) = loader::parse(text, path, &environment)?;
+        place = place_of(path, &config);
     }
-    let (config, _) = parse(None)?;
-    parse(Some(place_of(path, &config)))
+
+    environment.service = Unit::find(place).as_ref().map(Unit::user);
+    loader::parse(text, path, &environment)
 }
 
 /// Returns a warning if the blocks of a tunnel's two ends disagree on its preshared key. Each end reads the other's block.
 ///
 /// It is not an error, because the other end may have a file of its own.
 fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -> Option<String> {
-    let read = |name: &Path| {
-        let paths = config::key_paths(name, &config.path, &environment.config);
-        paths.iter().find_map(|path| config::read_key::<PresharedKey>(path).ok())
-    };
-    let common = config.key_files.common.as_deref().and_then(read);
-    let has_own_key = |name: &Option<PathBuf>| {
-        name.as_deref().is_some_and(|name| common.is_none() || read(name) != common)
-    };
-    let key_of = |index: usize| config.key_files.of_blocks.get(index)?.as_deref().and_then(read);
-    let own_key = key_of(config.interface.block?);
-    let differs =
-        |index: &usize| own_key.as_ref().zip(key_of(*index)).is_some_and(|(a, b)| *a != b);
+    let own_block = config.interface.block?;
+    let files = &config.key_files;
+    let common = read_preshared(files.common.as_deref(), config, environment);
+    let keys: Vec<_> = files
+        .of_blocks
+        .iter()
+        .map(|file| read_preshared(file.as_deref(), config, environment))
+        .collect();
+
     // Among more machines, each pair may have a key of its own under the same file name.
-    if let Some(other) = (0..2).find(differs).filter(|_| for_all.peers.len() == 2) {
+    if let [Some(first), Some(second)] = &keys[..]
+        && first != second
+    {
         return Some(format!(
             "the [[peer]] blocks of this machine and of {} name different preshared keys: with these files on both \
              ends, their tunnel stays down; name the same key in both, or move it to [interface]",
-            for_all.peers.get(other)?.label()
+            config.peers.first()?.label()
         ));
     }
-    let blocks = for_all.peers.iter().zip(config.key_files.of_blocks.iter().map(has_own_key));
-    let (own, own_has_key) = blocks.clone().nth(config.interface.block?)?;
-    let others = blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(it, _)| it.label());
+
+    // A block that names the common key again has none of its own.
+    let have_own_key = files
+        .of_blocks
+        .iter()
+        .zip(&keys)
+        .map(|(file, key)| file.is_some() && (common.is_none() || *key != common));
+    let blocks = for_all.peers.iter().zip(have_own_key);
+    let (own, own_has_key) = blocks.clone().nth(own_block)?;
+    let others =
+        blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(peer, _)| peer.label());
     let others = others.reduce(|all, name| format!("{all} and {name}"))?;
+
     let (with, without) = if own_has_key { (own.label(), others) } else { (others, own.label()) };
     Some(format!(
         "preshared_key_file is in the [[peer]] block of {with}, but not in that of {without}: with this file on both \
@@ -173,11 +204,23 @@ fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -
     ))
 }
 
+/// Reads a preshared key. The loader has reported those that this machine needs, and that of its own block may be missing.
+fn read_preshared(
+    file: Option<&Path>,
+    config: &Config,
+    environment: &Environment,
+) -> Option<PresharedKey> {
+    let paths = config::key_paths(file?, &config.path, &environment.config);
+    paths.iter().find_map(|path| config::read_key(path).ok())
+}
+
 /// Returns a warning if this machine allows gossip, but the rules that the others apply to it do not.
 fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
     let own = for_all.peers.get(config.interface.block?)?;
     let refused = config.gossip_refused_by(for_all.rules_for(own)?);
-    let gossips = config.allows_gossip() && config.peers.iter().any(|it| config.gossips_with(it));
+    let gossips =
+        config.allows_gossip() && config.peers.iter().any(|peer| config.gossips_with(peer));
+
     (gossips && !refused.is_empty()).then(|| {
         format!(
             "with this file, the other machines refuse gossip from {}; add {} to allow in its [[peer]] block",
@@ -216,6 +259,7 @@ fn summary(config: &Config, keys: &Keys) -> String {
         None if interface.block.is_some() => "(no name)",
         None => "(not in the list of peers)",
     };
+
     let mut text = row("machine", machine);
     text += &row("public key", keys.private.public_key());
     text += &row("interface", format_args!("{}, mtu {mtu}", interface.name));
@@ -223,6 +267,7 @@ fn summary(config: &Config, keys: &Keys) -> String {
     text += &describe_behind(interface);
     let tcp = interface.tcp_ports.iter().map(|port| format!(", TCP {port}")).collect::<String>();
     text += &row("port", format_args!("{}{tcp}", interface.listen_port));
+
     text += &row("filter", describe_filter(config, config.filter.as_deref()));
     text += &describe_network(config);
     match &config.strict {
@@ -235,6 +280,7 @@ fn summary(config: &Config, keys: &Keys) -> String {
     if let Some(netns) = &interface.netns {
         text += &row("namespace", netns);
     }
+
     for peer in &config.peers {
         let name = peer.label();
         let endpoint = match &peer.endpoints[..] {
@@ -263,6 +309,7 @@ fn describe_behind(interface: &Interface) -> String {
     if interface.behind.is_empty() {
         return String::new();
     }
+
     let mut text = list(&interface.behind);
     for setting in missing_forwarding(interface) {
         text += &format!("; to forward packets there, run `sysctl {setting}=1`");
@@ -286,11 +333,14 @@ fn describe_network(config: &Config) -> String {
     let mut text = String::new();
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others: Vec<_> = others.iter().map(|(address, _)| *address).collect();
+
     if let Some(advice) = config.proposal(&others) {
         let (sentence, lines) = advice.split_once('\n').unwrap_or_default();
         let problem = "none: gossip to machines that this file lacks can be unencrypted";
         text += &row("network", format_args!("{problem}; {sentence}"));
-        lines.lines().for_each(|line| text += &format!("{:INDENT$}{line}\n", ""));
+        for line in lines.lines() {
+            text += &format!("{:INDENT$}{line}\n", "");
+        }
     } else if !config.network.is_empty() {
         text += &row("network", list(&config.network));
     }

@@ -24,8 +24,9 @@ pub(crate) struct ContainerArgs {
 pub(super) fn run(arguments: &ContainerArgs) -> Result<(), Failure> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
     sandbox::only_read().map_err(Failure::failed)?;
-    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.
+    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`. Nothing else depends on the name.
     let _ = rustix::thread::set_name(c"hushwire");
+
     match Netns::parse(&arguments.netns, &arguments.socket).map_err(Failure::failed)? {
         Netns::Container(container) => {
             engine::follow(&container, io::stdin()).map_err(Failure::failed)

@@ -17,9 +17,10 @@ pub(crate) struct DecodeInSandboxArgs {
 }
 
 pub(super) fn run(arguments: &DecodeInSandboxArgs, out: &mut dyn Write) -> Result<(), Failure> {
-    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.
+    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`. Nothing else depends on the name.
     let _ = rustix::thread::set_name(c"hushwire");
     sandbox::only_standard_streams().map_err(Failure::failed)?;
+
     let format = &arguments.format;
     let served = memberlist::STATE
         .serve(format, out)

@@ -44,6 +44,7 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
     if foreground || environment.foreground {
         return process::run_bare(&options, || {}).map_err(Failure::failed);
     }
+
     match background::fork() {
         Ok(Fork::Starter(starter)) => {
             starter.wait().map_err(Failure::failed)?;
@@ -60,6 +61,7 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
         Ok(Fork::Background(mut process)) => {
             let ended = process::run_bare(&options, || process.ready(environment.keep_output));
             match ended {
+                // The starter is still waiting, and prints the error.
                 Err(error) if process.failed(&error.to_string()) => Ok(()),
                 ended => ended.map_err(Failure::failed),
             }
@@ -70,11 +72,9 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
 
 /// Parses the value of a variable that holds the number of a descriptor.
 fn descriptor(variable: &str, value: Option<&str>) -> Result<Option<RawFd>, Failure> {
-    let parse = |value: &str| {
-        value.parse().map_err(|_| {
-            let allowed = "it must be the number of an open descriptor";
-            Failure::failed(format_args!("{variable} is \"{value}\"; {allowed}"))
-        })
-    };
-    value.map(parse).transpose()
+    let Some(value) = value else { return Ok(None) };
+    value.parse().map(Some).map_err(|_| {
+        let allowed = "it must be the number of an open descriptor";
+        Failure::failed(format_args!("{variable} is \"{value}\"; {allowed}"))
+    })
 }

@@ -70,13 +70,15 @@ pub(super) fn run(
         parse: &|text, path| loader::parse(text, path, &environment.config),
     };
     let findings = doctor::run(&sources, pod).map_err(Failure::failed)?;
+
     let text = match arguments.json {
         true => to_json(&findings).map_err(Failure::failed)? + "\n",
         false => render(&findings),
     };
     out.write_all(text.as_bytes())?;
     out.flush()?;
-    match findings.iter().filter(|it| it.result == Outcome::Failed).count() {
+
+    match findings.iter().filter(|finding| finding.result == Outcome::Failed).count() {
         0 => Ok(()),
         failed => {
             Err(Failure::failed(format_args!("{failed} of {} checks failed", findings.len())))
@@ -92,6 +94,7 @@ fn to_json(findings: &[Finding]) -> serde_json::Result<String> {
         #[serde(skip_serializing_if = "Not::not")]
         warning: bool,
     }
+
     let marked = findings.iter().map(|finding| Marked { finding, warning: finding.is_warning() });
     serde_json::to_string_pretty(&Vec::from_iter(marked))
 }
@@ -105,6 +108,7 @@ fn render(findings: &[Finding]) -> String {
             text += if text.is_empty() { "" } else { "\n" };
             text += &wrap::words(String::new(), 2, subject);
         }
+
         let mark = match finding.result {
             Outcome::Good if finding.is_warning() => "!",
             Outcome::Good => "✓",
@@ -112,6 +116,7 @@ fn render(findings: &[Finding]) -> String {
             Outcome::NotChecked => "-",
         };
         text += &wrap::words(format!("  {mark} "), 4, &finding.found);
+
         if let Some(fix) = &finding.cure {
             for line in fix.lines() {
                 // A command or a line to copy stays on one line.

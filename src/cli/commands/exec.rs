@@ -107,22 +107,26 @@ pub(super) fn run(
         std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
     let variables: Vec<_> = std::env::vars_os().collect();
     let inherited = CommandEnvironment { search_path: &search_path, variables: &variables };
+
     let own_words: Vec<_> = std::env::args_os().filter(|word| word != "--dry-run").collect();
     let own_words = &own_words[..own_words.len().saturating_sub(arguments.command.len())];
+
     let config = arguments.file.path();
     let directories = match arguments.state_directory.as_deref() {
         // Under systemd, $STATE_DIRECTORY is Alertmanager's own.
         None => vec![environment.state_directory.as_deref(), None],
         given => vec![given],
     };
-    let published =
-        |directory| Membership::path_beside(LastKnownGood::of(config, directory).path());
+    let published = directories
+        .into_iter()
+        .map(|directory| Membership::path_beside(LastKnownGood::of(config, directory).path()));
+
     let launcher = Launcher {
         invocation: Invocation::parse(&arguments.command, &inherited),
         own_line: shell_line(own_words),
         sources: Sources {
             name: arguments.name.clone(),
-            published: directories.into_iter().map(published).collect(),
+            published: published.collect(),
             config: config.to_owned(),
         },
         migration: arguments.migrate,
@@ -130,11 +134,15 @@ pub(super) fn run(
         adds_timers: !arguments.no_timers,
         is_socket_activated: environment.service.listen_pid == Some(std::process::id().to_string()),
     };
+
     if arguments.dry_run {
         let (command, warnings) = launcher.dry_run();
-        warnings.iter().for_each(|warning| remark(format_args!("hushwire: {warning}")));
+        for warning in warnings {
+            remark(format_args!("hushwire: {warning}"));
+        }
         return Ok(writeln!(out, "{command}")?);
     }
+
     let is_trial = launcher.invocation.wrapper.is_none()
         && arguments.command.last().is_some_and(|word| word == "--version");
     // The first two cases have no use for the overlay, and must not wait for it.

@@ -52,6 +52,7 @@ pub(super) fn run(
             if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
         return Ok(writeln!(out, "removed: {what}")?);
     }
+
     install(path, environment, out)
 }
 

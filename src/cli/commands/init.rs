@@ -74,9 +74,11 @@ pub(crate) struct InitArgs {
 impl InitArgs {
     /// Refuses a value that is given twice, because `check` would refuse the printed block.
     pub(crate) fn refuse_repeated(&self) -> Result<(), clap::Error> {
-        let addresses: Vec<_> = self.address.iter().map(|it| it.addr().to_string()).collect();
+        let addresses: Vec<_> =
+            self.address.iter().map(|address| address.addr().to_string()).collect();
         let options =
             [("--address <ADDRESS>", &addresses), ("--endpoint <HOST:PORT>", &self.endpoint)];
+
         for (option, values) in options {
             let mut earlier = HashSet::new();
             if let Some(value) = values.iter().find(|value| !earlier.insert(*value)) {
@@ -106,6 +108,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
             directory.display()
         ))
     })?;
+
     let key = new_private_key()?;
     let path = directory.join("private.key");
     let file = match KeyFile::write(&path, &key.to_base64()) {
@@ -118,6 +121,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
             )));
         }
     };
+
     let text = output(key.public_key(), arguments, !has_filter(config));
     // Here a closed standard output is an error: without its block the key is of no use.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
@@ -125,6 +129,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
             "cannot write to standard output: {error}; no key was written"
         ))
     })?;
+
     let wrote = format!(
         "Wrote {}: the identity of this machine. Keep it here, and keep it secret.",
         path.display()
@@ -133,6 +138,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
     if let Some(warning) = strict_warning(arguments, &text, config) {
         notes += &wrap::words("\nwarning: ".to_owned(), 2, &warning);
     }
+
     let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
     // The commands stay on one line, so that they can be copied. A closed standard error is ignored.
     let _ = write!(io::stderr(), "\n{notes}\n{steps}");
@@ -143,10 +149,12 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
 /// Prints the block of an existing key, since the shell has just emptied the file with the first output. It still fails.
 fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let wants_filter = arguments.strict.is_some() || !has_filter(arguments.file.path());
+    // The command fails either way, and its message mentions the block only if that was printed.
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {
         let text = output(key.public_key(), arguments, wants_filter);
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
+
     let printed =
         if is_printed { "It was kept, and the block above has its public key.\n" } else { "" };
     Err(Failure::failed(format_args!(
@@ -168,6 +176,7 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
 /// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
 fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
+    // `hushwire check`, the next step, reports arguments that conflict with each other.
     live_cluster::warning(&strict, &parser::parse_for_all(text, path).ok()?)
 }
 
@@ -183,6 +192,7 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
         true => ("", format!("a systemd service: hushwire attach UNIT{option}\n     ")),
         false => (" (with Compose, its container)", String::new()),
     };
+
     format!(
         "Next:
   1. run `hushwire init` on the other machines; all but one take --block-only
@@ -208,10 +218,13 @@ The README's quick start links to the commands for Docker and Compose.
 fn filter(arguments: &InitArgs) -> String {
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others = others.into_iter().map(|(address, _)| address);
-    let endpoints = arguments.endpoint.iter().filter_map(|it| it.parse::<PeerEndpoint>().ok());
+    // The argument parser has validated them.
+    let endpoints =
+        arguments.endpoint.iter().filter_map(|endpoint| endpoint.parse::<PeerEndpoint>().ok());
     let addresses = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));
     let others: Vec<_> = others.chain(addresses).collect();
     let networks = network::around(arguments.address.iter().copied(), &others);
+
     let line = if networks.is_empty() { String::new() } else { network::line(&networks) + "\n" };
     let strict = arguments.strict.as_ref().map(|user| format!("strict = \"{user}\"\n"));
     let strict = strict.unwrap_or_default();
@@ -226,6 +239,7 @@ fn filter(arguments: &InitArgs) -> String {
 
 /// Returns true if the configuration file has `[filter]`, which may be in it only once.
 fn has_filter(config: &Path) -> bool {
+    // On a new machine, there is no file yet.
     let text = config::read(config).unwrap_or_default();
     config::plain(&text).lines().any(|line| line.trim_start().starts_with("[filter]"))
 }

@@ -60,20 +60,23 @@ pub(crate) struct InitSiteArgs {
 
 /// Checks a name that becomes part of the names of Services.
 fn site_name(text: &str) -> Result<String, &'static str> {
-    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_plain = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
     let has_valid_ends = text.starts_with(|c: char| c.is_ascii_lowercase()) && !text.ends_with('-');
-    match has_valid_ends && text.len() <= 40 && text.chars().all(is_allowed) {
+    match has_valid_ends && text.len() <= 40 && is_plain {
         true => Ok(text.to_owned()),
         false => Err("use up to 40 lowercase letters, digits and inner hyphens, a letter first"),
     }
 }
 
 pub(super) fn run(site: &InitSiteArgs, out: &mut dyn Write) -> Result<(), Failure> {
-    let replicas = (0..).zip(&site.endpoints).map(|(ordinal, it)| Replica::new(site, ordinal, it));
+    let replicas =
+        (0..).zip(&site.endpoints).map(|(ordinal, endpoint)| Replica::new(site, ordinal, endpoint));
     let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
+
     DirBuilder::new().recursive(true).mode(0o700).create(&site.name).map_err(|error| {
         Failure::failed(format_args!("cannot create the directory {}: {error}", site.name))
     })?;
+
     let mut blocks = Vec::new();
     for replica in &replicas {
         if site.rotate {
@@ -109,6 +112,7 @@ impl Replica {
                 "{endpoint} is given twice; each replica needs a host or a port of its own"
             )));
         }
+
         let address = match site.address.addr() {
             IpAddr::V4(first) if u32::from(first.octets()[3]) + ordinal > 254 => {
                 return Err(Failure::failed(format_args!(
@@ -118,8 +122,9 @@ impl Replica {
             IpAddr::V4(first) => IpAddr::from(first.saturating_add(ordinal)),
             IpAddr::V6(first) => IpAddr::from(first.saturating_add(ordinal.into())),
         };
-        let file = |suffix| Path::new(&site.name).join(format!("{ordinal}.private.key{suffix}"));
-        let (key, old_key) = (file(""), file(".old"));
+
+        let key = Path::new(&site.name).join(format!("{ordinal}.private.key"));
+        let old_key = key.with_extension("key.old");
         if site.rotate && old_key.exists() {
             return Err(Failure::failed(format_args!(
                 "a key rotation is in progress; finish it, and delete {}",
@@ -135,6 +140,7 @@ impl Replica {
                 key.display()
             )));
         }
+
         let fallback = (!site.udp_only).then(|| format!("tcp:{endpoint}"));
         Ok(Self {
             name: format!("{}-{ordinal}", site.name),
@@ -155,10 +161,19 @@ impl Replica {
             Err(NotWritten::Exists) => {}
             Err(NotWritten::Failed(error)) => return Err(cannot_write(&self.key, &error)),
         }
-        let files = self.old_key.exists().then_some(&self.old_key).into_iter().chain([&self.key]);
-        let read = |path: &PathBuf| config::read_key::<PrivateKey>(path).map_err(Failure::failed);
-        files.map(|path| Ok(read(path)?.public_key())).collect()
+
+        let mut keys = Vec::new();
+        if self.old_key.exists() {
+            keys.push(read_public_key(&self.old_key)?);
+        }
+        keys.push(read_public_key(&self.key)?);
+        Ok(keys)
     }
+}
+
+/// Returns the public key that belongs to a private key file.
+fn read_public_key(path: &Path) -> Result<PublicKey, Failure> {
+    Ok(config::read_key::<PrivateKey>(path).map_err(Failure::failed)?.public_key())
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {

@@ -34,6 +34,7 @@ impl KeyFile {
             io::ErrorKind::AlreadyExists => NotWritten::Exists,
             _ => NotWritten::Failed(error),
         })?;
+
         let written = Self { path: path.to_owned(), keep: false };
         written.write_key(file, key).map_err(NotWritten::Failed)?;
         Ok(written)
@@ -43,6 +44,7 @@ impl KeyFile {
         let mut line = Zeroizing::new(String::with_capacity(KEY_BASE64_LEN + 1));
         line.push_str(key);
         line.push('\n');
+
         file.write_all(line.as_bytes())?;
         file.sync_all()?;
         // Sync the directory as well: it holds the name of the file.
@@ -64,6 +66,7 @@ pub(super) fn parent_directory(path: &Path) -> &Path {
 impl Drop for KeyFile {
     fn drop(&mut self) {
         if !self.keep {
+            // The command is already failing. If the file stays, the next run says that it exists.
             let _ = std::fs::remove_file(&self.path);
         }
     }

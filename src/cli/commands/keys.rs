@@ -80,21 +80,22 @@ pub(super) fn genpsk(arguments: &GenpskArgs, out: &mut dyn Write) -> Result<(), 
 
 /// Writes a key to a new file, or prints it.
 fn write_key(key: &str, file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
-    match file {
-        Some(path) => KeyFile::write(path, key).map(KeyFile::keep).map_err(|error| match error {
-            NotWritten::Exists => Failure::failed(format_args!(
-                "{} exists and is not overwritten; name another file, or move this one away",
-                path.display()
-            )),
-            NotWritten::Failed(error) => {
-                Failure::failed(format_args!("cannot write {}: {error}", path.display()))
-            }
-        }),
-        None => {
-            warn_if_others_may_read();
-            print_key(key, out)
+    let Some(path) = file else {
+        warn_if_others_may_read();
+        return print_key(key, out);
+    };
+
+    let written = KeyFile::write(path, key).map_err(|error| match error {
+        NotWritten::Exists => Failure::failed(format_args!(
+            "{} exists and is not overwritten; name another file, or move this one away",
+            path.display()
+        )),
+        NotWritten::Failed(error) => {
+            Failure::failed(format_args!("cannot write {}: {error}", path.display()))
         }
-    }
+    })?;
+    written.keep();
+    Ok(())
 }
 
 pub(super) fn pubkey(out: &mut dyn Write) -> Result<(), Failure> {
@@ -118,6 +119,7 @@ fn print_key(key: &str, out: &mut dyn Write) -> Result<(), Failure> {
     let mut line = Zeroizing::new(String::with_capacity(KEY_BASE64_LEN + 1));
     line.push_str(key);
     line.push('\n');
+
     out.write_all(line.as_bytes())?;
     Ok(out.flush()?)
 }
@@ -141,12 +143,15 @@ fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
     let text = file::read_stream(input, file::MAX_LEN)
         .map_err(|error| Failure::failed(format_args!("cannot read standard input: {error}")))?;
     let text = config::decode_key(text);
+
+    // `wg` has one message for every invalid key.
     let no_key = || Failure::failed("Key is not the correct length or format");
     let (key, rest) = text.split_at_checked(KEY_BASE64_LEN).ok_or_else(no_key)?;
     // `is_ascii_whitespace` leaves out the vertical tab, which `isspace` in `wg` has.
     if !rest.iter().all(|byte| b"\0\t\n\x0b\x0c\r ".contains(byte)) {
         return Err(Failure::failed("Trailing characters found after key"));
     }
+
     let key = std::str::from_utf8(key).map_err(|_| no_key())?;
     Ok(key.parse::<PrivateKey>().map_err(|_| no_key())?.public_key())
 }

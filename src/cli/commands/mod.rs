@@ -210,12 +210,14 @@ fn unanswered(error: ClientError, running: &Running) -> Failure {
 ///
 /// The default configuration file may be missing, a file that `--config` names may not.
 fn interface_name(running: &Running) -> Result<String, Failure> {
-    let configured = || config::interface_name(running.file.path());
-    Ok(match (&running.interface, &running.file.config) {
-        (Some(name), _) => name.clone(),
-        (None, Some(_)) => configured()?,
-        (None, None) => configured().unwrap_or_else(|_| config::DEFAULT_NAME.to_owned()),
-    })
+    if let Some(name) = &running.interface {
+        return Ok(name.clone());
+    }
+
+    match config::interface_name(running.file.path()) {
+        Err(_) if running.file.config.is_none() => Ok(config::DEFAULT_NAME.to_owned()),
+        configured => Ok(configured?),
+    }
 }
 
 /// Reads a configuration. If it is invalid, falls back to the last good one.
@@ -230,10 +232,13 @@ fn read_or_last_known_good<T>(
         Ok(config) => return Ok(config),
         Err(errors) => errors,
     };
+
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
+    // If the copy fails too, the operator still has to fix the file.
     let Some(Ok(config)) = last_known_good.read().map(|text| read(&text)) else {
         return Err(errors);
     };
+
     remark(format_args!("{errors}"));
     remark(format_args!(
         "hushwire: falling back to the last good configuration, {}",
@@ -244,6 +249,7 @@ fn read_or_last_known_good<T>(
 
 /// Returns the status of the hushwire that runs with a configuration file.
 fn running_with(path: &Path) -> Option<DaemonState> {
+    // A socket may be stale, or belong to another WireGuard or another user.
     let mut all = uapi::interfaces().filter_map(|name| fetch_state(&name).ok());
     all.find(|status| {
         status.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, path))
@@ -252,6 +258,6 @@ fn running_with(path: &Path) -> Option<DaemonState> {
 
 /// Returns true if both paths refer to the same file.
 fn is_same_file(one: &Path, other: &Path) -> bool {
-    let real = |path: &Path| path.canonicalize().ok();
-    one == other || real(one).is_some_and(|one| real(other) == Some(one))
+    one == other
+        || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }

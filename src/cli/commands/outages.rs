@@ -32,17 +32,20 @@ pub(super) fn run(
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
     // A mistyped time is reported even if hushwire is not running.
     TimeArg::parse(given).map_err(invalid)?;
+
     let interface = interface_name(running)?;
     let unanswered = |error| unanswered(error, running);
     let now = fetch_status(&interface).map_err(unanswered)?.time as u64;
+
     // A container image has no zone files, so `TZ` may name a zone that cannot be found.
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     let (at, last_second) = time::parse(given, now, &zone).map_err(invalid)?.into_inner();
     let to = now.min(at + GROUP_INTERVAL + MARGIN);
     let from = at.saturating_sub(GROUP_INTERVAL);
     let window = Window { from, to, at: last_second, is_current: to == now };
-    let fetch = |from, to| fetch_outages(&interface, from, to);
-    let report = OutageReport::collect(window, fetch).map_err(unanswered)?;
+
+    let report = OutageReport::collect(window, |from, to| fetch_outages(&interface, from, to))
+        .map_err(unanswered)?;
     let text = match as_json {
         true => serde_json::to_string_pretty(&report).map_err(Failure::failed)? + "\n",
         false if report.is_healthy => render(&report, window, &zone) + OTHER_CAUSES,
@@ -50,5 +53,6 @@ pub(super) fn run(
     };
     out.write_all(text.as_bytes())?;
     out.flush()?;
+
     if report.is_healthy { Ok(()) } else { Err(Failure::failed(verdict(&report, window, &zone))) }
 }

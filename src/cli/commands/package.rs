@@ -82,16 +82,20 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
 /// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
-    let parse = |text: &str| loader::parse(text, path, &environment.config);
-    let config = match read_or_last_known_good(path, environment, parse) {
+    let loaded = read_or_last_known_good(path, environment, |text| {
+        loader::parse(text, path, &environment.config)
+    });
+    let config = match loaded {
         Ok((config, _)) => config,
         Err(errors) => {
             remark(errors);
             return flags::alone();
         }
     };
+
     // Alertmanager can bind its address before the interface exists, and would gossip through the default route.
-    let is_protected = Membership::of(&config).is_some_and(|it| overlay::protects(it.addresses()));
+    let is_protected =
+        Membership::of(&config).is_some_and(|membership| overlay::protects(membership.addresses()));
     if !is_protected
         && let Err(Failure::Failed(error) | Failure::Configuration(error)) =
             firewall::install(path, environment, &mut io::sink())
@@ -99,7 +103,9 @@ fn overlay_flags(environment: &Environment) -> Vec<String> {
         remark(error);
         return flags::alone();
     }
-    alertmanager_flags::cluster_flags(&config).0
+
+    let (flags, _remarks) = alertmanager_flags::cluster_flags(&config);
+    flags
 }
 
 fn warn(problem: &dyn std::fmt::Display) {

@@ -14,6 +14,7 @@ use super::{Environment, Failure, check, is_same_file, remark, running_with, una
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
+use crate::config::model::Keys;
 use crate::config::{loader, parser};
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
 use crate::health::status::Status;
@@ -49,24 +50,30 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.running.file.path();
-    let has_new_key = |unit: &Unit| running_with(path).is_some_and(|it| unit.has_new_key(it.pid));
-    let renewed = Unit::find(path).filter(has_new_key);
+    let renewed = Unit::find(path)
+        .filter(|unit| running_with(path).is_some_and(|running| unit.has_new_key(running.pid)));
     let loaded = match &renewed {
         // Without the environment, which can name a directory with old copies of the keys.
         Some(_) => check::load(path, &Environment::default()),
         None => loader::load(path, &environment.config),
     };
-    if loaded.is_err() && has_errors_for_all(path) {
+    if loaded.is_err()
+        && has_errors_for_all(path)
+        && let Some(running) = running_with(path)
+    {
         // The running hushwire refuses the file as well, and shows that in its status and its metrics.
-        let _ = running_with(path).map(|running| request_reload(&running.interface.name));
+        // Its response adds nothing to the errors that are returned below.
+        let _ = request_reload(&running.interface.name);
     }
     let (config, keys) = loaded?;
+
     if let Some(unit) = renewed {
         writeln!(out, "{}.service restarts with the new key", unit.name)?;
         out.flush()?;
         let error = unit.restart();
         return Err(Failure::failed(format_args!("cannot run systemctl: {error}")));
     }
+
     // The file may have a new name for the interface.
     let before = running_interface(&arguments.running, &config.interface.name);
     let status = fetch_patiently(&before).map_err(|error| unanswered(error, &arguments.running))?;
@@ -79,12 +86,14 @@ pub(super) fn run(
             shell::quote(&present)
         )));
     }
+
     // Once strict is on, the members soon stop listing each other.
     let pending = live_cluster::PendingWarning::start(&config.strict, &config);
     let outcome = request_reload(&before).map_err(Failure::failed)?;
     if let Some(warning) = pending.finish() {
         remark(format_args!("warning: {warning}"));
     }
+
     let name = match &outcome {
         ReloadOutcome::Done => &config.interface.name,
         ReloadOutcome::Refused(_) => &before,
@@ -93,23 +102,27 @@ pub(super) fn run(
         // `wg` needs a link to the new socket. Inside the unit this fails, and its next command creates the link.
         let _ = hooks::link_service_sockets(Path::new("/"));
     }
-    let key = keys.private.public_key().to_string();
-    if let Ok(status) = fetch_state(name) {
-        if status.interface.public_key != key {
-            remark(
-                "hushwire: this machine has a new key, which requires `systemctl restart hushwire`",
-            );
-        }
-        let unsaved = status.configuration.iter().flat_map(|it| &it.unsaved);
-        for problem in unsaved.cloned().chain(status.warning_texts()) {
-            remark(format_args!("hushwire: {problem}"));
-        }
-    }
+    print_problems(name, &keys);
+
     match outcome {
         ReloadOutcome::Done => Ok(writeln!(out, "{name} reloaded")?),
         ReloadOutcome::Refused(reason) => {
             Err(Failure::failed(format_args!("reload refused, nothing was changed: {reason}")))
         }
+    }
+}
+
+/// Prints what the operator still has to do after a reload.
+fn print_problems(interface: &str, keys: &Keys) {
+    // The outcome of the reload stands without them, and `hushwire status` shows the warnings too.
+    let Ok(status) = fetch_state(interface) else { return };
+
+    if status.interface.public_key != keys.private.public_key().to_string() {
+        remark("hushwire: this machine has a new key, which requires `systemctl restart hushwire`");
+    }
+    let unsaved = status.configuration.iter().flat_map(|running| &running.unsaved);
+    for problem in unsaved.cloned().chain(status.warning_texts()) {
+        remark(format_args!("hushwire: {problem}"));
     }
 }
 
@@ -132,12 +145,12 @@ fn running_interface(arguments: &Running, configured: &str) -> String {
     if given.is_some() || fetch_status(configured).is_ok() {
         return given.unwrap_or(configured).to_owned();
     }
+
     let running = running_with(arguments.file.path());
     running.map_or_else(|| configured.to_owned(), |running| running.status.interface.name)
 }
 
 /// Returns true if a configuration file has errors for every machine, whatever its keys are.
 fn has_errors_for_all(path: &Path) -> bool {
-    let parse = |text: String| parser::parse_for_all(&text, path);
-    config::read(path).and_then(parse).is_err()
+    config::read(path).and_then(|text| parser::parse_for_all(&text, path)).is_err()
 }

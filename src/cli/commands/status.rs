@@ -70,19 +70,35 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
     let status = fetch_state(&interface).map_err(|error| unanswered(error, &arguments.running))?;
-    let mut text = format_status(&status, arguments, environment)?;
-    if !arguments.watch {
-        out.write_all(text.as_bytes())?;
-        if !arguments.json {
-            // Printed last: it takes a moment, and ends up right above the prompt. An earlier version may still run.
-            out.flush()?;
-            let cluster = fetch_cluster_state(&interface).map(|it| matrix::render(&it));
-            let cluster = cluster.unwrap_or_default();
-            out.write_all(if cluster.is_empty() { b"" } else { b"\n" })?;
-            out.write_all(cluster.as_bytes())?;
-        }
+    let text = format_status(&status, arguments, environment)?;
+    if arguments.watch {
+        return watch(text, &interface, arguments, environment, out);
+    }
+
+    out.write_all(text.as_bytes())?;
+    if arguments.json {
         return Ok(());
     }
+
+    // Printed last: it takes a moment, and ends up right above the prompt.
+    out.flush()?;
+    // An older version that is still running does not support this request.
+    let matrix =
+        fetch_cluster_state(&interface).map(|cluster| matrix::render(&cluster)).unwrap_or_default();
+    if !matrix.is_empty() {
+        write!(out, "\n{matrix}")?;
+    }
+    Ok(())
+}
+
+/// Prints `text`, and then the status each second, until standard output is closed.
+fn watch(
+    mut text: String,
+    interface: &str,
+    arguments: &StatusArgs,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     // Clear the screen and go to its first line (ECMA-48: ED 2, CUP).
     let (before, after) = match (arguments.json, io::stdout().is_terminal()) {
         (true, _) => ("", ""),
@@ -91,12 +107,14 @@ pub(super) fn run(
     };
     let mut last_error = String::new();
     let start = LazyCell::new(|| start_command(arguments.running.file.path()));
+
     loop {
         write!(out, "{before}{text}{after}")?;
         out.flush()?;
         sleep(Duration::from_secs(1));
+
         // Continue after an error: hushwire may be restarting.
-        let error = match fetch_state(&interface) {
+        let error = match fetch_state(interface) {
             Ok(status) => {
                 text = format_status(&status, arguments, environment)?;
                 last_error.clear();
@@ -108,6 +126,7 @@ pub(super) fn run(
             text = error + "\n";
             continue;
         }
+
         // Scripts read each line of standard output as a status. Standard error gets each error once.
         text.clear();
         if last_error != error {
@@ -125,6 +144,7 @@ fn format_status(
     if !arguments.json {
         return Ok(render(status, &local_warnings(status, environment)));
     }
+
     let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
     if status.configuration.is_some() {
         value["configuration"]["conflicts"] = status.warning_texts().collect();
@@ -141,6 +161,7 @@ fn format_status(
         let cluster = fetch_cluster_state(&status.interface.name).ok();
         value["cluster"] = cluster.as_ref().map(cluster_json).unwrap_or_default();
     }
+
     let json = match arguments.watch {
         false => serde_json::to_string_pretty(&value),
         true => serde_json::to_string(&value),
@@ -153,7 +174,7 @@ fn cluster_json(state: &ClusterState) -> Value {
     let mut value = json!(state.cluster);
     for (row, machine) in state.machines.iter().enumerate() {
         let symptoms = state.symptoms.get(&machine.public_key);
-        for (column, peer) in machine.report.iter().flat_map(|it| &it.peers).enumerate() {
+        for (column, peer) in machine.report.iter().flat_map(|report| &report.peers).enumerate() {
             let symptom = symptoms.and_then(|all| all.get(&peer.public_key));
             value["machines"][row]["report"]["peers"][column]["trouble"] = json!(symptom);
         }
@@ -165,7 +186,8 @@ fn cluster_json(state: &ClusterState) -> Value {
 fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String> {
     let mut kinds = status.warnings.iter().map(|warning| warning.kind);
     let is_outside =
-        kinds.any(|it| matches!(it, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
+        kinds.any(|kind| matches!(kind, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
+
     let fix = is_outside.then(|| outside_fix(status)).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
@@ -177,6 +199,7 @@ fn outside_fix(status: &Status) -> Option<String> {
     // Another line of the status reports an invalid file.
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
     let netns = OverlayNetns::of(&status.interface, config.as_ref());
+
     // While the interface has no container, a live cluster may be a neighbour's.
     let switch =
         config.as_ref().filter(|_| status.interface.attached).and_then(live_cluster::advice);
@@ -193,12 +216,22 @@ fn outside_fix(status: &Status) -> Option<String> {
 /// Returns a warning if the file has changed since it was loaded.
 fn drift_warning(status: &Status, environment: &Environment) -> Option<String> {
     // A refused file differs too, and the status already says so.
-    status.configuration.as_ref().filter(|it| it.reload_successful)?;
-    Drift::detect(status, environment.state_directory.as_deref()).map(|it| it.warning())
+    status.configuration.as_ref().filter(|running| running.reload_successful)?;
+    Drift::detect(status, environment.state_directory.as_deref()).map(|drift| drift.warning())
 }
 
 /// Returns the status as text.
 fn render(status: &DaemonState, warnings: &[String]) -> String {
+    let mut text = render_interface(status) + &render_warnings(status, warnings);
+    for peer in &status.peers {
+        text.push('\n');
+        text += &render_peer(status, peer);
+    }
+    text + &render_this_machine(status)
+}
+
+/// Returns the first line, and what the interface lacks.
+fn render_interface(status: &Status) -> String {
     let interface = &status.interface;
     let mut title = vec![interface.name.clone()];
     title.extend(interface.machine.clone());
@@ -210,6 +243,7 @@ fn render(status: &DaemonState, warnings: &[String]) -> String {
     });
     title.push(format!("up {}", duration(status.time - status.started)));
     let mut text = flow(String::new(), 2, "  ", &title);
+
     if !interface.attached {
         let words: Vec<_> = interface.detail.split_whitespace().map(str::to_owned).collect();
         text += &row("not up", " ", &words);
@@ -218,6 +252,12 @@ fn render(status: &DaemonState, warnings: &[String]) -> String {
         let missing: Vec<_> = interface.missing.iter().map(ToString::to_string).collect();
         text += &row("without", " ", &[missing.join(" "), "because IPv6 is disabled".to_owned()]);
     }
+    text
+}
+
+/// Returns the warnings of the running hushwire, followed by those of this command.
+fn render_warnings(status: &DaemonState, warnings: &[String]) -> String {
+    let mut text = String::new();
     if let Some(running) = &status.configuration {
         let refusal = running.refusal.as_ref();
         let refusal =
@@ -227,6 +267,7 @@ fn render(status: &DaemonState, warnings: &[String]) -> String {
             text += &warning_row(&problem);
         }
     }
+
     for warning in warnings {
         let mut lines = warning.lines();
         text += &warning_row(lines.next().unwrap_or_default());
@@ -236,17 +277,19 @@ fn render(status: &DaemonState, warnings: &[String]) -> String {
             None => wrap::indented(INDENT, line),
         }));
     }
-    for peer in &status.peers {
-        text.push('\n');
-        text += &render_peer(status, peer);
-    }
-    text += "\nthis machine\n";
+    text
+}
+
+fn render_this_machine(status: &Status) -> String {
+    let interface = &status.interface;
+    let mut text = "\nthis machine\n".to_owned();
     if let Some(netns) = &interface.netns {
         text += &row("namespace", "", &[netns]);
     }
     let public_key = Some(&interface.public_key).filter(|key| !key.is_empty());
     let public_key = public_key.map_or("none yet; set one with `wg set`", String::as_str);
     text += &row("public key", "", &[public_key.to_owned()]);
+
     if let Some(filter) = &interface.filter {
         let rules = if filter.is_empty() { &["nothing may pass".to_owned()] } else { &filter[..] };
         text += &row("filter", " ", rules);
@@ -259,34 +302,47 @@ fn render(status: &DaemonState, warnings: &[String]) -> String {
             &[format!("{incoming} from peers"), format!("{outgoing} to peers")],
         );
     }
+
     text + &render_drops(&status.drops) + &render_privileges(status)
 }
 
 /// Returns the rows with the capabilities of the processes and the state of Landlock.
 fn render_privileges(status: &Status) -> String {
-    let names = |capabilities: &[String]| match capabilities {
-        [] => "no capability".to_owned(),
-        some => some.join(" "),
+    let own = capability_names(&status.rights.capabilities);
+    let (parent, process) = match &status.parent {
+        Some(parent) => {
+            (format!("parent {},", capability_names(&parent.capabilities)), format!("worker {own}"))
+        }
+        None => (String::new(), own),
     };
-    let parent = status.parent.iter();
-    let parent = parent.map(|parent| format!("parent {},", names(&parent.capabilities)));
-    let process = if status.parent.is_some() { "worker " } else { "" };
-    let process = format!("{process}{}", names(&status.rights.capabilities));
-    let parent = parent.collect::<String>();
+
     // The worker's capabilities stay on one line, which scripts match.
     let items: Vec<_> = parent.split_whitespace().chain([process.as_str()]).collect();
     row("rights", " ", &items) + &row("landlock", "", &[status.rights.landlock])
 }
 
+fn capability_names(capabilities: &[String]) -> String {
+    match capabilities {
+        [] => "no capability".to_owned(),
+        some => some.join(" "),
+    }
+}
+
 fn render_peer(status: &DaemonState, peer: &PeerStatus) -> String {
-    let time = status.time;
     let mut title = vec![peer.label().to_owned()];
     title.extend(peer.allowed_ips.iter().take(MAX_ALLOWED_IPS).map(ToString::to_string));
     if let Some(more @ 1..) = peer.allowed_ips.len().checked_sub(MAX_ALLOWED_IPS) {
         title.push(format!("and {more} more"));
     }
     title.push(status.describe(peer));
-    let mut text = flow(String::new(), 2, "  ", &title);
+
+    flow(String::new(), 2, "  ", &title)
+        + &render_endpoints(status, peer)
+        + &render_traffic(peer, status.time)
+        + &render_drops(&peer.drops)
+}
+
+fn render_endpoints(status: &DaemonState, peer: &PeerStatus) -> String {
     let endpoint = peer.endpoint.map(|endpoint| endpoint.to_string());
     let configured = peer.configured_endpoint.as_ref();
     let endpoint = match (endpoint, configured) {
@@ -296,13 +352,15 @@ fn render_peer(status: &DaemonState, peer: &PeerStatus) -> String {
         (None, Some(configured)) => vec![format!("no address yet ({configured})")],
         (None, None) => vec!["unknown until the peer connects".to_owned()],
     };
-    text += &row("endpoint", "  ", &endpoint);
+    let mut text = row("endpoint", "  ", &endpoint);
+
     if let Some(reason) = peer.tcp.reason() {
         text += &row("transport", "", &[format!("TCP, because {reason}")]);
     }
     if status.fallback(peer) == Some(Fallback::Connecting) {
         text += &row("fallback", "", &["no TCP connection yet"]);
     }
+
     if peer.configured_endpoints.len() > 1 {
         text += &row("configured", ", ", &peer.configured_endpoints);
     }
@@ -311,10 +369,19 @@ fn render_peer(status: &DaemonState, peer: &PeerStatus) -> String {
         silent.push("when last tried".to_owned());
         text += &row("silent", ", ", &silent);
     }
-    let ago = |at: f64| format!("{} ago", duration(time - at));
-    let mut handshake = vec![peer.last_handshake.map_or_else(|| "none yet".to_owned(), ago)];
-    handshake.extend(peer.last_heard.map(|at| format!("heard {}", ago(at))));
-    text += &row("handshake", ", ", &handshake);
+    text
+}
+
+fn render_traffic(peer: &PeerStatus, now: f64) -> String {
+    let mut handshake = vec![match peer.last_handshake {
+        Some(at) => format!("{} ago", duration(now - at)),
+        None => "none yet".to_owned(),
+    }];
+    if let Some(at) = peer.last_heard {
+        handshake.push(format!("heard {} ago", duration(now - at)));
+    }
+    let mut text = row("handshake", ", ", &handshake);
+
     let Counters { rx_bytes, tx_bytes, rx_lost, gossip_resent, .. } = peer.counters;
     let mut traffic = vec![format!("{} received", format_bytes(rx_bytes))];
     traffic.push(format!("{} sent", format_bytes(tx_bytes)));
@@ -322,23 +389,25 @@ fn render_peer(status: &DaemonState, peer: &PeerStatus) -> String {
         traffic.push(format!("{rx_lost} of its datagrams lost"));
     }
     text += &row("traffic", ", ", &traffic);
+
     if gossip_resent > 0 {
         let plural = if gossip_resent == 1 { "" } else { "s" };
         let resent = format!("{gossip_resent} gossip datagram{plural} that it may have missed");
         text += &row("sent again", ", ", &[resent]);
     }
-    text + &render_drops(&peer.drops)
+    text
 }
 
 /// Returns the row with the counts of dropped packets, largest first. Returns no row if none was dropped.
 fn render_drops(drops: &BTreeMap<String, u64>) -> String {
     // That reason counts packets that were delivered.
-    let is_loss = |reason: &str| reason != DropReason::CongestionMarked.label();
+    let delivered = DropReason::CongestionMarked.label();
     let mut counted: Vec<_> =
-        drops.iter().filter(|(reason, count)| **count > 0 && is_loss(reason)).collect();
+        drops.iter().filter(|(reason, count)| **count > 0 && *reason != delivered).collect();
     if counted.is_empty() {
         return String::new();
     }
+
     counted.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let items: Vec<_> = counted.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
     row("dropped", ", ", &items)
@@ -364,6 +433,7 @@ fn format_bytes(count: u64) -> String {
         value /= 1024.0;
         unit = larger;
     }
+
     if unit == "B" { format!("{count} B") } else { format!("{value:.1} {unit}") }
 }
 

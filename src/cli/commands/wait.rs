@@ -15,7 +15,7 @@ use crate::config::loader;
 use crate::control::uapi::fetch_state_within;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
-use crate::health::status::{PeerStatus, Status};
+use crate::health::status::Status;
 
 /// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -78,11 +78,14 @@ pub(super) fn run(
     let interface = interface_name(&arguments.running)?;
     let resend = arguments.alert_resend.unwrap_or_default();
     let started = Instant::now();
-    let (mut cluster, mut progress) = (None, Progress::default());
+    let mut cluster = None;
+    let mut progress = Progress::default();
+
     loop {
         let default = DEFAULT_TIMEOUT.saturating_add(resend.max(progress.start_delay));
         let timeout = arguments.timeout.unwrap_or(default);
         let left = || timeout.saturating_sub(started.elapsed());
+
         // The last request is sent at the deadline, and still needs a nonzero timeout.
         let reply = fetch_state_within(&interface, left().max(INTERVAL));
         let status = match reply {
@@ -96,6 +99,7 @@ pub(super) fn run(
                 continue;
             }
         };
+
         let missing = missing(&status, arguments.peers);
         if missing.is_empty() && arguments.cluster {
             let cluster = match &mut cluster {
@@ -115,15 +119,14 @@ pub(super) fn run(
                 ..Progress::default()
             };
         }
+
         if progress.missing.is_empty() {
-            progress.unchecked.iter().for_each(|what| remark(format!("not checked: {what}")));
-            let up = status.peers.iter().filter(|peer| peer.up).count();
-            write!(out, "{interface} is up; {up} of {} peers are up", status.peers.len())?;
-            if arguments.cluster {
-                write!(out, "; all Alertmanagers have the same silences")?;
+            for what in &progress.unchecked {
+                remark(format_args!("not checked: {what}"));
             }
-            return Ok(writeln!(out)?);
+            return print_ready(&interface, &status, arguments, out);
         }
+
         let left = left();
         if left.is_zero() {
             return Err(Failure::failed(format_args!(
@@ -136,6 +139,20 @@ pub(super) fn run(
     }
 }
 
+fn print_ready(
+    interface: &str,
+    status: &Status,
+    arguments: &WaitArgs,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let up = status.peers.iter().filter(|peer| peer.up).count();
+    write!(out, "{interface} is up; {up} of {} peers are up", status.peers.len())?;
+    if arguments.cluster {
+        write!(out, "; all Alertmanagers have the same silences")?;
+    }
+    Ok(writeln!(out)?)
+}
+
 /// Starts the cluster checks with the configuration of the running hushwire.
 fn convergence(
     status: &Status,
@@ -146,6 +163,7 @@ fn convergence(
         let text = "--cluster needs a configuration file, and this interface has none";
         return Err(Failure::failed(text));
     };
+
     let (config, _) = read_or_last_known_good(&running.path, environment, |text| {
         loader::parse(text, &running.path, &environment.config)
     })?;
@@ -171,14 +189,16 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
     if !status.interface.attached {
         missing.push(format!("the interface is not up: {}", status.interface.detail));
     }
+
     let (up, down): (Vec<_>, Vec<_>) = status.peers.iter().partition(|peer| peer.up);
     if up.len() < peers {
         missing.push(format!("{} of {peers} peers are up", up.len()));
         if status.peers.len() < peers {
             missing.push(format!("the configuration has only {}", status.peers.len()));
         }
-        let describe = |peer: &PeerStatus| format!("{} is {}", peer.label(), status.describe(peer));
-        missing.extend(down.into_iter().map(describe));
+        for peer in down {
+            missing.push(format!("{} is {}", peer.label(), status.describe(peer)));
+        }
     }
     missing
 }
