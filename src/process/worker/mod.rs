@@ -15,7 +15,6 @@ use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
 use crate::config::model::{Config, Keys};
-use crate::config::{self, Environment, PeerEndpoint, loader};
+use crate::config::{Environment, PeerEndpoint, loader};
 use crate::control::uapi::{
     Change, Errno, PeerChange, ReloadOutcome, Reply, Request, TypedCall, TypedReply, render_get,
     with_label, with_second_keys,
@@ -111,7 +110,8 @@ impl Worker {
         else {
             return Ok(None);
         };
-        let (mut config, mut keys) = match load_config(text, &path, environment) {
+        let text = read_config(text)?;
+        let (mut config, mut keys) = match loader::parse(&text, &path, environment) {
             Ok(read) => read,
             Err(errors) => {
                 link.send(&FromWorker::Refused(channel::errors(&errors)), &[]).map_err(lost)?;
@@ -481,14 +481,10 @@ fn reply_later<T: 'static>(
     });
 }
 
-fn load_config(
-    text: OwnedFd,
-    path: &Path,
-    environment: &Environment,
-) -> Result<(Config, Keys), config::Errors> {
-    // An unreadable file counts as an empty configuration, which has errors.
-    let text = read_memfd(&File::from(text)).unwrap_or_default();
-    loader::parse(&text, path, environment)
+/// Reads the text of the configuration from the parent's memory file.
+fn read_config(file: OwnedFd) -> Result<String, Error> {
+    read_memfd(&File::from(file))
+        .map_err(|error| Error::Start("the worker's copy of the configuration", error))
 }
 
 /// Creates the device of a configuration. `last` are the last endpoints of the peers.
@@ -530,4 +526,20 @@ fn configure_device(
         }
     }
     Ok(device)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_configuration_is_not_blamed_on_the_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "[interface]").unwrap();
+        let write_only = File::options().write(true).open(&file).unwrap();
+
+        let error = read_config(write_only.into()).unwrap_err();
+        assert!(error.to_string().contains("Bad file descriptor"), "{error}");
+        assert!(!error.is_caused_by_file());
+    }
 }
