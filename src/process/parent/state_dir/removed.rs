@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
+use tracing::warn;
 
 use super::last_known_good::{self, LastKnownGood};
 use crate::config::model::Config;
@@ -58,9 +59,13 @@ impl Removed {
         last_known_good.path().with_extension("removed")
     }
 
-    /// Returns the addresses in the file.
+    /// Returns the addresses in the file. One that cannot be read has none, and `hushwire up` warns of it.
     pub fn listed(last_known_good: &LastKnownGood) -> Vec<IpNet> {
-        read(&Self::path_beside(last_known_good)).into_iter().map(IpNet::from).collect()
+        read(&Self::path_beside(last_known_good))
+            .unwrap_or_default()
+            .into_iter()
+            .map(IpNet::from)
+            .collect()
     }
 
     /// Returns the path of the list.
@@ -76,7 +81,13 @@ impl Removed {
     /// Adds the addresses that only the last configuration has, and deletes those that the new one has again.
     pub(crate) fn update(&mut self, config: &Config) {
         if self.is_written {
-            self.addresses = read(&self.path);
+            match read(&self.path) {
+                Ok(addresses) => self.addresses = addresses,
+                Err(error) => {
+                    let path = self.path.display();
+                    warn!(%error, "cannot read {path}: gossip to removed machines may be sent unencrypted");
+                }
+            }
         }
 
         let new = std::mem::replace(&mut self.earlier, config.single_addresses().collect());
@@ -97,7 +108,8 @@ impl Removed {
     /// # Errors
     /// Fails if the directory is not writable. The list in memory then applies until the process exits.
     pub(crate) fn write(&mut self) -> io::Result<()> {
-        self.is_written = read(&self.path) == self.addresses;
+        // `update` has warned of a file that cannot be read. It is replaced only if there is an address to keep.
+        self.is_written = read(&self.path).unwrap_or_default() == self.addresses;
         if !self.is_written {
             let lines: String =
                 self.addresses.iter().map(|address| format!("{address}\n")).collect();
@@ -115,11 +127,14 @@ fn has_address(config: &Config, address: IpAddr) -> bool {
 }
 
 /// Returns the addresses in a list. Other lines are comments.
-fn read(path: &Path) -> Vec<IpAddr> {
-    // A missing list is empty.
-    let bytes = file::read(path, MAX_FILE_LEN).unwrap_or_default();
+fn read(path: &Path) -> io::Result<Vec<IpAddr>> {
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+
+    let bytes = file::read(path, MAX_FILE_LEN)?;
     let text = String::from_utf8_lossy(&bytes);
-    text.lines().filter_map(|line| line.trim().parse().ok()).take(MAX_ADDRESSES).collect()
+    Ok(text.lines().filter_map(|line| line.trim().parse().ok()).take(MAX_ADDRESSES).collect())
 }
 
 #[cfg(test)]
@@ -167,6 +182,25 @@ mod tests {
         // An operator deletes the list.
         fs::remove_file(removed.path()).unwrap();
         assert_eq!(after(&mut removed, &[1]), [3]);
+    }
+
+    #[test]
+    fn list_that_cannot_be_read_is_reported_and_unblocks_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let last_known_good = LastKnownGood::of(Path::new("t.toml"), Some(directory.path()));
+        last_known_good.write(&file(&[1, 2])).unwrap();
+        let mut removed = Removed::read(&last_known_good);
+        assert_eq!(after(&mut removed, &[1]), [2]);
+        removed.write().unwrap();
+
+        // Unlike a mode, the size also stops root.
+        fs::write(removed.path(), "10.99.0.2\n".repeat(MAX_FILE_LEN)).unwrap();
+        let log = directory.path().join("log");
+        let logger = tracing_subscriber::fmt().with_writer(fs::File::create(&log).unwrap());
+        let _guard = tracing::subscriber::set_default(logger.finish());
+
+        assert_eq!(after(&mut removed, &[1]), [2]);
+        assert!(fs::read_to_string(log).unwrap().contains("cannot read"));
     }
 
     #[test]
