@@ -17,7 +17,6 @@ use crate::health::warning::{Kind, Warning};
 use crate::overlay::{self, Error};
 use crate::process::{open_network_warnings, without_metrics, without_tcp};
 use crate::sys::namespace::Namespace;
-use crate::sys::pidfd::PidFd;
 use crate::sys::tcp;
 use crate::sys::udp::Udp;
 
@@ -63,7 +62,7 @@ fn namespace(config: &Config) -> Option<String> {
             let is_known = error.kind() != io::ErrorKind::PermissionDenied;
             is_known.then(|| Error::Namespace { path: path.clone(), error }.to_string())
         }
-        Netns::Process(number) => PidFd::find(*number).is_err().then(|| engine::has_ended(*number)),
+        Netns::Process(number) => engine::find_process(*number).err(),
         Netns::Container(container) => match engine::find(container, engine::LIMIT) {
             Ok(_) | Err(Absent::Denied(_)) => None,
             Err(absent) => Some(absent.to_string()),

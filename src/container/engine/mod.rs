@@ -92,6 +92,16 @@ pub fn has_ended(number: i32) -> String {
     format!("process {number} has exited; name another one in netns, then run `hushwire reload`")
 }
 
+/// Opens the process of `netns = "pid:NUMBER"`, or returns why that fails.
+pub(crate) fn find_process(number: i32) -> Result<PidFd, String> {
+    PidFd::find(number).map_err(|error| match error.raw_os_error() {
+        Some(libc::ESRCH) => has_ended(number),
+        _ => {
+            format!("cannot open process {number}: {error}; set netns to the path of its namespace")
+        }
+    })
+}
+
 /// Returns the network namespace that `netns` names now, if this process may open it. Waits some seconds for Docker.
 pub fn namespace(netns: &Netns) -> Option<Namespace> {
     let process = match netns {

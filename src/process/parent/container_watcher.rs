@@ -154,13 +154,10 @@ pub(super) fn initial_target(netns: Option<&Netns>) -> NetnsTarget {
     match netns {
         None => NetnsTarget::Own,
         Some(Netns::At(path)) => NetnsTarget::At(path.clone()),
-        Some(Netns::Process(number)) => {
-            let end = engine::has_ended(*number);
-            match PidFd::find(*number) {
-                Ok(process) => NetnsTarget::Of(process, end),
-                Err(_) => NetnsTarget::Absent(end),
-            }
-        }
+        Some(Netns::Process(number)) => match engine::find_process(*number) {
+            Ok(process) => NetnsTarget::Of(process, engine::has_ended(*number)),
+            Err(reason) => NetnsTarget::Absent(reason),
+        },
         Some(Netns::Container(_)) => NetnsTarget::Unknown(None),
     }
 }
@@ -168,6 +165,18 @@ pub(super) fn initial_target(netns: Option<&Netns>) -> NetnsTarget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_missing_process_is_said_to_have_exited() {
+        let target = |number| initial_target(Some(&Netns::Process(number)));
+        assert_eq!(target(i32::MAX), NetnsTarget::Absent(engine::has_ended(i32::MAX)));
+
+        // htop lists threads like processes, but the kernel refuses their ids.
+        let thread =
+            std::thread::spawn(move || target(rustix::thread::gettid().as_raw_nonzero().get()));
+        let NetnsTarget::Absent(reason) = thread.join().unwrap() else { panic!("it was opened") };
+        assert!(reason.starts_with("cannot open process"), "{reason}");
+    }
 
     #[test]
     fn failing_process_is_logged_once_and_started_seldom() {
