@@ -104,6 +104,23 @@ fn module_imports_only_those_below_it_in_the_map() {
     }
 }
 
+/// A released type lacks later fields, yet has the shorter path: `config::Config` has no `strict`.
+#[test]
+fn only_compat_uses_the_released_forms() {
+    let modules = modules();
+    let released: Vec<_> = modules.iter().flat_map(|module| &module.released).collect();
+    assert!(released.iter().any(|path| *path == "config::Config"), "{released:?}");
+
+    for module in modules.iter().filter(|module| !is_within(&module.path, "compat")) {
+        for used in &module.uses {
+            // A module may have the name of a released function, so only a type's members count.
+            let item = used.rsplit_once("::").map_or("", |(item, _)| item);
+            let used = if item.contains(char::is_uppercase) { item } else { used };
+            assert!(!released.iter().any(|path| *path == used), "{} uses {used}", module.path);
+        }
+    }
+}
+
 #[test]
 fn map_names_existing_files() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -326,6 +343,8 @@ struct Module {
     tokens: Vec<String>,
     /// The paths within the crate that it names, from the crate's root.
     uses: BTreeSet<String>,
+    /// The paths under which it re-exports items of `compat`.
+    released: Vec<String>,
 }
 
 impl Module {
@@ -334,6 +353,13 @@ impl Module {
         // Hidden re-exports keep the paths of version 0.3, and are no dependency.
         let mut parts = code.split("#[doc(hidden)]\npub use");
         let head = parts.next().unwrap().to_owned();
+        let mut hidden = Vec::new();
+        for part in parts.clone() {
+            use_tree(&tokenize(part), "", &mut hidden);
+        }
+        hidden.retain(|(source, _)| is_within(source, "crate::compat"));
+        let released = hidden.iter().map(|(_, name)| format!("{path}::{name}")).collect();
+
         let code = parts.fold(head, |code, part| code + part.split_once(';').unwrap().1);
         let lines: Vec<_> =
             code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
@@ -360,7 +386,7 @@ impl Module {
                 uses.insert(full);
             }
         }
-        Self { path, tokens, uses }
+        Self { path, tokens, uses, released }
     }
 }
 
