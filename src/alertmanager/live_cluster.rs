@@ -20,7 +20,6 @@ use super::observe::sockets::{self, Socket, Sockets};
 use super::strict::{self, is_outside_overlays};
 use super::systemd::record;
 use crate::config::model::Config;
-use crate::config::strict::Strict;
 use crate::health::warning::switch_advice;
 use crate::overlay::{self, Users};
 
@@ -96,24 +95,24 @@ pub(crate) fn advice(config: &Config) -> Option<Advice> {
 }
 
 /// Returns a warning if `strict` is on beside a live cluster.
-pub(crate) fn warning(strict: &Strict, config: &Config) -> Option<String> {
-    if *strict == Strict::Off {
+pub(crate) fn warning(config: &Config) -> Option<String> {
+    if !config.is_strict() {
         return None;
     }
-    warning_among(&candidates(config), strict, config)
+    warning_among(&candidates(config), config)
 }
 
 impl PendingWarning {
     /// Starts the requests. None goes to a container that is only a guess, since `strict` does not reach it.
-    pub(crate) fn start(strict: &Strict, config: &Config) -> Self {
+    pub(crate) fn start(config: &Config) -> Self {
         let (sender, receiver) = mpsc::channel();
-        if *strict != Strict::Off {
-            let (strict, config) = (strict.clone(), config.clone());
+        if config.is_strict() {
+            let config = config.clone();
             // Without a thread, the reload only lacks its warning.
             let _ = thread::Builder::new().spawn(move || {
                 let mut candidates = candidates(&config);
                 candidates.retain(|candidate| !candidate.is_guess);
-                sender.send(warning_among(&candidates, &strict, &config))
+                sender.send(warning_among(&candidates, &config))
             });
         }
         Self(receiver)
@@ -134,8 +133,8 @@ impl PendingWarning {
     }
 }
 
-fn warning_among(candidates: &[Candidate], strict: &Strict, config: &Config) -> Option<String> {
-    let here = strict::in_own_namespace(strict, config, discover::is_in_sidecar());
+fn warning_among(candidates: &[Candidate], config: &Config) -> Option<String> {
+    let here = strict::in_own_namespace(config, discover::is_in_sidecar());
     let users = strict::confined_now(&here, config).map(|rules| rules.users);
     let is_named = |uid| users.as_ref().is_none_or(|users| users.contains(uid));
     let is_covered =

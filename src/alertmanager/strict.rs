@@ -120,10 +120,10 @@ impl Confinement {
 }
 
 /// Returns what `strict` means in hushwire's own network namespace.
-pub(crate) fn in_own_namespace(strict: &Strict, config: &Config, is_sidecar: bool) -> Strict {
-    match strict {
+pub(crate) fn in_own_namespace(config: &Config, is_sidecar: bool) -> Strict {
+    match config.strict {
         Strict::Off => Strict::Off,
-        Strict::Users(_) if !is_sidecar => strict.clone(),
+        Strict::Users(_) if !is_sidecar => config.strict.clone(),
         _ if is_elsewhere(config) => Strict::Off,
         _ => Strict::Namespace,
     }
@@ -160,8 +160,8 @@ pub(crate) fn is_outdated(address: SocketAddr) -> bool {
 }
 
 /// Returns a warning if `strict` applies to all users of a machine, or to none.
-pub(crate) fn scope_warning(strict: &Strict, config: &Config) -> Option<String> {
-    match &in_own_namespace(strict, config, discover::is_in_sidecar()) {
+pub(crate) fn scope_warning(config: &Config) -> Option<String> {
+    match &in_own_namespace(config, discover::is_in_sidecar()) {
         Strict::Namespace if super::systemd::is_booted() => Some(
             "strict = true blocks the gossip of every process on this machine outside the tunnel; name \
              Alertmanager's user instead"

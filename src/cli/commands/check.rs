@@ -132,13 +132,13 @@ fn host_warnings(config: &Config, place: &Path, running: Option<&DaemonState>) -
     let conflicts = find_conflicts(config, running);
     let mut warnings: Vec<_> = conflicts.into_iter().map(|conflict| conflict.text).collect();
     warnings.extend(missing_privilege(config, place, running.map(|running| &running.status)));
-    warnings.extend(strict::scope_warning(&config.strict, config));
+    warnings.extend(strict::scope_warning(config));
 
     // A cluster that strict has cut lists no other member any more.
     let cut_off = Warning::from(Outside::CutOff);
     let is_cut_off = running.is_some_and(|running| running.warnings.contains(&cut_off));
     let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
-    warnings.extend(live_cluster::warning(&config.strict, config).or(cut_off));
+    warnings.extend(live_cluster::warning(config).or(cut_off));
     warnings
 }
 

@@ -17,6 +17,7 @@ use super::keys::new_private_key;
 use super::{Failure, enable_command};
 use crate::alertmanager::live_cluster;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, single_address};
+use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::config::{self, PeerEndpoint, ValueError, network, parser, values};
 use crate::overlay;
@@ -177,7 +178,8 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
 fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
     // `hushwire check`, the next step, reports arguments that conflict with each other.
-    live_cluster::warning(&strict, &parser::parse_for_all(text, path).ok()?)
+    let printed = parser::parse_for_all(text, path).ok()?;
+    live_cluster::warning(&Config { strict, ..printed })
 }
 
 /// Returns the steps of the README's quick start. `start` is the command that starts hushwire.

@@ -88,7 +88,7 @@ pub(super) fn run(
     }
 
     // Once strict is on, the members soon stop listing each other.
-    let pending = live_cluster::PendingWarning::start(&config.strict, &config);
+    let pending = live_cluster::PendingWarning::start(&config);
     let outcome = request_reload(&before).map_err(Failure::failed)?;
     if let Some(warning) = pending.finish() {
         remark(format_args!("warning: {warning}"));

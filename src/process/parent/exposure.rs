@@ -57,12 +57,11 @@ impl Exposure {
         }
         self.observed = Some(observed.clone());
 
-        let strict = &config.strict;
         let expects_member = config.interface.has_alertmanager;
-        let own = strict::in_own_namespace(strict, config, is_sidecar);
+        let own = strict::in_own_namespace(config, is_sidecar);
         let is_here = expects_member && observed.there.is_none();
         let here = self.here.update(&own, config, &observed.here, is_here);
-        let all = if *strict == Strict::Off { Strict::Off } else { Strict::Namespace };
+        let all = if config.is_strict() { Strict::Namespace } else { Strict::Off };
         let there = self.there.update(&all, config, observed.of_member(), expects_member);
 
         let sockets = observed.of_member();
