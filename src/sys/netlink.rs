@@ -224,6 +224,7 @@ pub fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> 
 }
 
 /// Writes a field into a struct of a request.
+#[allow(clippy::indexing_slicing, reason = "the struct and the offset are ours, and constant")]
 pub(crate) fn put_at(bytes: &mut [u8], at: usize, field: &[u8]) {
     bytes[at..at + field.len()].copy_from_slice(field);
 }

@@ -71,17 +71,17 @@ pub(crate) fn apply(
         has_restarted = early.is_none();
         early.map_or_else(|| restart_and_verify(service, mode, restart), Ok)
     });
-    applied.or_else(|error| {
-        let restored = service.write_record(before.as_deref());
-        if let Err(second) = restored.and_then(|()| systemctl(&["daemon-reload"])) {
-            return Err(io::Error::other(format!("{error}\nThe rollback failed too: {second}")));
-        }
-        if !has_restarted {
-            return Err(io::Error::other(format!("{error}\nNothing was changed.")));
-        }
-        let _ = service.restart();
-        Err(io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`.")))
-    })
+    let Err(error) = applied else { return applied };
+
+    let restored = service.write_record(before.as_deref());
+    if let Err(second) = restored.and_then(|()| systemctl(&["daemon-reload"])) {
+        return Err(io::Error::other(format!("{error}\nThe rollback failed too: {second}")));
+    }
+    if !has_restarted {
+        return Err(io::Error::other(format!("{error}\nNothing was changed.")));
+    }
+    let _ = service.restart();
+    Err(io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`.")))
 }
 
 /// Returns the error for a record or script that cannot be written, with the way to the overlay that needs neither.
