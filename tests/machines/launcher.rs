@@ -310,8 +310,11 @@ fn trial_and_missing_program_do_not_wait_for_the_overlay() {
 fn advice_for_a_shell_includes_exec() {
     let lab = Lab::new(1);
     for (script, expected) in [
-        ("true\n/bin/alertmanager", format!("with `exec {HUSHWIRE} exec -- /bin/alertmanager`")),
-        ("true && /bin/alertmanager", "must start it with `exec`".to_owned()),
+        (
+            "true\n/bin/alertmanager $ARGS",
+            format!("with `exec {HUSHWIRE} exec -- /bin/alertmanager $ARGS`"),
+        ),
+        ("true && /bin/alertmanager $ARGS", "must start it with `exec`".to_owned()),
     ] {
         let output =
             lab.machine(1).attempt(HUSHWIRE, &["exec", "--dry-run", "--", "sh", "-c", script]);
