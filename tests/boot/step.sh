@@ -110,7 +110,7 @@ prepare() {
       while (<$client>) { $length = $1 if /^Content-Length: (\d+)/i; last if /^\r\n/ }
       read $client, $text, $length;
       print "$text\n";
-      print $client "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+      print $client "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     }' >"$work/alerts" &
   cat >"$work/alertmanager.yml" <<END
 route: {receiver: here, group_wait: 0s, group_interval: 1s}
