@@ -259,9 +259,30 @@ class Checker:
             advice = " ".join(f"{it['found']} {it['cure']}" for it in found if it["result"] == "failed")
             for command in ADVICE.findall(advice):
                 if (machine.host.number, command) not in self.followed:
-                    self.followed.add((machine.host.number, command))
-                    self.log(f"{machine.host.name}# {command}  # doctor's advice\n{machine.run(command).output}")
+                    self.follow(machine, command)
         return len(self.followed) > count
+
+    def clear_dead_member(self) -> None:
+        """Restarts the cluster once, as `doctor` advises, if it still lists the old address of a container by name.
+
+        Alertmanager 0.25 never marks a member as failed if the firewall refuses its probes. On the host network, the
+        member's successor probes it over loopback, so there it must time out by itself.
+        """
+        first, *others = self.machines
+        old = {f"{it.host.underlay}:9094" for it in self.machines if it.host.kind is Kind.BY_NAME} & set(members(first))
+        restart = first.host.service("restart")
+        if not old or (first.host.number, restart) in self.followed:
+            return
+        report = " ".join(it["found"] for _, _, found in self.findings() for it in found)
+        if not any(f"member {address} is outside the overlay" in report for address in old):
+            return
+        for machines, verb in (others, "stop"), ([first], "restart"), (others, "start"):
+            for machine in machines:
+                self.follow(machine, machine.host.service(verb))
+
+    def follow(self, machine: Machine, command: str) -> None:
+        self.followed.add((machine.host.number, command))
+        self.log(f"{machine.host.name}# {command}  # doctor's advice\n{machine.run(command).output}")
 
     def check_recovery(self) -> None:
         expected = sorted(f"{machine.host.overlay}:9094" for machine in self.machines)
@@ -272,6 +293,7 @@ class Checker:
         def recovers() -> bool:
             if wait_until(5, is_complete):
                 return True
+            self.clear_dead_member()
             self.follow_advice()
             return False
 
