@@ -7,5 +7,6 @@ FROM scratch
 COPY hushwire copyright /
 ENTRYPOINT ["/hushwire"]
 CMD ["up"]
-# The container is healthy while the overlay is up. Each check costs the engine more CPU time than many seconds of gossip.
-HEALTHCHECK --interval=30s --timeout=5s --start-period=10s --retries=3 CMD ["/hushwire", "wait", "--timeout", "2"]
+# The container is healthy while the overlay is up. Docker's first check comes after one interval, which delays an Alertmanager
+# that waits for `service_healthy`. The examples do not wait, and save CPU time with a longer interval.
+HEALTHCHECK --interval=5s --timeout=5s --start-period=10s --retries=3 CMD ["/hushwire", "wait", "--timeout", "2"]

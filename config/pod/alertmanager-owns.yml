@@ -41,6 +41,8 @@ services:
     security_opt: ["no-new-privileges:true"]
     read_only: true
     tmpfs: [/var/run]
+    # The image's interval of 5 s costs more CPU time than the tunnel.
+    healthcheck: {interval: 30s}
     volumes: ["/etc/hushwire:/etc/hushwire:ro", "hushwire:/var/lib/hushwire"]
 
 volumes:

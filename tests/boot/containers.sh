@@ -242,8 +242,16 @@ check_moved_member() {
 check_sidecars() {
   on_both type_in "$(block pod "$1")"
   on_both prometheus_reaches_sidecars
+  on_both sidecar_is_healthy
   type_in_turn "$(block pod 'send a test alert')"
   until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
+}
+
+# The files keep the image's check, at a longer interval.
+sidecar_is_healthy() {
+  until_true 90 on sh -c "$engine ps --filter name=hushwire | grep -F '(healthy)'" || fail "machine$machine has no healthy sidecar"
+  succeeds "$engine" inspect --format '{{.Config.Healthcheck.Interval}}' "$(on "$engine" ps --quiet --filter name=hushwire)"
+  said 30s
 }
 
 prometheus_reaches_sidecars() {

@@ -40,7 +40,6 @@ fn image_is_small_and_finds_its_peer_by_name() {
             &[
                 &["run", "--detach", "--name", &identity.name, "--network", "underlay"][..],
                 &["--cap-drop", "ALL", "--cap-add", "NET_ADMIN", "--device", "/dev/net/tun"],
-                &["--health-interval", "2s"],
                 &["--read-only", "--tmpfs", "/var/run", "--volume", &volume, "hushwire"],
             ]
             .concat(),

@@ -15,4 +15,5 @@ podman run --detach --pod alertmanager --name alertmanager-app --restart always 
 podman run --detach --pod alertmanager --name hushwire --restart always \
   --cap-drop ALL --cap-add NET_ADMIN --device /dev/net/tun \
   --security-opt no-new-privileges --read-only --tmpfs /var/run \
+  --health-cmd 'CMD /hushwire wait --timeout 2' --health-interval 30s \
   --volume /etc/hushwire:/etc/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:z localhost/hushwire up --sidecar
