@@ -14,8 +14,10 @@ readonly USAGE='usage: scripts/ansible.sh [--short | COMMAND...]
   COMMAND  runs beside the machines instead of the tests, such as
            ansible-playbook --inventory inventory.yml playbook.yml
   PACKAGE  in the environment: a Debian package, instead of a new build'
-readonly PROGRAMS='ip:iproute2 unshare:util-linux ssh:openssh-client virtualenv:virtualenv openssl:openssl'
+readonly PROGRAMS='ip:iproute2 unshare:util-linux ssh:openssh-client virtualenv:virtualenv openssl:openssl unzip:unzip'
 readonly WORK=target/ansible
+# The version of the PyPI package `ansible`, which bundles the collection community.docker.
+readonly BUNDLE=12.3.0
 
 main() {
   if [[ ${1-} == inside ]]; then
@@ -31,6 +33,7 @@ main() {
   programs $PROGRAMS
   mkdir -p "$WORK/machines"
   install_ansible
+  install_collection
   TREE=$(tests/boot/tree.sh)
   download_additions
   HUSHWIRE_PACKAGE=$(realpath "${PACKAGE:-$(scripts/package.sh)}")
@@ -81,11 +84,25 @@ download_additions() {
 install_ansible() {
   local requirements=config/ansible/molecule/requirements.txt
   PATH=$PWD/$WORK/python/bin:$PATH
+  # Python compiles only the few modules that it imports, and must keep the result for the next playbook.
+  unset PYTHONDONTWRITEBYTECODE
   cmp --silent "$requirements" "$WORK/python/requirements.txt" && return
   notice "installing from PyPI to $WORK: Ansible, Molecule and their linter"
   virtualenv --quiet --clear "$WORK/python"
   pip install --quiet --no-compile --requirement "$requirements"
   cp "$requirements" "$WORK/python/"
+}
+
+# Unpacks community.docker for the user's tasks. The bundle's other collections would only slow each start of Molecule.
+install_collection() {
+  local at=$PWD/$WORK/collections-$BUNDLE
+  export ANSIBLE_COLLECTIONS_PATH=$at
+  [[ ! -d $at ]] || return 0
+  notice "installing from PyPI to $WORK: the collection community.docker"
+  pip download --quiet --no-deps --dest "$at.partial" "ansible==$BUNDLE"
+  unzip -qo "$at.partial"/*.whl 'ansible_collections/community/docker/*' -d "$at.partial"
+  rm "$at.partial"/*.whl
+  mv "$at.partial" "$at"
 }
 
 inside() {
