@@ -34,16 +34,15 @@
         env: {SITE: a}
         command:
           - --config.file=/etc/alertmanager/alertmanager.yml
-          - --storage.path=/alertmanager
+          - --storage.path=data
           - --cluster.advertise-address={{ ansible_host }}:9094
           - --cluster.peer=192.0.2.1:9094
           - --cluster.peer=192.0.2.2:9094
         network_mode: "{{ 'host' if network == 'host' else omit }}"
         networks: "{{ omit if network == 'host' else bridges }}"
-        ports: "{{ omit if network == 'host' else ['9093:9093', '9094:9094', '9094:9094/udp'] }}"
+        ports: "{{ omit if network == 'host' else ['127.0.0.1:9093:9093', '9094:9094', '9094:9094/udp'] }}"
         volumes:
           - /etc/alertmanager:/etc/alertmanager:ro
-          - alertmanager:/alertmanager
       vars:
         bridges: [{name: monitoring, aliases: [pager]}, {name: receivers, ipv4_address: 172.30.0.9}]
 

@@ -2,6 +2,8 @@
 - name: Test the switch, and the user's play after it
   hosts: alertmanager
   gather_facts: false
+  vars:
+    container: "{{ inspect.stdout | from_json | first }}"
   tasks:
     - name: Inspect all containers
       ansible.builtin.shell: docker inspect $(docker ps --all --quiet)
@@ -14,12 +16,12 @@
           - inspect.stdout | from_json | map(attribute='Name') == ['/alertmanager']
           - container.Config.Image == 'prom/alertmanager' and 'SITE=a' in container.Config.Env
           - container.HostConfig.RestartPolicy.Name == 'always'
-          - container.HostConfig.PortBindings | list == ([] if network == 'host' else ['9093/tcp'])
+          - container.HostConfig.PortBindings == ({} if network == 'host' else ports)
           - networks | sort == (['host'] if network == 'host' else ['monitoring', 'receivers'])
           - network == 'host' or ('pager' in networks.monitoring.Aliases and networks.receivers.IPAddress == '172.30.0.9')
       vars:
-        container: "{{ inspect.stdout | from_json | first }}"
         networks: "{{ container.NetworkSettings.Networks }}"
+        ports: {9093/tcp: [{HostIp: 127.0.0.1, HostPort: "9093"}]}
 
     - name: Only for a bridge does hushwire have more privileges
       ansible.builtin.command: ls /etc/systemd/system/hushwire.service.d
@@ -27,13 +29,17 @@
       changed_when: false
       failed_when: drop_ins.stdout != ('' if network == 'host' else 'container.conf')
 
-    - name: Copy the task from the guide, and let it register its result
+    - name: Copy the task from the guide, with this user's storage and published port
       ansible.builtin.copy:
         content: |
-          {{ lookup('file', '../../README.md') | regex_search('- name: Run Alertmanager on [a-z]+ ' ~ network ~ '[^`]*') }}
+          {{ task | replace('- alertmanager:', '- ' ~ volume ~ ':') | replace('path=/alertmanager', 'path=data')
+            | replace('9093:9093', '127.0.0.1:9093:9093') }}
             register: deploy
         dest: "{{ lookup('env', 'MOLECULE_EPHEMERAL_DIRECTORY') }}/{{ network }}.yml"
         mode: "0644"
+      vars:
+        task: "{{ lookup('file', '../../README.md') | regex_search('- name: Run Alertmanager on [a-z]+ ' ~ network ~ '[^`]*') }}"
+        volume: "{{ (container.Mounts | selectattr('Type', '==', 'volume') | first).Name }}"
       delegate_to: localhost
       register: printed
 
