@@ -25,3 +25,29 @@
       register: netns
       changed_when: false
       failed_when: netns.stdout != ('' if has_driver else 'docker:pager')
+
+    - name: Move the first container to the host network
+      community.docker.docker_container:
+        name: pager
+        image: vendor/alertmanager
+        entrypoint: "{{ entrypoint }}"
+        command: "{{ new_command }}"
+        network_mode: host
+        volumes: "{{ inspect.container.HostConfig.Binds }}"
+      when: inventory_hostname == 'machine1.example.org'
+
+- name: Run the playbook after that move
+  ansible.builtin.import_playbook: ../../playbook.yml
+
+- name: Test the move
+  hosts: alertmanager
+  gather_facts: false
+  tasks:
+    - name: The first machine follows no container any more
+      ansible.builtin.command: test ! -e {{ item }}
+      loop: [/etc/hushwire/hushwire.netns, /etc/systemd/system/hushwire.service.d/container.conf]
+      changed_when: false
+      when: inventory_hostname == 'machine1.example.org'
+
+    - name: Test the cluster
+      ansible.builtin.import_tasks: ../switch/tasks/verify.yml

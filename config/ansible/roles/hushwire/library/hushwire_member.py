@@ -29,6 +29,7 @@ from ansible.module_utils.basic import AnsibleModule
 HELD = Path("/var/lib/hushwire-held")
 DEBIAN_DEFAULTS = Path("/etc/default/prometheus-alertmanager")
 CONFIG = Path("/etc/hushwire/hushwire.toml")
+NETNS = CONFIG.with_suffix(".netns")
 DROP_INS = Path("/etc/systemd/system/hushwire.service.d")
 EXAMPLES = Path("/usr/share/doc/hushwire/examples/hushwire.service.d")
 LAUNCHER = Path("/opt/hushwire/hushwire")
@@ -157,8 +158,21 @@ class Member:
         return "localhost"
 
     def needs_interface(self) -> bool:
-        """Returns true if the interface has yet to move from the host into a container."""
-        return False
+        """Returns true if the interface has yet to move into a container, or back to the host."""
+        return self.has_stale_netns()
+
+    def has_stale_netns(self) -> bool:
+        """Returns true if the member is on the host network, and hushwire still follows a container."""
+        return self.is_on_host_network and NETNS.exists() and bool(re.search(r"(?m)^docker:", NETNS.read_text()))
+
+    def remove_netns(self) -> None:
+        """Returns the interface to the host, and takes away the privileges that a container needed."""
+        NETNS.unlink()
+        if not is_configured(r"netns\s*="):
+            self.run("rm", "-f", str(DROP_INS / "container.conf"))
+        self.run("systemctl", "daemon-reload")
+        self.run("systemctl", "restart", "hushwire")
+        self.run("hushwire", "wait", "--timeout", "30")
 
     def exit_status(self) -> int:
         """Returns that of a container. systemd signals every process of a service, so a shell does no harm there."""
@@ -184,6 +198,8 @@ class Service(Member):
         return Process(int(self.show("MainPID")))
 
     def obstacle(self) -> str:
+        if self.has_stale_netns() and self.module.run_command(["hushwire", "wait", "--timeout", "1"])[0] == 0:
+            return f"The container in {NETNS} still runs. Set hushwire_container, or remove that container."
         if self.state(self.process()) != "overlay" and TLS in self.show("ExecStart") + self.show("Environment"):
             return f"Remove {TLS} from the unit {self.name}, and run `systemctl daemon-reload`, but do not restart it."
         return ""
@@ -259,7 +275,7 @@ class Container(Member):
         return int(self.inspect()["State"]["ExitCode"])
 
     def needs_interface(self) -> bool:
-        return self.needs_netns() or self.needs_driver()
+        return self.needs_netns() or self.needs_driver() or self.has_stale_netns()
 
     def needs_netns(self) -> bool:
         return not self.has_driver and self.lacks_overlay() and not is_configured(r"netns\s*=")
@@ -393,8 +409,8 @@ class Container(Member):
 
     def set_netns(self) -> None:
         """Makes hushwire put its interface into the container with this name."""
-        CONFIG.with_suffix(".netns").write_text(f"docker:{self.name}\n")
-        CONFIG.with_suffix(".netns").chmod(0o644)
+        NETNS.write_text(f"docker:{self.name}\n")
+        NETNS.chmod(0o644)
         self.run("install", "-D", "-m", "644", "-t", str(DROP_INS), str(EXAMPLES / "container.conf"))
         self.run("systemctl", "daemon-reload")
         self.run("systemctl", "restart", "hushwire")
@@ -550,6 +566,8 @@ def take_step(member: Service | Container | MissingContainer, step: str, is_dry_
         if is_dry_run:
             return not member.is_current(before)
         needed_interface = member.needs_interface()
+        if member.has_stale_netns():
+            member.remove_netns()
         member.attach()
         return needed_interface or member.process().pid != before.pid
     if step in ("resume", "release") and HELD.exists():

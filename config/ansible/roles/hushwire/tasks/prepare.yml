@@ -3,7 +3,7 @@
 - name: Refuse an Alertmanager that cannot move as it is
   ansible.builtin.fail:
     msg: "{{ _hushwire_member.obstacle }} No Alertmanager was changed."
-  when: _hushwire_member.obstacle != '' and (hushwire_container != '' or _hushwire_outside != [])
+  when: _hushwire_member.obstacle != '' and (hushwire_container != '' or _hushwire_outside != [] or _hushwire_member.needs_interface)
 
 - name: Install the launcher, and try the container's new command
   hushwire_member: {step: prepare, member: "{{ _hushwire_arguments }}"}
