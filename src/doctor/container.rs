@@ -41,10 +41,15 @@ pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) ->
         None if processes.iter().any(|process| process.launch_mode().is_none()) => {
             format!("its container lacks the launcher: {}", redeploy())
         }
-        None => format!(
-            "read the container's log, as with `docker logs`. If it lacks the launcher, {}",
-            redeploy()
-        ),
+        None => match processes.iter().find_map(Process::container) {
+            Some((engine, id)) => format!(
+                "run `{engine} restart {id:.12}`, and the launcher gives it the present addresses"
+            ),
+            None => format!(
+                "read the container's log, as with `docker logs`. If it lacks the launcher, {}",
+                redeploy()
+            ),
+        },
     })
 }
 
