@@ -12,7 +12,9 @@ use hushwire::cli::Arguments;
 use hushwire::config::parse_for_all;
 use tempfile::TempDir;
 
+const HUSHWIRE: &str = env!("CARGO_BIN_EXE_hushwire");
 const README: &str = include_str!("../README.md");
+const MIGRATION: &str = include_str!("../config/migration/README.md");
 const SECURITY: &str = include_str!("../config/security/README.md");
 
 /// All README files with their folders.
@@ -23,7 +25,7 @@ const PAGES: &[(&str, &str)] = &[
     ("config/docker", include_str!("../config/docker/README.md")),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
     ("config/kubernetes/chart", include_str!("../config/kubernetes/chart/README.md")),
-    ("config/migration", include_str!("../config/migration/README.md")),
+    ("config/migration", MIGRATION),
     ("config/network", include_str!("../config/network/README.md")),
     ("config/operations", include_str!("../config/operations/README.md")),
     ("config/pod", include_str!("../config/pod/README.md")),
@@ -71,34 +73,36 @@ fn diagram_is_that_of_the_demo() {
     assert!(diagram.contains("hush0") && include_str!("../scripts/demo.sh").contains(diagram));
 }
 
-/// Stand-ins for the two commands of step 2. Each machine is a directory, which is also its home.
-const SSH: &str = r#"
-ssh() { host=${1#root@}; shift; (cd "${host%%.*}" && "$@"); }
-scp() { host=${2#root@}; test "${2#*:}" = /etc/hushwire/ && cp "$1" "${host%%.*}"; }
-"#;
+/// Types step 1 of a guide, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
+fn create_shared_file(steps: &str, directory: &Path) -> String {
+    const SSH: &str =
+        r#"ssh() { host=${1#root@}; shift 2; "$0" "$@" --config "${host%%.*}/hushwire.toml"; }"#;
+    let script = format!("{SSH}\n{}", blocks(steps, "sh")[0]);
+    run(Command::new("sh").args(["-ec", &script, HUSHWIRE]).current_dir(directory));
+
+    let file = fs::read_to_string(directory.join("hushwire.toml")).unwrap();
+    for machine in ["machine1", "machine2"] {
+        fs::write(directory.join(machine).join("hushwire.toml"), &file).unwrap();
+    }
+    file
+}
 
 #[test]
-fn quick_start_works_and_prints_the_shown_text() {
+fn quick_start_creates_a_valid_file_with_strict() {
     let directory = TempDir::new().unwrap();
-    let hushwire = |machine: &str, arguments: &[String]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hushwire"));
+    let hushwire = |machine: &str, subcommand: &str| {
+        let mut command = Command::new(HUSHWIRE);
         let config = directory.path().join(machine).join("hushwire.toml");
-        run(command.args(arguments).arg("--config").arg(config).env_remove("CREDENTIALS_DIRECTORY"))
+        run(command.args([subcommand, "--config"]).arg(config).env_remove("CREDENTIALS_DIRECTORY"))
     };
-    for (machine, command, printed) in transcript(&blocks(README, "console")[0]) {
-        let out = hushwire(&machine, &invocations(&command)[0][1..]);
-        assert_eq!(without_keys(&out), without_keys(&printed), "{command}");
-        let (_, saved) = command.split_once("| tee ~/").expect("step 2 needs the output");
-        fs::write(directory.path().join(machine).join(saved), out).unwrap();
-    }
-    let step_2 = format!("{SSH}{}", blocks(section(README, "Quick start"), "sh")[0]);
-    run(Command::new("sh").args(["-ec", &step_2]).current_dir(&directory));
-    let file = fs::read_to_string(directory.path().join("machine2/hushwire.toml")).unwrap();
+    let file = create_shared_file(section(README, "Quick start"), directory.path());
+    assert!(file.contains("\nstrict = \"prometheus\"\n"), "{file}");
+
     for machine in ["machine1", "machine2"] {
-        let summary = hushwire(machine, &["check".to_owned()]);
+        let summary = hushwire(machine, "check");
         assert!(!summary.contains("version"), "a note about an upgrade:\n{summary}");
     }
-    let flags = hushwire("machine1", &["alertmanager-flags".to_owned()]);
+    let flags = hushwire("machine1", "alertmanager-flags");
     assert!(README.contains(flags.trim()), "{flags}");
     for peer in parse_for_all(&file, Path::new("the quick start")).unwrap().peers {
         assert_eq!((peer.udp_endpoints().count(), peer.tcp_endpoints().count()), (1, 1));
@@ -106,17 +110,18 @@ fn quick_start_works_and_prints_the_shown_text() {
 }
 
 #[test]
-fn quick_start_for_a_new_cluster_has_at_most_12_commands() {
-    let quick_start = section(README, "Quick start");
-    let is_for_all = |command: &String| !command.contains("# live");
-    let prompted = blocks(quick_start, "console").into_iter().flat_map(|block| transcript(&block));
-    let mut count = prompted.map(|(_, command, _)| command).filter(is_for_all).count();
-    // The first block without a prompt is for the workstation, the others for each of the two machines.
-    for (index, block) in blocks(quick_start, "sh").iter().enumerate() {
-        let machines = if index == 0 { 1 } else { 2 };
-        count += machines * joined(block).into_iter().filter(is_for_all).count();
-    }
+fn careful_order_creates_the_shown_file() {
+    let steps = section(MIGRATION, "The careful order");
+    let file = create_shared_file(steps, TempDir::new().unwrap().path());
+    assert_eq!(without_keys(&file), without_keys(&blocks(steps, "toml")[0]));
+}
+
+#[test]
+fn quick_start_has_at_most_12_commands_and_one_order() {
+    let commands = blocks(section(README, "Quick start"), "sh").concat();
+    let count = commands.split_whitespace().filter(|word| ["ssh", "scp"].contains(word)).count();
     assert!((8..=12).contains(&count), "{count} commands");
+    assert!(!commands.contains('#') && !commands.contains("sed "), "{commands}");
 }
 
 #[test]
@@ -198,9 +203,7 @@ fn transcript(block: &str) -> Vec<(String, String, String)> {
     let mut steps: Vec<(String, String, String)> = Vec::new();
     for line in joined(block) {
         match line.split_once("# ") {
-            Some((machine, command))
-                if machine.starts_with("machine") || machine == "prometheus" =>
-            {
+            Some((machine, command)) if machine.starts_with("machine") => {
                 steps.push((machine.to_owned(), command.to_owned(), String::new()));
             }
             _ => {
@@ -226,10 +229,11 @@ fn invocations(line: &str) -> Vec<Vec<String>> {
         let before = line[..at].trim_end();
         before.is_empty()
             || before == "until"
+            || before.trim_end_matches([' ', '\'']).ends_with(".example.org")
             || before.ends_with("$(")
             || before.ends_with("/ns/net\"")
     });
-    let ends = |c| matches!(c, ')' | '|' | '<' | '>' | '&' | ';');
+    let ends = |c| matches!(c, ')' | '|' | '<' | '>' | '&' | ';' | '\'');
     starts
         .map(|at| line[at..].split(ends).next().unwrap())
         .map(|call| call.split_whitespace().map(str::to_owned).collect())

@@ -125,7 +125,7 @@ impl From<Outside> for Warning {
 /// Returns how a live cluster moves to the overlay: by the switch, or else by the migration.
 pub(crate) fn switch_advice() -> String {
     format!(
-        "Leave strict off, stop Alertmanager on all machines but one, then turn strict on and move that one: see \
+        "Before strict takes effect, stop Alertmanager on all machines but one, then move that one: see \
          \"Quick start\" in /usr/share/doc/hushwire/README.md, or for a container {DOCKER_GUIDE}. \
          If all members must keep running, follow {MIGRATION_PAGE}"
     )

@@ -192,15 +192,6 @@ add_strict() {
   on_workstation "$(block docker 'roll the file out')"
 }
 
-# on_workstation COMMANDS: runs them on this host, with stand-ins for ssh and scp.
-# shellcheck disable=SC2317 # the commands call them
-on_workstation() (
-  ssh() { use_machine "${1//[^12]/}" && on sh -c "cd /root && ${*:2}"; }
-  scp() { use_machine "${2//[^12]/}" && cp "$1" "$tree${2#*:}"; }
-  cd "$work" || exit
-  eval "$1"
-)
-
 with_container_name() {
   sed -E "s/ alertmanager( |$)/ $(alertmanager_container)\1/"
 }

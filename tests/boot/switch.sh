@@ -20,22 +20,74 @@ quick_start() {
   on_both succeeds ip address add 172.16.0.2/24 dev eth0
   on_both succeeds systemctl enable --now "$DEBIAN"
   on_both counts_members 1
-  prepare_switch prometheus
-  type_in_turn "$(block . 'Stop all Alertmanagers but one')"
-  attach_both
+  take_steps . 1 2 3 4 5
   check_cluster
   prints_no_warning
 }
 
 service_switch() {
   with_live_services
-  prepare_switch prometheus
-  type_in_turn "$(block . 'Stop all Alertmanagers but one')"
-  turn_strict_on
-  attach_both
-  has_joined
+  check_before_switch
+  take_steps . 1 2 3 4 5
   check_cluster
   prints_no_warning
+  nothing_is_lost
+}
+
+careful_switch() {
+  with_live_services
+  check_before_switch
+  take_steps migration 1 2
+  take_steps migration 3 >"$work/said" || true
+  only_alertmanager_fails
+  : >"$work/transcript"
+  take_steps migration 4
+  sed -i '/^\[filter\]/a strict = "prometheus"' "$work/hushwire.toml"
+  take_steps migration 5 6
+  check_cluster
+  prints_no_warning
+  nothing_is_lost
+}
+
+# A firewall between the machines blocks port 51820, and the reader gives up. Stateful firewalls on both machines would not
+# block it: each takes the peer's datagrams for replies.
+blocked_tunnel() {
+  with_live_services
+  nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 51820 drop; }'
+  stops_safely '0 of 1 peers are up'
+  take_way_back
+}
+
+# ufw allows port 51820, but not hush0. The reader adds that rule, repeats the step, and later goes back.
+blocked_overlay() {
+  with_live_services
+  on_both succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done; ufw --force enable'
+  stops_safely 'machine2 has not joined, and is stopped'
+  until_true 60 has_finding 'ufw allow in on hush0' || fail "doctor does not name the rule: $(<"$work/said")"
+  on_both succeeds ufw allow in on hush0
+  take_steps . 4
+  on_both counts_members 2
+  take_way_back
+}
+
+# stops_safely TEXT: step 4 of the quick start ends with this text, and only machine1 runs Alertmanager.
+stops_safely() {
+  take_steps . 1 2 3
+  take_steps . 4 >"$work/said" || true
+  cat "$work/said"
+  said "$1"
+  use_machine 1 && counts_members 1
+  use_machine 2
+  refuses disabled systemctl is-enabled "$DEBIAN"
+  ! has_listener 9093 || fail 'machine2 still runs Alertmanager'
+}
+
+take_way_back() {
+  expects_plaintext=true
+  on_workstation "$(block migration '## The way back')"
+  sed -i '/^strict/d' "$work/hushwire.toml"
+  on_workstation "$(block migration 'Delete the line with `strict`')"
+  on_both counts_members 2
   nothing_is_lost
 }
 
@@ -79,14 +131,12 @@ block() {
     END {exit !inside}' "$page" | sed ':join; /\\$/{N; s/\\\n *//; b join}' || fail "$page has no block after: $2"
 }
 
-# type_in COMMANDS: runs them on the current machine, and keeps their output. A new cluster omits the marked lines.
+# type_in COMMANDS: runs them on the current machine, and keeps their output.
 type_in() {
   local commands
-  commands=$(sed "s/machine1.example.org/${HOSTS[1]}/g; s/machine2.example.org/${HOSTS[2]}/g
-    s/prometheus.example.org/$prometheus/; s/docker compose \(exec\|run\)/& -T/" <<<"$1")
+  commands=$(with_addresses <<<"$1" | sed 's/docker compose \(exec\|run\)/& -T/')
   [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
   commands=${commands//docker /$engine }
-  "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
   succeeds bash -eo pipefail -c "cd $PROJECT; $commands" </dev/null
   printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$work/said")" | tee --append "$work/transcript"
 }
@@ -114,46 +164,50 @@ on_both() {
   done
 }
 
-# prepare_switch USER: steps 1 to 3 of the quick start.
-prepare_switch() {
-  local start
-  type_in_turn "$(block . 'Create a key on each machine' | sed "s/--strict prometheus/--strict $1/")"
-  # Beside a live cluster, `init --strict` is right to warn.
-  ! "$is_live" || : >"$work/transcript"
-  share_file .
-  start=$(block . 'Start hushwire')
-  on_both type_in "$(head -n 1 <<<"$start")"
-  ! "$is_live" || on_both only_alertmanager_fails "$(tail -n 1 <<<"$start")"
+# on_workstation COMMANDS: runs them on this host, with stand-ins for ssh and scp.
+# shellcheck disable=SC2317 # the commands call them
+on_workstation() {
+  (
+    ssh() {
+      use_machine "${1//[^12]/}"
+      on sh -c "cd /root && $(with_addresses <<<"${*:2}")" || return
+      [[ $* != *'hushwire attach'* ]] || forget_plaintext
+    }
+    scp() { use_machine "${2//[^12]/}" && cp "$1" "$tree${2#*:}"; }
+    cd "$work" || exit
+    eval "$1"
+  ) 2>&1 | tee --append "$work/transcript"
+}
+
+with_addresses() {
+  sed "s/machine1.example.org/${HOSTS[1]}/g; s/machine2.example.org/${HOSTS[2]}/g; s/prometheus.example.org/$prometheus/"
+}
+
+# take_steps FOLDER NUMBER...
+take_steps() {
+  local number
+  for number in "${@:2}"; do on_workstation "$(block "$1" "**$number. ")"; done
+}
+
+check_before_switch() {
+  on_workstation "$(block migration '## Before you switch')" >"$work/said"
+  said "${HOSTS[1]}:9093"
+  grep --quiet earlier "$work/silences.json" || fail 'the export lacks the silence'
 }
 
 # share_file FOLDER: this host is the workstation.
 share_file() {
   local commands
   commands=$(block "$1" 'Put both outputs into one file')
-  "$is_live" || commands=$(sed '/# live/d' <<<"$commands")
   (cd "$work" && sh -ec 'ssh() { host=${1#root@}; shift; (cd "${host%%.*}/tree/root" && "$@"); }
     scp() { host=${2#root@}; cp "$1" "${host%%.*}/tree${2#*:}"; }
     '"$commands")
 }
 
 only_alertmanager_fails() {
-  on sh -c "$1" >"$work/said" 2>&1 || true
   cat "$work/said"
   said '✓ up'
-  ! sed '/^Alertmanager/,/^$/d; /no Alertmanager listens/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
-}
-
-turn_strict_on() {
-  on_both type_in "$(block . 'turn `strict` on')"
-}
-
-# Step 5 for services.
-attach_both() {
-  local commands
-  commands=$(block . 'the remaining one, then the others')
-  type_in_turn "$(grep ^machine1 <<<"$commands")"
-  forget_plaintext
-  type_in_turn "$(grep ^machine2 <<<"$commands")"
+  ! sed '/^Alertmanager/,/^$\|^hushwire: /d; /no Alertmanager listens/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
 }
 
 # change_project FOLDER: applies the changes of that page to the reader's file.
@@ -388,19 +442,12 @@ forget_plaintext() {
   ((machine == 2)) || : >"$work/clear"
 }
 
-has_joined() {
-  type_in_turn "$(block . 'Check each of the others')"
-  said 'alertmanager_cluster_members 2'
-}
-
-# Step 6. A reader types `doctor` at once, and must see no failure.
+# A reader types `doctor` at once, and must see no failure.
 check_cluster() {
-  local commands
   on_both type_in 'hushwire doctor'
-  commands=$(block . 'must still reach each member')
-  ! "$is_live" || grep '^prometheus# ' <<<"$commands" | sed "s/^prometheus# /busybox /; s/machine1.example.org/${HOSTS[1]}/" |
-    sh -e || fail 'Prometheus does not reach machine1'
-  type_in_turn "$commands"
+  on_both has_members 2
+  ! "$is_live" || curl --silent --fail "${HOSTS[1]}:9093/-/ready" || fail 'Prometheus does not reach machine1'
+  take_steps migration 7
   until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
 }
 
@@ -429,7 +476,7 @@ nothing_is_lost() {
   twice=$(pages | uniq --repeated | xargs)
   [[ -z $twice ]] || fail "paged twice: $twice"
   on_both gets_silence earlier
-  no_plaintext
+  "$expects_plaintext" || no_plaintext
   echo "each of $(pages | wc -l) alerts was paged once"
 }
 

@@ -167,8 +167,9 @@ pub(crate) fn all_healthy(tunnels: &[Tunnel<'_>]) {
 }
 
 #[test]
-fn healthy_cluster_gets_the_output_of_the_quick_start() {
-    let (_, shown) = include_str!("../../README.md").split_once("# hushwire doctor\n").unwrap();
+fn healthy_cluster_gets_the_output_of_the_guide() {
+    let guide = include_str!("../../config/troubleshooting/README.md");
+    let (_, shown) = guide.split_once("# hushwire doctor\n").unwrap();
     // The age of the last datagram varies.
     let parts = shown.split("```").next().unwrap().split('…').flat_map(|it| it.split("0.8 s"));
     let lab = Lab::new(2);

@@ -137,7 +137,8 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
     );
     let mut notes = wrap::words(String::new(), 0, &wrote);
     if let Some(warning) = strict_warning(arguments, &text, config) {
-        notes += &wrap::words("\nwarning: ".to_owned(), 2, &warning);
+        // Nothing is cut yet, and the next steps prevent it.
+        notes += &wrap::words("\nnote: ".to_owned(), 2, &warning);
     }
 
     let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
@@ -177,7 +178,7 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
 /// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
 fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
-    // `hushwire check`, the next step, reports arguments that conflict with each other.
+    // `hushwire check`, a later step, reports arguments that conflict with each other.
     let printed = parser::parse_for_all(text, path).ok()?;
     live_cluster::warning(&Config { strict, ..printed })
 }
@@ -197,20 +198,19 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
 
     format!(
         "Next:
-  1. run `hushwire init` on the other machines; all but one take --block-only
-  2. put all outputs into one file, the same on each machine:
+  1. run `hushwire init` on the other machines; all but one take --block-only.
+     Put all outputs into one file, and keep it
+  2. stop Alertmanager on all machines but the first, and disable it there
+  3. open the ports of the endpoints between the machines, and copy the file to
      {}
-     if the Alertmanagers form a cluster now, comment out `strict` until step 4
-  3. open the ports of the endpoints between the machines, and start hushwire
-     on each{container}:
+     on each. Then start hushwire there{container}:
      hushwire check{option}
      {start}
-  4. stop Alertmanager on all machines but one; if you commented out `strict`,
-     put it back and reload hushwire
-  5. restart that one through the launcher, then the others, one at a time:
+  4. on each machine in turn, start Alertmanager through the launcher:
+     hushwire wait --peers 1 --timeout 30{option}
      {attach}a container or a command: hushwire exec{option} -- alertmanager FLAGS
-  6. hushwire doctor{option}
-The README's quick start links to the commands for Docker and Compose.
+  5. hushwire doctor{option}
+The README has these commands. For a container, follow its guide instead.
 ",
         config.display()
     )
@@ -292,9 +292,8 @@ mod tests {
         let in_readme: Vec<_> = quick_start.split("\n**").skip(1).collect();
         let subjects = [
             "--block-only",
-            DEFAULT_CONFIG,
-            " between the machines",
-            "reload",
+            "Alertmanager on all machines but the first",
+            "/etc/hushwire/",
             "hushwire attach ",
             "hushwire doctor",
         ];
