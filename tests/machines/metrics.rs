@@ -18,6 +18,7 @@ use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
 const ALERTS: &str = include_str!("../../config/prometheus/alerts.yml");
+const GUIDE: &str = include_str!("../../config/prometheus/README.md");
 const DASHBOARD: &str = include_str!("../../config/prometheus/dashboard.json");
 
 /// Returns the start of a file whose hushwire listens on this address.
@@ -159,6 +160,33 @@ fn critical_alerts_fire_for_a_missing_member_and_for_one_that_runs_alone() {
     prometheus.wait_for_alerts(&["HushwireMembersMissing "]);
     alertmanagers[2].restart(&["--cluster.listen-address=".to_owned()]);
     prometheus.wait_for_alerts(&["HushwireMemberAlone "]);
+}
+
+#[test]
+fn guide_lists_each_metric_with_its_type_and_labels() {
+    let lab = Lab::new(2);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let identities: Vec<_> = identities.into_iter().map(Identity::with_tcp).collect();
+    let _tunnels = Tunnel::start_all_with(&lab, &head(":9586"), &identities);
+    let (scrape, _) = wait_for("the state of the fallback", seconds(30), || {
+        let (_, scrape) = page(lab.machine(1), "/metrics");
+        scrape.contains("\nhushwire_peer_tcp_fallback_up{").then_some(scrape)
+    });
+
+    let mut exported = BTreeSet::new();
+    for family in scrape.split("# TYPE ").skip(1) {
+        let mut lines = family.lines();
+        let (name, kind) = lines.next().unwrap().split_once(' ').unwrap();
+        let parts = lines.next().expect("a series").split(['{', ',']);
+        let labels: Vec<_> = parts.filter_map(|part| Some(part.split_once("=\"")?.0)).collect();
+        exported.insert(format!("{name}|{kind}|{}", labels.join(",")));
+    }
+    let mut listed = BTreeSet::new();
+    for row in GUIDE.lines().filter_map(|line| line.strip_prefix("| `")) {
+        let cells: Vec<_> = row.split('|').take(3).collect();
+        listed.insert(cells.join("|").replace([' ', '`'], ""));
+    }
+    assert_eq!(listed, exported);
 }
 
 #[test]
