@@ -185,6 +185,18 @@ fn preshared_key_of_the_cluster_is_for_peers_without_their_own() {
 }
 
 #[test]
+fn revoked_peer_takes_its_preshared_key_along() {
+    let text = block(1, "allowed_ips = [\"10.99.0.1\"]")
+        + &block(2, "allowed_ips = [\"10.99.0.2\"]\npreshared_key_file = \"1.psk\"")
+        + &block(3, "allowed_ips = [\"10.99.0.3\"]\npreshared_key_file = \"2.psk\"");
+    let (mut config, mut keys) = Directory::new().load(&text).unwrap();
+
+    config.revoke(&[private(2).public_key()].into(), Some(&mut keys));
+    assert_eq!(config.peers[0].public_key, private(3).public_key());
+    assert_eq!(keys.preshared, [Some(psk(2))]);
+}
+
+#[test]
 fn list_of_preshared_keys_has_a_standby_key() {
     let directory = Directory::new();
     let peer = private(2).public_key();
