@@ -264,7 +264,7 @@ chart_renders_and_names_the_image() {
   helm template hushwire "${chart[@]}" --kube-version 1.30.0 --set site=main --set-file peers.main=main.toml >rendered.yaml
   grep --quiet 'name: hushwire-main-1$' rendered.yaml || fail "the chart has no Service for a replica: $(<rendered.yaml)"
   helm pull "${chart[@]}" --untar
-  for example in alertmanager-chart kube-prometheus-stack prometheus-operator; do
+  for example in alertmanager-chart kube-prometheus-stack prometheus-operator stack-sidecar; do
     equal "$(sed -n 's/.*image: &image //p' "hushwire/examples/$example.yaml")" "$REGISTRY/hushwire:$VERSION"
   done
   # The launcher and the sidecar, in the stand-in for the community's chart.

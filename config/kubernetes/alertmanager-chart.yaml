@@ -1,4 +1,4 @@
-# Values for the chart prometheus-community/alertmanager. README.md has the other steps.
+# Values for the chart prometheus-community/alertmanager. operations/README.md has the other steps.
 #
 # Helm replaces lists. If your values set one of these lists too, join them.
 command: [/opt/hushwire/hushwire, exec, --wait=5, --replace-peer-name, --, /bin/alertmanager]
@@ -15,7 +15,7 @@ podAnnotations:
   config.linkerd.io/skip-outbound-ports: "9094,51820"
 extraInitContainers:
   - name: hushwire-launcher
-    image: &image hushwire:0.7.0 # README.md sets yours with --set
+    image: &image hushwire:0.7.0 # in your registry
     args: [install-launcher, /opt/hushwire]
     resources: &resources
       requests: {cpu: 10m, memory: 16Mi}

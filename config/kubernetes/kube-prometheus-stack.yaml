@@ -1,4 +1,5 @@
-# Values for the chart prometheus-community/kube-prometheus-stack. README.md has the other steps.
+# stack-sidecar.yaml plus the cluster label `hushwire`, for stacks that were set up with this file. On any other running
+# stack, that label splits the cluster and loses the silences.
 #
 # Helm replaces lists. If your values set containers, initContainers, volumes or volumeMounts, join the lists.
 alertmanager:
@@ -16,7 +17,7 @@ alertmanager:
         config.linkerd.io/skip-outbound-ports: "9094,51820"
     initContainers:
       - name: hushwire-launcher
-        image: &image hushwire:0.7.0 # README.md sets yours with --set
+        image: &image hushwire:0.7.0 # in your registry
         args: [install-launcher, /opt/hushwire]
         resources: &resources
           requests: {cpu: 10m, memory: 16Mi}
@@ -84,3 +85,32 @@ alertmanager:
       - {name: hushwire-launcher, emptyDir: {}}
       - {name: hushwire-state, emptyDir: {}}
       - {name: hushwire-run, emptyDir: {medium: Memory}}
+    # The operator deletes a StatefulSet whose update is invalid. This template makes Helm refuse such values, and adds
+    # nothing to the resource. If you use this field too, append your text here.
+    additionalConfigString: |
+      {{- $spec := .Values.alertmanager.alertmanagerSpec }}
+      {{- $needed := dict "initContainers" (list "hushwire-launcher") "containers" (list "alertmanager" "hushwire") }}
+      {{- $_ := set $needed "volumeMounts" (list "hushwire-launcher" "hushwire-state") }}
+      {{- $volumes := list }}
+      {{- range concat (default list $spec.initContainers) (default list $spec.containers) | compact }}
+        {{- if has .name (list "hushwire" "hushwire-launcher") }}
+          {{- if not (default "" .image | toString | regexMatch "^[^ ]+$") }}
+            {{- fail (printf "the container %s has no valid image: write yours after &image, in hushwire's values file" .name) }}
+          {{- end }}
+          {{- range .volumeMounts }}
+            {{- if hasPrefix "hushwire-" .name }}{{ $volumes = append $volumes .name }}{{ end }}
+          {{- end }}
+        {{- end }}
+      {{- end }}
+      {{- range $list, $names := set $needed "volumes" $volumes }}
+        {{- $present := list }}
+        {{- range get $spec $list | default list | compact }}{{ $present = append $present .name }}{{ end }}
+        {{- range $names }}
+          {{- if not (has . $present) }}
+            {{- fail (printf "alertmanagerSpec.%s lacks %s, because Helm replaces lists: move your %s to the end of that list in hushwire's values file" $list . $list) }}
+          {{- end }}
+        {{- end }}
+        {{- if and (ne $list "volumeMounts") (ne (len $present) (uniq $present | len)) }}
+          {{- fail (printf "alertmanagerSpec.%s has a name twice: merge the two entries" $list) }}
+        {{- end }}
+      {{- end }}

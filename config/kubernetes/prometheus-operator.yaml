@@ -1,6 +1,7 @@
-# An Alertmanager of the Prometheus operator, with hushwire. README.md has the other steps.
+# An Alertmanager of the Prometheus operator, with hushwire. operations/README.md has the other steps.
 #
-# To an existing resource, add everything below `replicas`.
+# To an existing resource, add everything below `clusterLabel`, and keep its own label. Check the result before you apply
+# it: with an empty image, or a mount without its volume, the operator deletes the StatefulSet and all its pods.
 apiVersion: monitoring.coreos.com/v1
 kind: Alertmanager
 metadata:
