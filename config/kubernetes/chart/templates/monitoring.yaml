@@ -35,7 +35,22 @@ metadata:
   labels:
     {{- include "hushwire.labels" . | fromYaml | merge dict .Values.prometheusRule.labels | toYaml | nindent 4 }}
 spec:
-  {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+  {{- .Files.Get "files/alerts.yml" | trim | nindent 2 }}
+    {{- $labels := printf ", namespace=%q, hushwire_config=%q" .Release.Namespace $name }}
+    # Pods without the sidecar are no scrape targets, so none of the rules above has a series for them.
+    - name: hushwire-site
+      rules:
+        - alert: HushwireSidecarsMissing
+          expr: absent(up{job="hushwire"{{ if .Values.podMonitor.enabled }}{{ $labels }}{{ end }}})
+          for: 10m
+          labels:
+            severity: critical
+          annotations:
+            summary: No Alertmanager pod has the hushwire sidecar.
+            description: >-
+              Prometheus finds no sidecar of the site {{ .Values.site }} in the namespace {{ .Release.Namespace }}. Without
+              it, the Alertmanagers gossip in plaintext, and cannot reach other sites.
+            runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiresidecarsmissing
 {{- end }}
 {{- if .Values.dashboard.enabled }}
 ---
