@@ -19,7 +19,19 @@ fn operator_resource_has_the_spec_of_the_stack_values() {
     let resource = load(include_str!("../config/kubernetes/prometheus-operator.yaml"));
     let mut spec = resource["spec"].as_mapping().expect("a mapping").clone();
     spec.retain(|key, _| key.as_str() != Some("replicas"));
-    assert_eq!(Some(&spec), values["alertmanager"]["alertmanagerSpec"].as_mapping());
+    // That field is a template for Helm, and adds nothing to the resource.
+    let mut expected = values["alertmanager"]["alertmanagerSpec"].as_mapping().unwrap().clone();
+    expected.retain(|key, _| key.as_str() != Some("additionalConfigString"));
+    assert_eq!(spec, expected);
+}
+
+/// A change of the label splits a running cluster, so each file must stay with or without it.
+#[test]
+fn stack_values_differ_only_in_the_cluster_label() {
+    let labelled = include_str!("../config/kubernetes/kube-prometheus-stack.yaml");
+    let (before, after) = labelled.split_once("    clusterLabel: hushwire\n").expect("the label");
+    let unlabelled = [before, after].concat();
+    assert_eq!(load(&unlabelled), load(include_str!("../config/kubernetes/stack-sidecar.yaml")));
 }
 
 #[test]
@@ -41,6 +53,7 @@ fn pages_name_the_files_of_this_release() {
     for page in [
         include_str!("../config/kubernetes/README.md"),
         include_str!("../config/kubernetes/chart/README.md"),
+        include_str!("../config/kubernetes/operations/README.md"),
     ] {
         let mut names = page.split("hushwire").filter_map(|rest| rest.strip_prefix(['-', ':']));
         let is_version = |it: &str| it.starts_with(|c: char| c.is_ascii_digit());

@@ -25,6 +25,7 @@ const PAGES: &[(&str, &str)] = &[
     ("config/docker", include_str!("../config/docker/README.md")),
     ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
     ("config/kubernetes/chart", include_str!("../config/kubernetes/chart/README.md")),
+    ("config/kubernetes/operations", include_str!("../config/kubernetes/operations/README.md")),
     ("config/migration", MIGRATION),
     ("config/network", include_str!("../config/network/README.md")),
     ("config/operations", include_str!("../config/operations/README.md")),
