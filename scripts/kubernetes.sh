@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
-# Types config/kubernetes/README.md into real Kubernetes clusters, and tests its failure modes.
+# Types the guides of config/kubernetes into real Kubernetes clusters, and tests its failure modes.
 #
 # By default it starts two clusters of its own. It never uses a default kubeconfig.
 set -euo pipefail
 
 readonly USAGE="usage: scripts/kubernetes.sh [--kubeconfig FILE]
-  --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east and solo.
+  --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east, solo and live.
                 It needs the image of scripts/release.sh, and this machine needs kubectl and helm."
 
 # The release from which the test upgrades.
 readonly OLD_COMMIT=1a3d5b5 OLD=target/kubernetes/0.4
+# The last release whose guide left the values in Helm's release records.
+readonly COMMIT_0_6=b129cf7
 
 main() {
   local kubeconfig='' builder='' images
@@ -37,7 +39,7 @@ main() {
     unpack_old_release &
     builder=$!
     images+=(--program "hushwire:0.4.0=$OLD/package/usr/bin/hushwire")
-    export OLD_RELEASE=$PWD/$OLD
+    export OLD_RELEASE=$PWD/$OLD RELEASE_0_6=$PWD/$OLD/0.6
   fi
   # scripts/test.sh has just built it.
   [[ -n ${HAS_RELEASE-} ]] || scripts/release.sh --no-advisories >/dev/null
@@ -52,9 +54,10 @@ unpack_old_release() {
   local package
   package=$(tests/boot/old-package.sh $OLD_COMMIT)
   rm -rf $OLD
-  mkdir -p $OLD
+  mkdir -p $OLD/0.6
   dpkg-deb --extract "$package" $OLD/package
   git archive $OLD_COMMIT config | tar --extract --directory $OLD
+  git archive $COMMIT_0_6 config/kubernetes | tar --extract --directory $OLD/0.6
 }
 
 main "$@"

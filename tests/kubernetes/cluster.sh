@@ -191,12 +191,12 @@ control_plane() {
   kubectl config set-cluster "$name" --server "https://$SWITCH:$port" --certificate-authority "$cert" >/dev/null
   kubectl config set-context "$name" --cluster "$name" --user admin >/dev/null
   kubectl config view --context "$name" --minify --flatten >"$dir/kubeconfig"
-  # The range of Services is kubeadm's default.
+  # The range of Services is kubeadm's default. With the default timeout, a watch could end after 30 minutes.
   start "$name-apiserver" kube-apiserver --etcd-servers http://127.0.0.1:2379 --etcd-prefix "/$name" \
     --bind-address "$SWITCH" --advertise-address "$SWITCH" --secure-port "$port" --service-cluster-ip-range 10.96.0.0/12 \
     --tls-cert-file "$cert" --tls-private-key-file "$key" --token-auth-file "$KUBE_WORK/tokens" --authorization-mode RBAC \
     --service-account-key-file "$key" --service-account-signing-key-file "$key" --service-account-issuer "https://$SWITCH" \
-    --kubelet-preferred-address-types InternalIP --allow-privileged \
+    --kubelet-preferred-address-types InternalIP --allow-privileged --min-request-timeout 86400 \
     --feature-gates MutatingAdmissionPolicy=true --runtime-config admissionregistration.k8s.io/v1beta1=true
   await "the API server of $name" kubectl --context "$name" get --raw /readyz
   start "$name-controllers" kube-controller-manager --kubeconfig "$dir/kubeconfig" --leader-elect=false --secure-port 0 \

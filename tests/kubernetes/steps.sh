@@ -4,10 +4,11 @@
 #
 # Alertmanager and Prometheus have their default timers, so a step that starts them is checked several steps later. The
 # steps in between must not reload a sidecar while a page is due, which on a busy machine causes a duplicate. So they are
-# those for a single cluster, which run beside the two sites in the namespace solo.
+# those for a single cluster, which run beside the two sites in the namespace solo. The live stack mostly waits, so its
+# steps run in the background, in the namespace live.
 set -euo pipefail
 
-readonly MODE=$1 ROOT=$PWD
+readonly MODE=$1 ROOT=$PWD POD=alertmanager-monitoring-kube-prometheus-alertmanager
 # Only to detect a hang.
 readonly TIMEOUT=180
 : "${KUBECONFIG:?}"
@@ -16,20 +17,24 @@ VERSION=$(hushwire --version | cut -d ' ' -f 2)
 
 main() {
   prepare
+  live_stack >live.out 2>&1 &
+  live=$!
+  step 'one replica with a route prefix gets hushwire, and keeps its silence' one_replica
   step 'the first site, while the second does not exist' first_site
   step 'the second site' at east second_site
   step 'a 40 kB silence crosses' large_silence
   if [[ -n ${OLD_RELEASE-} ]]; then
-    step 'the second site upgrades from 0.4' at east upgrade
+    step 'the second site upgrades from 0.4, by the commands of 0.6' at east upgrade
+    step 'it saves its values, and a plain upgrade keeps them' at east save_values
   else
-    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrade from 0.4'
+    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrades from 0.4 and 0.6'
   fi
-  step 'the checks of the page pass' until_true page 'Two clusters' 3
 
   step 'each Prometheus fires alerts for its own site' fire own
+  step 'the checks of the guide pass' until_true checks
   step 'the chart refuses invalid values' invalid_values
-  step 'the plain manifest' at solo plain_manifest
-  step "one cluster, with the community's chart" at solo one_cluster
+  step "migrating a live cluster of the community's chart" at solo migration
+  step 'its uninstall keeps the silences' at solo uninstall
   step "each site's alerts are paged once" first_pages
   step 'key rotation, and a rollback across it' key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
@@ -42,6 +47,7 @@ main() {
   step 'a restart by hand' at east restart
 
   step 'each Prometheus fires alerts for all members' send_to_all
+  step "one cluster, with the community's chart" at solo one_cluster
   step 'a second Alertmanager in its namespace' at solo second_alertmanager
   step "a Service's ports change" at solo service_ports "$PATH" "$PATH"
   on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" at solo service_ports_with_helm_3
@@ -54,18 +60,40 @@ main() {
   step 'a typo in the ConfigMap' fault break_config
   step 'a missing ConfigMap' fault k delete configmap hushwire
   on_nodes step 'the sidecar is killed' sidecar_killed
-  on_nodes step 'no plaintext on the nodes' no_plaintext
-  step 'migrating a live cluster' at solo migration
-  step 'the uninstall keeps the silences' at solo uninstall
+  step 'the plain manifest' at solo plain_manifest
   on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
+  step 'meanwhile, a live stack of three replicas' join_live_stack
+  on_nodes step 'no plaintext on the nodes' no_plaintext
   printf '\n%d passed, 0 failed\n' "$passed"
+}
+
+live_stack() {
+  exec 3>&1
+  mkdir background
+  cd background
+  ln -s ../config .
+  trap '(($? == 0)) || report live >&3 2>&3' EXIT
+  step 'it pages in plaintext' at live start_live_stack
+  step 'no rollout begins without the Secret' at live missing_secret
+  step 'it gets hushwire in two rollouts' at live two_rollouts
+  step 'Helm refuses an empty image and a replaced list' at live slips
+  step 'no page is lost, and the silence stays' at live stays_encrypted
+  step 'it returns to plaintext, and our rule pages for that' at live way_back
+}
+
+join_live_stack() {
+  local status=0
+  wait "$live" || status=$?
+  live=''
+  sed 's/^/   /' live.out >&3
+  return "$status"
 }
 
 step() {
   local start=$SECONDS
   current=$1 site=west
   printf '== %s\n' "$current"
-  "${@:2}" >>"$work/log" 2>&1
+  "${@:2}" >>log 2>&1
   printf '   %d s\n' $((SECONDS - start))
   passed=$((passed + 1))
 }
@@ -79,7 +107,8 @@ note() {
 }
 
 prepare() {
-  passed=0 current=prepare started=() cut_at=''
+  local context
+  passed=0 current=prepare started=() watches=() live='' cut_at=''
   work=$(mktemp -d)
   exec 3>&1
   trap 'finish $? >&3 2>&3' EXIT
@@ -88,12 +117,13 @@ prepare() {
   touch log
   # Helm keeps nothing in the user's home.
   export HELM_CACHE_HOME=$work/helm HELM_CONFIG_HOME=$work/helm HELM_DATA_HOME=$work/helm
-  # The page's variable. Another tag shows that it replaces the image of the values.
+  # The guide's variable. Another tag shows that it replaces the image of the values.
   export image=hushwire:$VERSION
   [[ $MODE != own ]] || image=hushwire:latest
-  for site in west east solo; do
+  for site in west east solo live; do
     if [[ $MODE == own ]]; then
-      kubectl config view --minify --flatten --context "${site/solo/west}" >"$site.kubeconfig"
+      [[ $site == east ]] && context=east || context=west
+      kubectl config view --minify --flatten --context "$context" >"$site.kubeconfig"
     else
       kubectl config view --minify --flatten >"$site.kubeconfig"
       node_address=$(k get nodes --output 'jsonpath={.items[0].status.addresses[0].address}')
@@ -101,9 +131,13 @@ prepare() {
     # This fails for an existing namespace, which the test must not delete.
     k create namespace "$site" >/dev/null
     created+=("$site")
+    [[ $site != solo ]] || continue
     # A pod needs the namespace's service account, which is created a moment later.
-    [[ $site == solo ]] || until_true k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"
+    until_true k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"
+    define_resources
+    watch alertmanagers '{.metadata.name} {.metadata.generation} {.spec.statefulSet}' > >(reconcile >>operator.log 2>&1)
   done
+  at live allow_plaintext
   [[ $MODE == own ]] || return 0
   for node in 1 2 3; do
     on-node "$node" ctr --namespace k8s.io images tag docker.io/{prom/alertmanager:latest,library/busybox:1.37} >/dev/null
@@ -112,17 +146,70 @@ prepare() {
   done
 }
 
+define_resources() {
+  local kind
+  for kind in Alertmanager PodMonitor PrometheusRule; do
+    k get "customresourcedefinition/${kind,,}s.monitoring.coreos.com" || k create --filename - <<END
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ${kind,,}s.monitoring.coreos.com}
+spec:
+  group: monitoring.coreos.com
+  scope: Namespaced
+  names: {kind: $kind, plural: ${kind,,}s}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: {status: {}}
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+END
+  done >>log 2>&1
+  until_true k get alertmanagers,podmonitors,prometheusrules
+}
+
+# watch KIND JSONPATH: prints a line for each change of an object, in the background.
+watch() {
+  kubectl --kubeconfig "$work/$site.kubeconfig" --namespace "$site" get "$1" --watch --output "jsonpath=$2{'\n'}" &
+  watches+=("$!")
+}
+
+# Stands in for the operator, which acts after Helm has returned, and deletes a StatefulSet whose update is invalid.
+reconcile() {
+  local name generation manifest status seen=''
+  while read -r name generation manifest; do
+    [[ $generation != "$seen" ]] || continue
+    seen=$generation status=True
+    sleep 1
+    if ! k apply --server-side --filename - <<<"$manifest"; then
+      status=False
+      k delete statefulset "alertmanager-$name" --ignore-not-found
+    fi
+    k patch alertmanager "$name" --subresource status --type merge \
+      --patch "status: {conditions: [{type: Reconciled, status: '$status', observedGeneration: $generation}]}"
+  done
+}
+
+# Records the addresses of the site's pods, for a cluster that begins or ends in plaintext.
+allow_plaintext() {
+  watch pods '{.status.podIP}' >"$work/$site.addresses"
+}
+
+# report SITE...
+report() {
+  set +e
+  printf '\nFailed: %s\n' "$current"
+  tail -n 30 "$work/operator.log" log
+  for site; do
+    k get pods --output wide
+    k logs --selector 'app in (alertmanager, prometheus)' --all-containers --prefix --tail 15
+  done
+}
+
 finish() {
   set +e
-  if (($1)); then
-    printf '\nFailed: %s\n' "$current"
-    tail -n 30 "$work/log"
-    for site in "${created[@]}"; do
-      k get pods --output wide
-      k logs --selector 'app in (alertmanager, prometheus)' --all-containers --prefix --tail 15
-    done
-  fi
-  ((${#started[@]} == 0)) || kill "${started[@]}"
+  (($1 == 0)) || report "${created[@]}"
+  kill "${started[@]}" "${watches[@]}" ${live:+"$live"} 2>/dev/null
   # The clusters of cluster.sh end with their namespaces.
   [[ $MODE == own ]] || for site in "${created[@]}"; do k delete namespace "$site"; done
   rm -rf "$work"
@@ -135,8 +222,8 @@ fail() {
 
 until_true() {
   local end=$((SECONDS + TIMEOUT))
-  until "$@" >"$work/last" 2>&1; do
-    ((SECONDS < end)) || fail "timed out: $*"$'\n'"$(<"$work/last")"
+  until "$@" >last 2>&1; do
+    ((SECONDS < end)) || fail "timed out: $*"$'\n'"$(<last)"
     sleep 1
   done
 }
@@ -151,34 +238,60 @@ at() {
   "${@:2}"
 }
 
-# block SECTION NUMBER: prints a shell block of the page, which is that of $release if set.
+# block SECTION NUMBER: prints a shell block of the guides, or of the guide of $release if that is set.
 block() {
+  local guides=("$ROOT"/config/kubernetes/{,operations/}README.md)
+  [[ -z ${release-} ]] || guides=("$release/config/kubernetes/README.md")
   awk -v section="## $1" -v number="$2" '
     /^## / { in_section = $0 == section }
     /^ *```$/ { in_block = 0 }
     in_block { print; found = 1 }
     in_section && /^ *```sh$/ && ++count == number { in_block = 1 }
-    END { exit !found }' "${release:-$ROOT}/config/kubernetes/README.md"
+    END { exit !found }' "${guides[@]}"
 }
 
-# Runs commands at the current site, with its names, the page's function, and the stand-ins for the community's charts. $chart
-# replaces our chart.
+functions() {
+  block 'Before you start' 4
+  block 'A single rollout' 1 | sed '$d'
+  [[ $site != solo ]] || block 'The alertmanager chart' 2
+}
+
+# Runs commands at the current site, with its names and files, the guides' functions, and the stand-ins for the community's
+# charts. A list with && must come last, or its failure is ignored.
 run() {
   local edits="s/alerting/$site/; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#
-    s/\(site=\|--from-file \)west/\1$site/; s#config/kubernetes/chart\$#${chart:-&}#"
+    s/\(site=\|--from-file \|check_secret \)west/\1$site/; s/\(my\|hushwire\)\(-[a-z]*\.yaml\)/$site\2/g"
+  [[ $site == west || $site == east ]] || edits+="; s/west/$site/g; s#peers\(/\|\$\)#$site-&#g"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
-  sed "s/alerting/$site/" "$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
-  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$({ block 'Before you start' 2 && cat; } | sed "$edits")"
+  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$({ functions && cat; } | sed "$edits")"
 }
 
-# page SECTION NUMBER: types a block of the page.
-page() {
+# Runs commands of an earlier guide with the function of 0.6, for the chart in $1.
+run_old() {
+  sed "s/alerting/$site/" "$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
+  { release=$RELEASE_0_6 block 'Before you start' 2 && cat; } | sed "s#config/kubernetes/chart#$1#" | run
+}
+
+# edit chart|values YAML: merges YAML into the site's hushwire-chart.yaml or my-values.yaml. null deletes a key.
+edit() {
+  touch "$site-$1.yaml"
+  printf 'apiVersion: test/v1\nkind: Values\n' | cat - "$site-$1.yaml" |
+    k patch --local --filename - --type merge --patch "$2" --output yaml | sed '/^apiVersion:/d; /^kind:/d' >edited
+  mv edited "$site-$1.yaml"
+}
+
+edit_spec() {
+  edit values "alertmanager: {alertmanagerSpec: {$1}}"
+}
+
+# guide SECTION NUMBER: types a block of the guide.
+guide() {
   block "$@" | run
 }
 
 update_peers() {
-  at west page 'Change the peers' 1
-  at east page 'Change the peers' 1
+  at west guide 'Change the peers' 1
+  at east guide 'Change the peers' 1
 }
 
 pods() {
@@ -245,11 +358,12 @@ post_to_pod() {
   post "$2" "$(k get "$1" --output 'jsonpath={.status.podIP}')"
 }
 
-# Prints each alert that the receivers of both sites were notified of, with the seconds since it began.
+# Prints each alert that the receivers of both sites, or of the live stack, were notified of, with the seconds since it began.
 notified() {
-  local site
-  for site in west east; do
-    k exec receiver -- sh -c 'cat /alertmanager/notifications 2>/dev/null || true'
+  local name sites=(west east)
+  [[ $site != live ]] || sites=(live)
+  for name in "${sites[@]}"; do
+    at "$name" k exec receiver -- sh -c 'cat /alertmanager/notifications 2>/dev/null || true'
   done | jq --slurp 'map(.time as $time | .body.alerts[] | .labels + {$time,
     from: .generatorURL | split("/")[2], after: ($time - (.startsAt[:19] + "Z" | fromdate))})'
 }
@@ -260,12 +374,43 @@ is_notified() {
 }
 
 rolled_out() {
+  [[ $site == solo ]] || k wait alertmanager --all --for condition=Reconciled --timeout "${TIMEOUT}s"
   k rollout status statefulset --timeout "${TIMEOUT}s"
 }
 
-# Prints the command that installs the stack.
-stack_command() {
-  block 'Two clusters' 2 | sed -n '/^spec=/,$p'
+roll_out() {
+  local edit=''
+  if grep --quiet OnDelete "$site-values.yaml"; then edit='s/kubectl.*rollout status.*/true/'; fi
+  { functions | sed "$edit" && echo 'roll_out -f hushwire-sidecar.yaml'; } | run
+}
+
+copy_files() {
+  guide 'Before you start' 2
+  guide 'Before you start' 3
+  sed -i "s/west/$site/" "$site-chart.yaml"
+  [[ $site != solo ]] || guide 'The alertmanager chart' 1
+}
+
+# Installs the stack without hushwire.
+install_stack() {
+  touch "$site-values.yaml"
+  run <<<'helm -n alerting install monitoring prometheus-community/kube-prometheus-stack -f my-values.yaml; roll_out'
+  copy_files
+}
+
+checks() {
+  run <<<wait_for_cluster && guide 'One cluster' 4
+}
+
+# fails TEXT COMMAND...
+fails() {
+  if "${@:2}" >said 2>&1; then fail "no error from: ${*:2}"; fi
+  grep --fixed-strings -e "$1" said || fail "no \"$1\" in: $(<said)"
+}
+
+# has_only_silence POD COMMENT: an import changes the id.
+has_only_silence() {
+  api "$1" api/v2/silences | jq --exit-status "map(select(.status.state == \"active\").comment) == [\"$2\"]"
 }
 
 has_image() {
@@ -279,35 +424,81 @@ helm_test_fails() {
   k logs hushwire-test | grep --fixed-strings "$1"
 }
 
-first_site() {
-  page 'Two clusters' 1
-  page 'Two clusters' 2
-  rolled_out
+one_replica() {
+  edit_spec 'routePrefix: /alerts'
+  # The second site will have the label of 0.4.
+  [[ -z ${OLD_RELEASE-} ]] || edit_spec 'clusterLabel: hushwire'
+  install_stack
+  run <<<'silence add --author test --comment exported alertname=silenced </dev/null'
+  guide 'One cluster' 1
+  block 'A single rollout' 1 | sed 's/9093.prefix/9093/' | fails 'amtool: error' run
+  fails silences.json guide 'A single rollout' 2
+  guide 'A single rollout' 1
+  # The other steps expect no prefix.
+  edit_spec 'replicas: 2, routePrefix: null'
+  guide 'A single rollout' 2
   each has_image "$image" || fail 'the value does not set the image'
+  until_true each sees 2
+  until_true each has_only_silence exported
+}
+
+edit_for_two_sites() {
+  edit values "$(<config/kubernetes/site-label.yaml)"$'\n'"site: $site"
+  edit chart 'service: {type: NodePort}'
+}
+
+pod_ids() {
+  k get pods --selector app=alertmanager --output 'jsonpath={.items[*].metadata.uid}'
+}
+
+# Stands in for the operator's config reloader.
+load_site_label() {
+  k exec "$1" --container alertmanager -- sh -c 'grep \"site\" /etc/alertmanager/config_out/alertmanager.yml &&
+    wget -qO- --post-data "" http://127.0.0.1:9093/-/reload'
+}
+
+first_site() {
+  local before
+  before=$(pod_ids)
+  guide 'Two clusters' 1
+  ln -s peers/{west,east}.toml .
+  edit_for_two_sites
+  label=$(guide 'Two clusters' 2 | tail -n 1)
+  [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
+  until_true each load_site_label
+  until_true each status_has '.peers | length == 3 and any(.up)'
   # The endpoints do not resolve yet, so the replicas have only their Services.
   until_true each sees 2
   [[ $MODE != own ]] ||
     printf '%s\n' '192.0.2.1 west.example.org' '192.0.2.3 east.example.org' '192.0.2.254 vm.example.org' >"$KUBE_WORK/hosts"
   until_true post first web
   until_true is_notified first
-  k exec alertmanager-main-0 --container alertmanager -- sh -c 'find /etc /opt /var /proc/*/root/etc || true' >files
+  k exec $POD-0 --container alertmanager -- sh -c 'find /etc /opt /var /proc/*/root/etc || true' >files
   grep /opt/hushwire/hushwire files
   if grep private.key files; then fail "Alertmanager's container sees a key"; fi
-  if hush alertmanager-main-0 doctor >doctor.out; then fail 'doctor does not miss the second site'; fi
+  if hush $POD-0 doctor >doctor.out; then fail 'doctor does not miss the second site'; fi
   grep "kubectl -n west " doctor.out || fail "no kubectl command in: $(<doctor.out)"
   helm_test_fails 'does not see east-0'
 }
 
 second_site() {
-  local edit=''
-  [[ -z ${OLD_RELEASE-} ]] || edit="s#config/kubernetes/\(chart\|kube-\)#$OLD_RELEASE/&#"
-  release=${OLD_RELEASE-} block 'Two clusters' 2 | sed "$edit" | run
-  rolled_out
+  if [[ -n ${OLD_RELEASE-} ]]; then
+    release=$OLD_RELEASE block 'Two clusters' 2 | sed "s#config/kubernetes/kube-#$OLD_RELEASE/&#" |
+      run_old "$OLD_RELEASE/config/kubernetes/chart"
+    rolled_out
+  else
+    install_stack
+    edit_for_two_sites
+    edit_spec "replicas: 2, clusterLabel: $label"
+    block 'One cluster' 1 | grep secret | run
+    guide 'A single rollout' 1
+    guide 'A single rollout' 2
+  fi
   until_true everywhere sees 4
 }
 
 large_silence() {
-  add_silence alertmanager-main-0 "$(head -c 30000 /dev/urandom | base64 --wrap 0)"
+  add_silence $POD-0 "$(head -c 30000 /dev/urandom | base64 --wrap 0)"
   until_true everywhere has_silence
 }
 
@@ -315,24 +506,51 @@ has_site_files() {
   (($(on-node 3 find /var/lib/kubelet/pods -type l -name hushwire-site.toml | wc -l) == 2))
 }
 
+stack_command_of_0_6() {
+  release=$RELEASE_0_6 block 'Two clusters' 2 | sed -n '/^spec=/,$p'
+}
+
 # This also installs the packaged chart.
 upgrade() {
   local before left
   each has_image hushwire:0.4.0 || fail 'the site does not run 0.4'
-  before=$(everywhere disruptions) left=$(at west metric alertmanager-main-0 alertmanager_cluster_peers_left_total)
-  block 'Two clusters' 2 | grep ^apply_chart | chart=$ROOT/target/packages/hushwire-$VERSION.tgz run
+  before=$(everywhere disruptions) left=$(at west metric $POD-0 alertmanager_cluster_peers_left_total)
+  release=$RELEASE_0_6 block 'Two clusters' 2 | grep ^apply_chart | run_old "$ROOT/target/packages/hushwire-$VERSION.tgz"
   until_true has_site_files
-  add_silence alertmanager-main-1 'between the two upgrades'
+  add_silence $POD-1 'between the two upgrades'
   until_true everywhere has_silence
   each status_has .configuration.reload_successful || fail '0.4 rejects the files of the new chart'
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
-  stack_command | run
+  stack_command_of_0_6 | sed "s#config/kubernetes/#$RELEASE_0_6/&#g" | run
   rolled_out
   each has_image "$image" || fail 'the site was not upgraded'
   until_true everywhere sees 4
   until_true everywhere has_silence
-  (($(at west metric alertmanager-main-0 alertmanager_cluster_peers_left_total) <= left + 2)) ||
+  (($(at west metric $POD-0 alertmanager_cluster_peers_left_total) <= left + 2)) ||
     fail 'more members have left than were replaced'
+}
+
+stack_manifest() {
+  run <<<'helm -n alerting get manifest monitoring' | grep '[^ ]'
+}
+
+# The manifest has the cluster label, the replicas and the site label.
+save_values() {
+  local before manifest
+  before=$(everywhere disruptions) manifest=$(stack_manifest)
+  copy_files
+  guide Upgrade 2
+  stack_command_of_0_6 | image='' fails 'has no valid image' run
+  stack_command_of_0_6 | run
+  diff - <(stack_manifest) <<<"$manifest" || fail "0.6's command gives another result with today's files"
+  edit chart "$(<saved-chart.yaml)"
+  edit chart 'peers: null'
+  edit values "$(<saved-stack.yaml)"
+  edit_spec 'containers: null, initContainers: null, volumes: null, volumeMounts: null, minReadySeconds: null'
+  guide Upgrade 1
+  diff - <(stack_manifest) <<<"$manifest" || fail 'the plain upgrade has changed the stack'
+  until_true each serves_metrics
+  [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
 }
 
 # fire ROUND: at each site, one alert has the same labels as at the other, and one has labels of its own.
@@ -391,8 +609,15 @@ no_repeats() {
 }
 
 send_to_all() {
-  page 'Send alerts to all members' 1
-  block 'Send alerts to all members' 1 | sed 's/=31920/=31930/; s/east\(.example.org\):3193/west\1:3192/g' | at east run
+  local port targets
+  for site in west east; do
+    read -r port targets < <(sed -n "s/^| $site |//p" config/kubernetes/operations/README.md | tr -d '|`')
+    [[ $MODE == own ]] || targets=${targets//????.example.org/$node_address}
+    edit chart "service: {apiPort: $port}"
+    edit values "$(sed "s/targets: \[]/targets: $targets/" config/kubernetes/all-members.yaml)"
+    run <<<apply_chart
+    roll_out
+  done
   fire all
 }
 
@@ -412,8 +637,9 @@ all_members_page_once() {
 # The pods have no persistent volume, so a silence survives only by gossip.
 restart() {
   local before
-  before=$(k get pods --selector app=alertmanager --output 'jsonpath={.items[*].metadata.uid}')
-  stack_command | sed 's/replicas=2/&,alertmanager.alertmanagerSpec.updateStrategy.type=OnDelete/' | run
+  before=$(pod_ids)
+  edit_spec 'updateStrategy: {type: OnDelete}'
+  roll_out
   block 'Restart Alertmanager' 1 | sed "s/--alert-resend/& 1/; s/sleep 2/&; ((SECONDS < 2 * $TIMEOUT))/" | run
   if k get pods --output yaml | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
   until_true everywhere sees 4
@@ -436,12 +662,12 @@ config_hash() {
 # Updates the peers, and waits until each sidecar has reloaded them.
 deliver_peers() {
   local before
-  before=$(config_hash alertmanager-main-0)
+  before=$(config_hash $POD-0)
   update_peers
   until_true everywhere status_has ".configuration.hash != $before"
 }
 
-# init_west EDIT: repeats the page's init-site for west, edited by a command of sed.
+# init_west EDIT: repeats the guide's init-site for west, edited by a command of sed.
 init_west() {
   block 'Two clusters' 1 | sed -n "/init-site west/{$1;p}" | run
 }
@@ -451,17 +677,17 @@ key_rotation() {
   before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
   init_west 's/west/& --rotate/'
   deliver_peers
-  page 'Change the peers' 2
+  guide 'Change the peers' 2
   until_true each has_own_key
   rm west/*.old
   init_west ''
   deliver_peers
-  page 'Change the peers' 2
+  guide 'Change the peers' 2
   run <<<"helm -n alerting rollback hushwire $revision"
   until_true each status_has '.configuration.reload_successful | not'
-  page 'Change the peers' 1
+  guide 'Change the peers' 1
   until_true each status_has .configuration.reload_successful
-  add_silence alertmanager-main-1 'after the rotation'
+  add_silence $POD-1 'after the rotation'
   until_true everywhere has_silence
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
 }
@@ -485,7 +711,7 @@ broken_while_running() {
   save
   break_config
   until_true each status_has '.configuration.reload_successful | not'
-  add_silence alertmanager-main-1 'with a broken file'
+  add_silence $POD-1 'with a broken file'
   until_true everywhere has_silence
   repair
   until_true each status_has .configuration.reload_successful
@@ -498,7 +724,7 @@ container() {
 }
 
 sidecar_killed() {
-  local pod=pod/alertmanager-main-0 id node
+  local pod=pod/$POD-0 id node
   id=$(container $pod hushwire containerID) node=$(k get $pod --output 'jsonpath={.spec.nodeName}')
   on-node "${node#node}" ctr --namespace k8s.io task kill --signal KILL "${id#*//}"
   post_to_pod $pod killed
@@ -549,26 +775,26 @@ use_keys_of_east() {
 
 foreign_secret() {
   fault use_keys_of_east
-  k logs alertmanager-main-0 --container hushwire | grep 'east-0.*west-0'
+  k logs $POD-0 --container hushwire | grep 'east-0.*west-0'
 }
 
 scale_up() {
   init_west 's/ >/ west.example.org:31822&/'
   update_peers
-  page 'Change the peers' 2
-  stack_command | sed s/replicas=2/replicas=3/ | run
-  rolled_out
+  guide 'Change the peers' 2
+  edit_spec 'replicas: 3'
+  roll_out
   until_true everywhere sees 5
   until_true everywhere has_silence
 }
 
 scale_down() {
-  stack_command | run
-  rolled_out
+  edit_spec 'replicas: 2'
+  roll_out
   until_true everywhere sees 4
-  page 'Two clusters' 1
+  guide 'Two clusters' 1
+  rm -f peers/vm.toml
   update_peers
-  [[ $MODE != own ]] || for site in west east; do run <<<'apply_chart hushwire --set peers.vm=null'; done
   until_true everywhere status_has '.peers | length == 3'
 }
 
@@ -604,11 +830,15 @@ cut_is_paged() {
   until_true everywhere has_silence
 }
 
-# The VM is the namespace of the switch. scripts/boot.sh tests the two systemd commands of the page.
+# The VM is the namespace of the switch. scripts/boot.sh tests the two systemd commands of the guide.
 vm() {
   local config=(--config "$work/vm/hushwire.toml")
   block 'Add a VM' 1 | sed "s#hushwire init#& ${config[*]}#" | run
-  for site in west east; do block 'Add a VM' 2 | sed s/=prometheus/=root/ | run; done
+  cp vm.toml peers/
+  for site in west east; do
+    edit chart 'strict: root'
+    guide 'Add a VM' 2
+  done
   cp hushwire.toml vm/
   mount --bind "$KUBE_WORK/hosts" /etc/hosts
   export STATE_DIRECTORY=$work/vm/state
@@ -616,7 +846,7 @@ vm() {
   started+=("$!")
   echo '{route: {receiver: none}, receivers: [{name: none}]}' >vm/alertmanager.yml
   hushwire exec "${config[@]}" -- "$KUBE_ALERTMANAGER" --config.file=vm/alertmanager.yml --storage.path=vm/data \
-    --cluster.label=hushwire &
+    "--cluster.label=$label" &
   started+=("$!")
   until_true everywhere sees 6
   until_true hushwire doctor "${config[@]}"
@@ -635,8 +865,7 @@ render() {
 
 # refused TEXT ARGUMENT...
 refused() {
-  if render "${@:2}" >said 2>&1; then fail "the chart accepts ${*:2}"; fi
-  grep --fixed-strings -e "$1" said || fail "no \"$1\" in: $(<said)"
+  fails "$1" render "${@:2}"
 }
 
 serves_metrics() {
@@ -645,21 +874,6 @@ serves_metrics() {
 }
 
 monitoring() {
-  local kind
-  for kind in PodMonitor PrometheusRule; do
-    k get "customresourcedefinition/${kind,,}s.monitoring.coreos.com" || k create --filename - <<END
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: ${kind,,}s.monitoring.coreos.com}
-spec:
-  group: monitoring.coreos.com
-  scope: Namespaced
-  names: {kind: $kind, plural: ${kind,,}s}
-  versions:
-    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
-END
-  done
-  until_true page Monitoring 1
   until_true each serves_metrics
   k get podmonitors,prometheusrules --selector release=monitoring --output json |
     jq --exit-status '.items | length == 2 and .[1].spec.groups[0].name == "hushwire"'
@@ -670,11 +884,12 @@ optional_objects() {
   at west monitoring
   at east monitoring
   # Prometheus loads this at its next start. The rule waits for one scrape, not five minutes: tests/alerts.yml has its timing.
-  at east k get prometheusrule hushwire --output json | jq '.spec | .groups[0].rules |=
+  at east k get prometheusrule hushwire --output json | jq '.spec | del(.groups[1:]) | .groups[0].rules |=
     map(select(.record or .alert == "HushwireMembersMissing") | del(.for) | .expr |= gsub("2m"; "35s"))' >rules.yml
   at east k create configmap rules --from-file rules.yml
 
-  run <<<'apply_chart hushwire --set commonLabels.team=sre,service.ipFamilyPolicy=PreferDualStack,networkPolicy.enabled=true'
+  edit chart $'commonLabels: {team: sre}\nservice: {ipFamilyPolicy: PreferDualStack}\nnetworkPolicy: {enabled: true}'
+  run <<<apply_chart
   k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
     --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
   k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
@@ -727,7 +942,8 @@ plain_manifest() {
 }
 
 one_cluster() {
-  page 'One cluster' 1
+  guide 'One cluster' 1
+  run <<<'apply_chart && roll_out -f hushwire-sidecar.yaml'
   each has_image "$image" || fail 'the value does not set the image'
   until_true each sees 2
   until_true hush alertmanager-0 wait --cluster --timeout 30
@@ -744,7 +960,8 @@ has_three_endpoints() {
 }
 
 second_alertmanager() {
-  page 'A second Alertmanager' 1
+  cp solo-values.yaml team-values.yaml
+  guide 'A second Alertmanager' 1
   rolled_out
   until_true each sees 2
   until_true notes team
@@ -757,25 +974,28 @@ second_alertmanager() {
 
 # Ordinary changes, one after the other: the values of the Services, then the arguments of init-site.
 readonly PORT_CHANGES=(
-  'type=ClusterIP hushwire-ports-0:51820'
-  'type=ClusterIP --udp-only hushwire-ports-0:51820'
-  'type=ClusterIP hushwire-ports-0:51820'
-  'type=NodePort ports.example.org:31840'
-  'apiPort=31940 ports.example.org:31840'
-  'apiPort=0 ports.example.org:31845'
-  'type=ClusterIP ports.example.org:31845'
-  'type=NodePort ports.example.org:31845'
+  'type=ClusterIP hushwire-solo-0:51820'
+  'type=ClusterIP --udp-only hushwire-solo-0:51820'
+  'type=ClusterIP hushwire-solo-0:51820'
+  'type=NodePort solo.example.org:31840'
+  'type=NodePort,apiPort=31940 solo.example.org:31840'
+  'type=NodePort,apiPort=0 solo.example.org:31845'
+  'type=ClusterIP solo.example.org:31845'
+  'type=NodePort solo.example.org:31845'
 )
 
-# change_ports CHANGE COMMAND: runs a command of Helm with the values of a change.
+# change_ports CHANGE COMMAND: writes a change to the site's files, and runs a command.
 change_ports() {
-  run <<<"hushwire init-site ports --address 172.29.96.10 ${1#* } >ports.toml
-    ${2/VALUES/--set site=ports,service.${1%% *} --set-file peers.ports=ports.toml}"
+  local values=${1%% *}
+  echo "{site: solo, service: {${values//=/: }}}" >solo-chart.yaml
+  rm -r solo
+  run <<<"hushwire init-site solo --address 172.29.96.10 ${1#* } >peers/solo.toml
+    $2"
 }
 
 # Prints the type and the ports of the Service in the JSON on standard input.
 ports() {
-  jq --compact-output 'select(.metadata.name == "hushwire-ports-0").spec |
+  jq --compact-output 'select(.metadata.name == "hushwire-solo-0").spec |
     [.type, (.ports | map([.name, .protocol, .port, .targetPort // .port, .nodePort]) | sort)]'
 }
 
@@ -783,7 +1003,7 @@ ports() {
 has_ports() {
   local rendered present
   rendered=$(k create --dry-run=client --validate=false --output json --filename "$1" | ports)
-  present=$(k get service hushwire-ports-0 --output json | ports)
+  present=$(k get service hushwire-solo-0 --output json | ports)
   [[ $present == "${rendered:?}" ]] || fail "the chart renders $rendered, but the Service has $present"
 }
 
@@ -791,7 +1011,7 @@ has_ports() {
 service_ports() {
   local change path=$1
   for change in "${PORT_CHANGES[@]}"; do
-    PATH=$path change_ports "$change" 'apply_chart hushwire VALUES; helm -n alerting get manifest hushwire >rendered.yaml'
+    PATH=$path change_ports "$change" 'apply_chart; helm -n alerting get manifest hushwire >rendered.yaml'
     has_ports rendered.yaml
     path=$2
   done
@@ -804,64 +1024,183 @@ service_ports_with_helm_3() {
   service_ports "$helm_3" "$helm_3"
   service_ports "$helm_3" "$PATH"
 
-  # A plain upgrade loses a port, which the chart's test names and the page's function restores.
+  # A plain upgrade loses a port, which the chart's test names and the guide's function restores.
   for change in "${PORT_CHANGES[@]:2:2}"; do
-    PATH=$helm_3 change_ports "$change" 'helm -n alerting upgrade --install hushwire config/kubernetes/chart VALUES'
+    PATH=$helm_3 change_ports "$change" 'helm -n alerting upgrade --install hushwire config/kubernetes/chart \
+      -f hushwire-chart.yaml --set-file peers.west=peers/west.toml'
   done
-  PATH=$helm_3 helm_test_fails 'hushwire-ports-0 lacks the port 31840/'
-  PATH=$helm_3 run <<<'apply_chart hushwire; helm -n alerting get manifest hushwire >rendered.yaml'
+  PATH=$helm_3 helm_test_fails 'hushwire-solo-0 lacks the port 31840/'
+  PATH=$helm_3 run <<<'apply_chart; helm -n alerting get manifest hushwire >rendered.yaml'
   has_ports rendered.yaml
   run <<<'helm -n alerting uninstall hushwire'
 
   for change in "${PORT_CHANGES[@]}"; do
-    change_ports "$change" 'helm -n alerting template hushwire config/kubernetes/chart --no-hooks VALUES >rendered.yaml'
-    k apply --server-side --filename rendered.yaml
+    change_ports "$change" "$(block 'GitOps and Service ports' 1)"
     has_ports rendered.yaml
   done
+  if grep '^kind: Pod$' rendered.yaml; then fail 'the test pod was applied'; fi
   k delete --filename rendered.yaml
 }
 
+# recorded_addresses SITE...: prints what allow_plaintext has recorded. A node does not reuse an address during the test.
+recorded_addresses() {
+  local name
+  for name; do grep . "$work/$name.addresses"; done | sort -u
+}
+
+# Prints the number of packets that the nodes have seen outside the tunnel, for the recorded pods of the current site.
+count_plaintext() {
+  cat "$work"/plaintext? | grep --count --word-regexp --fixed-strings "$(recorded_addresses "$site")"
+}
+
 no_plaintext() {
-  if grep . plaintext?; then fail 'the nodes have seen gossip outside the tunnel'; fi
+  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live)"; then
+    fail 'the nodes have seen gossip outside the tunnel'
+  fi
 }
 
-has_two_members() {
-  [[ $(metric "$1" alertmanager_cluster_members) == 2 ]]
+# has_members POD COUNT
+has_members() {
+  [[ $(metric "$1" alertmanager_cluster_members) == "$2" ]]
 }
 
-# This step begins in plaintext, and so comes last. It also proves that the capture works.
+# This also proves that the capture works.
 migration() {
-  local values=config/kubernetes/alertmanager-chart.yaml option silence
-  run <<<'helm -n alerting install alertmanager prometheus-community/alertmanager --set replicaCount=2'
-  rolled_out
-  until_true each has_two_members
+  local silence
+  allow_plaintext
+  echo 'replicaCount: 2' >solo-values.yaml
+  run <<<roll_out
+  until_true each has_members 2
   add_silence alertmanager-0 'before the migration'
   until_true each has_silence
-  [[ $MODE != own ]] || until_true grep --quiet 9094 plaintext1 plaintext2
-  for option in '--migrate=listen, ' '--migrate=advertise, ' ''; do
-    sed "s/exec, /&$option/; /^extraArgs/,/cluster.label/d" "$ROOT/$values" >$values
-    block 'One cluster' 1 | sed 's/site=main/&,strict=false/; s/^kubectl.*create secret.*/& || true/' | run
-    rolled_out
-    until_true each has_two_members
-    until_true each has_silence
-  done
-  run <<<'apply_chart hushwire --set strict=true'
+  [[ $MODE != own ]] || until_true count_plaintext
+  copy_files
+  guide 'One cluster' 1
+  guide 'One cluster' 2
+  until_true each has_members 2
+  until_true each has_silence
+  block 'One cluster' 3 | sed 's/--alert-resend/& 1/' | run
   until_true each sees 2
+  until_true each has_silence
   until_true hush alertmanager-0 doctor
 }
 
-has_migrated_silence() {
-  api "$1" api/v2/silences | jq --exit-status 'map(select(.status.state == "active").comment) == ["before the migration"]'
+uninstall() {
+  block 'A single rollout' 1 | tail -n 1 | run
+  run <<<'roll_out && silence import < silences.json'
+  guide 'Roll back or uninstall' 3
+  until_true each has_members 2
+  until_true each has_only_silence 'before the migration'
+  clear_site
+  kill "${watches[-1]}"
+  unset 'watches[-1]'
 }
 
-uninstall() {
-  page 'Keep the silences' 1
-  run <<<'helm -n alerting upgrade alertmanager prometheus-community/alertmanager --reset-values --set replicaCount=2'
-  rolled_out
-  run <<<'helm -n alerting uninstall hushwire'
-  until_true each has_two_members
-  { block 'Keep the silences' 1 | grep '^silence()' && echo 'silence import < silences.json'; } | run
-  until_true each has_migrated_silence
+start_live_stack() {
+  edit values 'live: true'
+  edit_spec 'replicas: 3'
+  install_stack
+  until_true each has_members 3
+  add_silence $POD-0 'before hushwire'
+  until_true each has_silence
+  k exec --stdin receiver -- tee /alertmanager/metrics <<<'ticking 1'
+  until_true is_paged_since 0
+}
+
+missing_secret() {
+  block 'One cluster' 1 | sed -n '/init-site/s/ >/ hushwire-west-2:51820&/p' | run
+  fails 2.private.key guide 'One cluster' 2
+  [[ $(run <<<'helm -n alerting list --short') == monitoring ]] || fail 'the chart was installed'
+  block 'One cluster' 1 | grep secret | run
+}
+
+# The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.
+two_rollouts() {
+  began=$EPOCHSECONDS
+  guide 'One cluster' 2
+  each has_image "$image" || fail 'roll_out has not waited for the operator'
+  block 'One cluster' 3 | sed 's/--alert-resend/& 40/' | run
+  ended=$EPOCHSECONDS
+  each sees 3 || fail 'a member is outside the overlay'
+  [[ $(run <<<cluster_label) == "live/${POD#*-}" ]] || fail 'the cluster label has changed'
+  k get configmap hushwire --output yaml | grep 'strict = true'
+  until_true guide 'One cluster' 4
+}
+
+slips() {
+  local before list
+  before=$(stack_manifest && pod_ids)
+  block 'Before you start' 3 | sed -n 's/> hushwire-sidecar/> slip/p' | image='' run
+  fails 'write yours after &image' run <<<'roll_out -f slip.yaml'
+  for list in volumes volumeMounts containers initContainers; do
+    echo "alertmanager: {alertmanagerSpec: {$list: [{name: ca}]}}" >slip.yaml
+    fails "move your $list to the end" run <<<'roll_out -f hushwire-sidecar.yaml -f slip.yaml'
+  done
+  sed '/name: hushwire-run, emptyDir/p' live-sidecar.yaml >slip.yaml
+  fails 'has a name twice' run <<<'roll_out -f slip.yaml'
+  sed '/name: hushwire-run, emptyDir/{p; s/hushwire-run/joined/}' live-sidecar.yaml >joined.yaml
+  run <<<'helm template prometheus-community/kube-prometheus-stack -f joined.yaml' | grep '"name":"joined"'
+  roll_out
+  [[ $(stack_manifest && pod_ids) == "$before" ]] || fail 'the stack has changed'
+}
+
+# is_paged_since TIME: succeeds once an alert that began later has been paged. It pauses first, to save CPU time.
+is_paged_since() {
+  sleep 3
+  notified | jq --exit-status "any(.tick // empty | tonumber > $1)"
+}
+
+none_is_lost() {
+  local fired
+  fired=$(k exec receiver -- wget -qO- http://prometheus:9090/api/v1/label/tick/values) &&
+    notified | jq --exit-status --argjson fired "$fired" \
+      "(\$fired.data | map(select(tonumber <= $ended))) as \$due | \$due != [] and (\$due - map(.tick) | debug) == []"
+}
+
+# Judges the rollouts from $began to $ended. Those of the real stack without hushwire had up to two duplicates.
+count_pages() {
+  local duplicates
+  # Prometheus resends an alert after 70 s, and the last member then waits as long as a new alert does.
+  sleep $((ended + 100 > EPOCHSECONDS ? ended + 100 - EPOCHSECONDS : 0))
+  until_true is_paged_since $((ended + 70))
+  until_true none_is_lost
+  notified | jq 'map(select(.tick)) | group_by(.tick) | map(sort_by(.time))' >ticks.json
+  duplicates=$(jq "map(.[1:][] | select(.time >= $began) | debug) | length" ticks.json)
+  note "$duplicates duplicates, $(jq --raw-output "map(.[0] | select(.time >= $began).after) |
+    \"\(length) new alerts, the latest after \(max) s\"" ticks.json)"
+  ((duplicates <= 2)) || fail 'more duplicates than without hushwire'
+  each has_silence || fail 'the silence is lost'
+  api $POD-0 api/v2/alerts | jq --exit-status 'any(.labels.alertname == "silenced")'
+  if is_notified silenced; then fail 'the silenced alert was paged'; fi
+}
+
+has_loaded_rule() {
+  k exec receiver -- sh -c 'wget -qO- --post-data "" http://prometheus:9090/-/reload &&
+    wget -qO- http://prometheus:9090/api/v1/rules' | grep --count HushwireSidecarsMissing
+}
+
+stays_encrypted() {
+  local before
+  [[ $MODE != own ]] || before=$(count_plaintext)
+  # The rule fires at once, not after ten minutes.
+  k get prometheusrule hushwire --output json | jq '.spec | del(.groups[0], .groups[].rules[].for)' >rules.yml
+  k create configmap rules --from-file rules.yml
+  until_true has_loaded_rule
+  count_pages
+  [[ $MODE != own || $(count_plaintext) == "$before" ]] || fail 'the nodes have seen gossip outside the tunnel'
+}
+
+# The last rollout is also the upgrade of a user who forgets our values file.
+way_back() {
+  began=$EPOCHSECONDS
+  block 'Roll back or uninstall' 1 | sed 's/--alert-resend/& 1/' | run
+  if is_notified HushwireSidecarsMissing; then fail 'our rule pages while the sidecars run'; fi
+  guide 'Roll back or uninstall' 2
+  ended=$EPOCHSECONDS
+  count_pages
+  until_true is_notified HushwireSidecarsMissing
+  guide 'Roll back or uninstall' 3
+  until_true each has_members 3
 }
 
 created=()

@@ -1,4 +1,4 @@
 apiVersion: v2
 name: kube-prometheus-stack
-description: A stand-in that generates a StatefulSet of the same shape as operator 0.93, and a Prometheus
+description: A stand-in with a Prometheus, and an Alertmanager resource that holds the StatefulSet of operator 0.93
 version: 0.0.0

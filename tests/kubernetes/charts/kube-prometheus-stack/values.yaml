@@ -1,5 +1,8 @@
 alertmanager:
   alertmanagerSpec:
+    replicas: 1
+    routePrefix: /
+    podMetadata: {labels: {}}
     updateStrategy: {type: RollingUpdate}
   config:
     # The stack's default grouping and timers.
@@ -12,8 +15,11 @@ alertmanager:
       routes:
         # For the alerts that the test posts itself.
         - {matchers: [posted = yes], group_by: [alertname], group_wait: 0s}
+        - {matchers: [alertname =~ Tick|silenced], group_by: ["..."]}
     receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook"}]}]
 prometheus:
   prometheusSpec:
     externalLabels: {}
     additionalAlertManagerConfigs: []
+# Not in the real chart: three replicas get a new alert every 10 s, and Prometheus discovers the sidecars by their label.
+live: false

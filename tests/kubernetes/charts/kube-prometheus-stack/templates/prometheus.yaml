@@ -1,7 +1,8 @@
 {{- define "pods" }}
-{{- range until 2 }}
-  - targets: ["alertmanager-main-{{ . }}.alertmanager-operated:{{ $.port }}"]
-    labels: {namespace: {{ $.root.Release.Namespace }}, pod: alertmanager-main-{{ . }}}
+{{- range until (ternary 3 2 .root.Values.live) }}
+  {{- $pod := print "alertmanager-monitoring-kube-prometheus-alertmanager-" . }}
+  - targets: ["{{ $pod }}.alertmanager-operated:{{ $.port }}"]
+    labels: {namespace: {{ $.root.Release.Namespace }}, pod: {{ $pod }}}
 {{- end }}
 {{- end }}
 {{- /* As the operator writes it: the same labels at each site, and only this site's Alertmanagers. */}}
@@ -22,7 +23,16 @@ scrape_configs:
   - job_name: alertmanager
     static_configs: {{ include "pods" (dict "root" . "port" 9093) | fromYamlArray | toJson }}
   - job_name: hushwire
+    {{- if .Values.live }}
+    # This Service has the selector of the PodMonitor.
+    dns_sd_configs: [{names: [hushwire-pods.{{ .Release.Namespace }}.svc.cluster.local.], type: A, port: 9586, refresh_interval: 5s}]
+    scrape_interval: 5s
+    relabel_configs:
+      - {target_label: namespace, replacement: {{ .Release.Namespace }}}
+      - {target_label: hushwire_config, replacement: hushwire}
+    {{- else }}
     static_configs: {{ include "pods" (dict "root" . "port" 9586) | fromYamlArray | toJson }}
+    {{- end }}
   - job_name: failures
     scrape_interval: 2s
     metrics_path: /cgi-bin/metrics
@@ -35,7 +45,16 @@ metadata: {name: prometheus}
 data:
   prometheus.yml: {{ include "prometheus.yml" . | quote }}
   test.yml: |
-    groups: [{name: test, rules: [{alert: Failing, expr: "last_over_time(failing[5m])"}]}]
+    groups:
+      - {name: test, rules: [{alert: Failing, expr: "last_over_time(failing[5m])"}]}
+      {{- if .Values.live }}
+      - name: live
+        interval: 10s
+        rules:
+          - {record: tick, expr: 'count_values("tick", floor(vector(time()))) and on () ticking'}
+          - {alert: Tick, expr: "last_over_time(tick[1h])"}
+          - {alert: silenced, expr: "last_over_time(ticking[1h])"}
+      {{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -54,6 +73,7 @@ spec:
           args:
             - --config.file=/config/prometheus.yml
             - --storage.tsdb.path=/data
+            - --web.enable-lifecycle
             # Tells the test which site an alert is from, whatever its labels.
             - --web.external-url=http://{{ .Release.Namespace }}
           volumeMounts:
