@@ -20,6 +20,7 @@ use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::observe::listeners::{self, Listener};
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::strict;
+use crate::alertmanager::systemd::record;
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::control::uapi::fetch_label;
@@ -352,11 +353,11 @@ impl<'a> LocalAlertmanager<'a> {
 /// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
 pub(super) fn check_launch() -> Option<Check> {
     // The cause of a refusal may be that its container is not on the overlay's network.
-    let is_ours =
-        |process: &Process| process.is_in_this_namespace() || process.other_container().is_some();
-    if let Some((message, fix)) =
-        discover::alertmanagers().filter(is_ours).find_map(|process| process.refusal())
-    {
+    let mut ours = live_cluster::processes();
+    if record::is_any_attached() || ours.iter().any(Process::is_in_this_namespace) {
+        ours.retain(Process::is_in_this_namespace);
+    }
+    if let Some((message, fix)) = ours.iter().find_map(Process::refusal) {
         return Some(Check::diagnosed(Cause::Migration, message, fix));
     }
     let here = discover::alertmanagers().filter(Process::is_in_this_namespace);

@@ -34,13 +34,18 @@ fn start_cluster<'lab>(lab: &'lab Lab, network: usize, flag: &str) -> [Alertmana
     let flags = [flag, "--cluster.peer=192.0.2.2:9095", patient].map(String::from);
     let mut container =
         Alertmanager::start_through(lab.machine(network), &runtime, CONFIGURATION, &flags);
-    let (id, pid) = ("c".repeat(64), container.process().with_children()[1]);
-    let script =
-        format!("echo 0::/docker/{id} >/run/cgroup; mount --bind /run/cgroup /proc/{pid}/cgroup");
-    lab.machine(1).run("sh", &["-ec", &script]);
+    put_into_container(lab, container.process().with_children()[1]);
 
     wait_for("the cluster", seconds(20), || (container.cluster().1.len() == 2).then_some(()));
     [peer, container]
+}
+
+/// Gives a process the control group of a container, as machine1 sees it.
+fn put_into_container(lab: &Lab, pid: u32) {
+    let id = "c".repeat(64);
+    let script =
+        format!("echo 0::/docker/{id} >/run/cgroup; mount --bind /run/cgroup /proc/{pid}/cgroup");
+    lab.machine(1).run("sh", &["-ec", &script]);
 }
 
 /// Asserts that the commands send no request into the container, and mention no other cluster.
@@ -90,6 +95,26 @@ fn guess_about_a_container_follows_the_true_finding() {
     assert_says(&doctor, "run `hushwire attach");
     assert_says(&doctor, "container cccccccccccc is in a live cluster with 192.0.2.2:9095");
     assert_left_alone(&lab, &tunnel, &["reload"]);
+}
+
+/// No runtime of machine1 has started this container, as with the pods of a guest system.
+#[test]
+fn refused_migration_in_a_foreign_container_is_not_reported() {
+    let lab = Lab::new(2);
+    let tunnel = start_tunnel(&lab);
+    let launcher = [HUSHWIRE, "exec", "--wait=0", "--migrate=listen", "--config=/missing", "--"];
+    let flags = ["--cluster.listen-address=192.0.2.2:9094".to_owned()];
+    let mut foreign = Alertmanager::start_through(
+        lab.machine(2),
+        &launcher.map(String::from),
+        CONFIGURATION,
+        &flags,
+    );
+    for pid in foreign.process().with_children() {
+        put_into_container(&lab, pid);
+    }
+
+    assert_says(&tunnel.said("doctor"), "run `hushwire attach");
 }
 
 mod timed {
