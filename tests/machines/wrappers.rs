@@ -60,7 +60,10 @@ fn prefix_keeps_alertmanager_on_the_overlay() {
 
 /// Wrappers that give Alertmanager a listen address, each with the place that names it. `$ARGS` and the file `flags`
 /// have that flag, and the script `inner` adds it.
-const LISTENING: [(&str, &str); 11] = [
+const LISTENING: [(&str, &str); 14] = [
+    (": \"$(: \"a # b\")\"; exec \"$@\" --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
+    ("exec \"$@\" ` # gossip` --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
+    ("exec \"$@\" ${NONE%% #*} --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
     (
         ": \"it's\" ' # '; exec \"$@\" --cluster.listen-address=127.0.0.1:9094 # old",
         "start, line 2",
@@ -140,6 +143,8 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
     for line in [
         format!("  # before hushwire: {FLAG}"),
         format!("cd \"/\" # it's been {FLAG} # once"),
+        format!("cd / #old: {FLAG}"),
+        format!("cd / ##\t{FLAG}"),
         format!(". {directory}/settings"),
         format!("wc -l <{directory}/last.log"),
         format!("cat {directory}/large >/dev/null"),

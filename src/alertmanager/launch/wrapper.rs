@@ -439,7 +439,7 @@ fn is_our_log_line(line: &str) -> bool {
     messages.any(|message| LOG_LINES.iter().any(|start| message.starts_with(start)))
 }
 
-/// Returns a line up to its comment. In doubt, as after a backslash, the rest counts as code.
+/// Returns a line up to its comment. In doubt, as after a backslash or in a subshell, the rest counts as code.
 fn without_comment(line: &str) -> &str {
     if line.trim_start().starts_with('#') {
         return "";
@@ -448,14 +448,20 @@ fn without_comment(line: &str) -> &str {
     let mut quote = None;
     for (at, character) in line.char_indices() {
         match (character, quote) {
-            ('\\', _) => break,
+            ('\\' | '`' | '(', _) => break,
             ('"' | '\'', None) => quote = Some(character),
             (_, Some(open)) if open == character => quote = None,
-            (' ' | '\t', None) if matches!(line.get(at + 1..at + 3), Some("# " | "#-")) => {
+            (' ' | '\t', None) if begins_comment(&line[at + 1..]) => {
                 return &line[..at];
             }
             _ => {}
         }
     }
     line
+}
+
+/// Returns true if a word certainly begins a comment. The pattern in `${LINE%% #*}` does not.
+fn begins_comment(word: &str) -> bool {
+    let Some(rest) = word.strip_prefix('#') else { return false };
+    rest.starts_with(|next: char| next.is_ascii_alphabetic() || " \t#-".contains(next))
 }

@@ -104,10 +104,11 @@ tokens() {
   tr -cs 'A-Za-z0-9_./@-' '\n' | sort -u
 }
 
-# without_comments: prints its input without comments. In doubt, as after a backslash, the rest of a line counts as code.
+# without_comments: prints its input without comments. In doubt, as after a backslash or in a subshell, the rest of a line
+# counts as code.
 without_comments() {
   LC_ALL=C sed -E -e '/^[[:space:]]*#/d' -e :a \
-    -e "s/^(([^\"'\\\\]|\"[^\"\\\\]*\"|'[^'\\\\]*')*)[[:blank:]]#[ -].*/\\1/" -e ta
+    -e "s/^(([^\"'\`(\\\\]|\"[^\"\`(\\\\]*\"|'[^'\`(\\\\]*')*)[[:blank:]]#[[:alpha:][:blank:]#-].*/\\1/" -e ta
 }
 
 # code_of FILE: prints the lines that may be code. Without a shebang, our own log lines and a file over 256 KiB are data.
