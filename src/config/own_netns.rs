@@ -10,8 +10,11 @@ use super::netns::Netns;
 use super::text::{self, OWN_NETNS};
 use crate::sys::file;
 
-fn path_beside(config: &Path) -> PathBuf {
-    config.with_extension("netns")
+impl Netns {
+    /// Returns the path of the file with this machine's own value.
+    pub(crate) fn path_beside(config: &Path) -> PathBuf {
+        config.with_extension("netns")
+    }
 }
 
 /// Returns the text of the configuration at `config`, with this machine's value.
@@ -21,7 +24,7 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
     let mut whole = parts.next().unwrap_or_default().to_owned();
     whole.extend(parts.filter_map(|part| Some(part.split_once('\n')?.1)));
 
-    let path = path_beside(config);
+    let path = Netns::path_beside(config);
     if !path.exists() {
         return Ok(whole);
     }
@@ -51,7 +54,7 @@ pub(super) fn parse(text: &str, config: &Path, socket: &Path) -> Result<Option<N
         },
         _ => format!("{} namespaces, and the interface can be in only one", values.len()),
     };
-    Err(ValueError::new(format!("{}: {problem}", path_beside(config).display()))
+    Err(ValueError::new(format!("{}: {problem}", Netns::path_beside(config).display()))
         .allowed("one line with a value of netns, such as docker:alertmanager"))
 }
 

@@ -5,7 +5,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::config::{self, Environment, Site, parser};
+use crate::config::{self, Environment, Netns, Site, parser};
 
 /// The version of each file; `None` for one that is missing or out of reach.
 type Fingerprint = Vec<Option<Version>>;
@@ -55,7 +55,8 @@ impl Watch {
         let keys = parsed.iter().flat_map(|config| &config.key_files.all);
         let keys = keys.flat_map(|key| config::key_paths(key, &self.config, &self.environment));
 
-        self.paths = keys.chain([self.config.clone(), Site::path_beside(&self.config)]).collect();
+        let beside = [Site::path_beside(&self.config), Netns::path_beside(&self.config)];
+        self.paths = keys.chain([self.config.clone()]).chain(beside).collect();
         self.loaded = self.fingerprint();
     }
 
