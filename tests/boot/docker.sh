@@ -7,6 +7,7 @@ compose_switch() {
   shrink_cluster
   on_both move_service
   check_docker_cluster
+  warns_only_of_the_container
   nothing_is_lost
   silences_survive_replacing_all "$(block docker '**With Compose**')"
 }
@@ -24,6 +25,7 @@ docker_switch() {
   use_machine 1 && move_service
   use_machine 2 && move_container
   check_docker_cluster
+  warns_only_of_the_container
 
   on_both reboot_member
   use_machine 1
@@ -227,7 +229,11 @@ check_docker_cluster() {
   on_both keeps_ports
   type_in_turn "$(block docker 'send a test alert')"
   until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
-  ! grep -A 3 -E '^ *(✗|!) |^warning' "$work/transcript" >"$work/said" || fail "a warning: $(<"$work/said")"
+}
+
+# While the container is stopped, or still the old one, the log has to say so.
+warns_only_of_the_container() {
+  expected_warnings='WARN detached: |WARN Alertmanager is outside the overlay' prints_no_warning
 }
 
 # Prometheus asks Docker once a minute.

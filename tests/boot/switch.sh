@@ -464,6 +464,7 @@ prints_no_warning() {
 logs_no_warning() {
   on journalctl --unit hushwire --quiet --output cat >"$work/said"
   ! "$is_live" || sed -i '/gossip port is open outside the overlay/d' "$work/said"
+  [[ -z ${expected_warnings-} ]] || sed -Ei "/$expected_warnings/d" "$work/said"
   ! grep -E 'WARN|ERROR' "$work/said" >"$work/warnings" || fail "machine$machine has logged: $(<"$work/warnings")"
 }
 
