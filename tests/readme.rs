@@ -118,7 +118,7 @@ fn careful_order_creates_the_shown_file() {
 }
 
 #[test]
-fn quick_start_has_at_most_12_commands_and_one_order() {
+fn quick_start_has_one_order_with_at_most_12_remote_calls() {
     let commands = blocks(section(README, "Quick start"), "sh").concat();
     let count = commands.split_whitespace().filter(|word| ["ssh", "scp"].contains(word)).count();
     assert!((8..=12).contains(&count), "{count} commands");
