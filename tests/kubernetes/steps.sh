@@ -232,6 +232,19 @@ k() {
   kubectl --kubeconfig "$work/$site.kubeconfig" --namespace "$site" "$@"
 }
 
+# delete_pods ARGUMENT...: kubectl's own wait can miss the deletion of a pod whose successor has its name, and never end.
+delete_pods() {
+  local uids
+  uids=$(k get pods "$@" --no-headers --output custom-columns=:metadata.uid)
+  k delete pods "$@" --wait=false
+  until_true are_deleted "$uids"
+}
+
+are_deleted() {
+  local present
+  present=$(k get pods --no-headers --output custom-columns=:metadata.uid) && ! grep --fixed-strings "$1" <<<"$present"
+}
+
 # at SITE COMMAND...
 at() {
   local site=$1
@@ -748,7 +761,7 @@ fault() {
   local alert=fault$passed start
   save
   "$@"
-  k delete pods --selector app=alertmanager
+  delete_pods --selector app=alertmanager
   start=$SECONDS
   until_true post "$alert" web
   note "Alertmanager answered through its Service after $((SECONDS - start)) s"
