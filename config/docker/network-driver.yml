@@ -27,6 +27,7 @@ services:
 
 networks:
   default: {}
+  # If you have created this network with `docker network create`, write `gossip: {external: true}` instead.
   gossip:
     driver: hushwire
     ipam: {driver: hushwire}
