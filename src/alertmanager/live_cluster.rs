@@ -140,7 +140,7 @@ fn warning_among(candidates: &[Candidate], config: &Config) -> Option<String> {
     let is_covered =
         |uid, gossip| users.as_ref().is_some_and(|users| covers(users, uid, gossip, config));
 
-    // Whoever `strict` would cut off is asked too, by its socket, since the process may be hidden.
+    // Also query each gossip port that `strict` would block, because its process may be hidden.
     let covered = once_with(|| other_gossip_ports(candidates, config))
         .flatten()
         .filter(|socket| is_covered(Some(socket.uid), socket.address))

@@ -30,7 +30,7 @@ pub(crate) struct Config {
     pub(crate) filter: Option<Vec<Rule>>,
     /// The subnets of all overlay addresses, which are blocked outside the tunnel.
     pub(crate) network: Vec<IpNet>,
-    /// Whose gossip is blocked outside the tunnel.
+    /// The users whose gossip is blocked outside the tunnel.
     pub(crate) strict: Strict,
     pub(crate) key_files: KeyFiles,
     /// True if hushwire runs as Docker's network driver.

@@ -55,7 +55,7 @@ blocked_tunnel() {
   with_live_services
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 51820 drop; }'
   stops_safely '0 of 1 peers are up'
-  take_way_back
+  roll_back_switch
 }
 
 # ufw allows port 51820, but not hush0. The reader adds that rule, repeats the step, and later goes back.
@@ -67,7 +67,7 @@ blocked_overlay() {
   on_both succeeds ufw allow in on hush0
   take_steps . 4
   on_both counts_members 2
-  take_way_back
+  roll_back_switch
 }
 
 # stops_safely TEXT: step 4 of the quick start ends with this text, and only machine1 runs Alertmanager.
@@ -82,9 +82,9 @@ stops_safely() {
   ! has_listener 9093 || fail 'machine2 still runs Alertmanager'
 }
 
-take_way_back() {
+roll_back_switch() {
   expects_plaintext=true
-  on_workstation "$(block migration '## The way back')"
+  on_workstation "$(block migration '## Roll back the switch')"
   sed -i '/^strict/d' "$work/hushwire.toml"
   on_workstation "$(block migration 'Delete the line with `strict`')"
   on_both counts_members 2

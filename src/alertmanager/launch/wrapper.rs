@@ -68,7 +68,7 @@ struct Word<'a> {
     is_executable: bool,
 }
 
-/// What the file behind a word holds.
+/// The content of the file that a word of the command names.
 enum Content {
     /// Nothing that runs, such as the lock of `flock`; or there is no such file.
     Data,

@@ -280,7 +280,7 @@ fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
     text
 }
 
-/// Returns the names of members. One that has none is shown by its address.
+/// Returns the names of members, or the address of a member without a name.
 fn names(members: &[SocketAddr], config: &Config) -> String {
     let names = members.iter().map(|address| {
         let peer = config.peers.iter().find(|peer| config.address_of(peer) == Some(address.ip()));

@@ -295,7 +295,7 @@ impl Docker<'_> {
         let path = format!("/containers/json?filters={}", http::escape(&filters));
         let mut found = self.get::<Vec<Listed>>(&path)?.unwrap_or_default();
         found.retain(|container| !container.is_one_off());
-        // One that is paused or in a crash loop must not hide the one that works.
+        // Prefer a running container to a paused or restarting one.
         if found.iter().any(|container| container.state == "running") {
             found.retain(|container| container.state == "running");
         }

@@ -54,7 +54,7 @@ pub(crate) fn is_served(path: &Path) -> bool {
     }
 }
 
-/// Returns the control sockets in a directory. One that is missing or unreadable has none.
+/// Returns the control sockets in a directory; none if the directory is missing or unreadable.
 pub(crate) fn sockets_in(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let sockets = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_socket()));

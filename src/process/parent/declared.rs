@@ -54,7 +54,7 @@ pub(super) fn foreign_addresses(
     tun: Option<&Tun>,
     include: impl Fn(&str, u32) -> bool,
 ) -> Vec<UsedAddress> {
-    // Another program may have renamed our interface. One that it has deleted has no name, and no address either.
+    // Another program may have renamed our interface. A deleted interface has neither name nor address.
     let current = tun.and_then(|tun| Tun::present_name(tun).ok());
     let networks: Vec<_> = routes(config).chain(config.interface.address.iter().copied()).collect();
 

@@ -182,7 +182,7 @@ impl Service {
     }
 }
 
-/// Parses a variable of the service manager. One that is not a number counts as unset.
+/// Parses a variable of the service manager. A value that is not a number counts as unset.
 fn number(variable: &Option<String>) -> Option<u64> {
     variable.as_ref()?.parse().ok()
 }

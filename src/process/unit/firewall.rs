@@ -20,7 +20,7 @@ use crate::process::parent::{LastKnownGood, Removed, blocked_while_stopped, decl
 const REPAIR_POLLS: u32 = 50;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Who has installed the table.
+/// The process that has installed the firewall table.
 pub(crate) enum Installed {
     Now,
     ByRunningHushwire,

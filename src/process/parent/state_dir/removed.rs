@@ -59,7 +59,7 @@ impl Removed {
         last_known_good.path().with_extension("removed")
     }
 
-    /// Returns the addresses in the file. One that cannot be read has none, and `hushwire up` warns of it.
+    /// Returns the addresses in the file. An unreadable file counts as empty, and `hushwire up` warns of it.
     pub fn listed(last_known_good: &LastKnownGood) -> Vec<IpNet> {
         read(&Self::path_beside(last_known_good))
             .unwrap_or_default()
