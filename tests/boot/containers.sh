@@ -204,7 +204,7 @@ shrink_without_package() {
   type_in "$(block pod 'create the key')"
   use_machine 2
   type_in "$(block pod 'create that of machine2')"
-  share_file pod
+  on_workstation "$(block pod 'Put both outputs into one file')"
   type_line_by_line "$(block pod 'check the tunnels')"
   type_in_turn "$(block pod 'export the silences')"
   use_machine 2

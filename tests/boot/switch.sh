@@ -195,15 +195,6 @@ check_before_switch() {
   grep --quiet earlier "$work/silences.json" || fail 'the export lacks the silence'
 }
 
-# share_file FOLDER: this host is the workstation.
-share_file() {
-  local commands
-  commands=$(block "$1" 'Put both outputs into one file')
-  (cd "$work" && sh -ec 'ssh() { host=${1#root@}; shift; (cd "${host%%.*}/tree/root" && "$@"); }
-    scp() { host=${2#root@}; cp "$1" "${host%%.*}/tree${2#*:}"; }
-    '"$commands")
-}
-
 only_alertmanager_fails() {
   cat "$work/said"
   said '✓ up'
