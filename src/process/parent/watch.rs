@@ -80,3 +80,18 @@ impl Watch {
         self.paths.iter().map(|path| Version::of(path)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_netns_of_the_machine_is_a_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut watch = Watch::new(directory.path().join("office.toml"), Environment::default());
+        assert_eq!([watch.has_changed(), watch.has_changed()], [false, false]);
+
+        std::fs::write(directory.path().join("office.netns"), "docker:alertmanager").unwrap();
+        assert_eq!([watch.has_changed(), watch.has_changed()], [false, true]);
+    }
+}
