@@ -176,6 +176,31 @@ fn private_memory_stays_under_4_mib_with_two_peers() {
     }
 }
 
+#[test]
+fn silent_peer_is_a_warning_unless_it_may_still_start() {
+    let lab = Lab::new(3);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let file = shared_file("", &identities);
+    let mut first = Tunnel::start(lab.machine(1), &identities[0], &file);
+    let mut wait_for_log = |peer: &str, expected: &[&str]| {
+        let (lines, _) = wait_for("the peer's log lines", seconds(90), || {
+            let log = first.process().log();
+            let lines = log.lines().filter(|line| line.contains(&format!("peer=\"{peer}\"")));
+            Some(Vec::from_iter(lines.map(str::to_owned))).filter(|it| it.len() >= expected.len())
+        });
+        assert!(lines.iter().zip(expected).all(|(line, text)| line.contains(text)), "{lines:#?}");
+    };
+
+    wait_for_log("machine2", &["INFO waiting for peer"]);
+    let mut second = Tunnel::start(lab.machine(2), &identities[1], &file);
+    wait_for_log("machine2", &["INFO waiting for peer", "INFO peer up"]);
+    second.terminate();
+    wait_for_log("machine2", &["INFO waiting for peer", "INFO peer up", "WARN peer down"]);
+
+    // machine3 never starts.
+    wait_for_log("machine3", &["INFO waiting for peer", "WARN peer down"]);
+}
+
 /// Scripts send signals to `pid`.
 #[test]
 fn status_names_the_process_that_takes_signals() {

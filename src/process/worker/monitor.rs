@@ -28,11 +28,15 @@ use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 const MAX_UNKNOWN_KEYS: usize = 100;
 /// The size of a response with outages, which fits into one packet at every MTU.
 const MAX_OUTAGES_LEN: usize = 1000;
+/// How long after the start a peer may stay silent without a warning. A rollout reaches one machine after the other.
+const STARTUP_GRACE: Duration = Duration::from_secs(60);
 
 pub(super) struct Monitor {
     packets: Arc<Handle>,
     /// The health of each peer at the last poll.
     health: BTreeMap<PublicKey, Condition>,
+    /// The peers that have not been up yet, during [`STARTUP_GRACE`].
+    awaited: BTreeSet<PublicKey>,
     /// False while the machine has no route to any peer.
     has_route: bool,
     /// `None` while the interface is up, with its address.
@@ -52,6 +56,7 @@ impl Monitor {
             queries: QueryRunner::new(packets.clone()),
             packets,
             health: BTreeMap::new(),
+            awaited: BTreeSet::new(),
             has_route: true,
             interface_down_since: None,
             unknown_keys: BTreeSet::new(),
@@ -83,27 +88,48 @@ impl Monitor {
         if std::mem::replace(&mut self.has_route, has_route) && !has_route {
             warn!("this machine has no route to any peer: waiting for its network");
         }
+
+        let is_starting = Clock::now() < clock.started + STARTUP_GRACE;
         let before = std::mem::replace(&mut self.health, health.iter().copied().collect());
         for (key, now) in health {
-            self.log_change(&config.peer_label(&key), before.get(&key), now);
+            self.log_change(config, key, before.get(&key), now, is_starting);
         }
         self.record_outages(config, state, clock);
         Ok(())
     }
 
     /// Logs that a peer has come up, gone down, or has another problem than before.
-    fn log_change(&self, peer: &str, before: Option<&Condition>, now: Condition) {
+    fn log_change(
+        &mut self,
+        config: &Config,
+        key: PublicKey,
+        before: Option<&Condition>,
+        now: Condition,
+        is_starting: bool,
+    ) {
+        let peer: &str = &config.peer_label(&key);
         let is_up = now.down_since.is_none();
         if is_up && before.is_none_or(|before| before.down_since.is_some()) {
             info!(peer, "peer up");
         }
-        let kind = |health: &Condition| health.symptom.map(Symptom::label);
-        if let Some(symptom) = now.symptom
-            && self.has_route
-            && before.and_then(kind) != kind(&now)
-        {
+
+        let was_awaited = self.awaited.remove(&key) || before.is_none();
+        let is_awaited = was_awaited && is_starting && !is_up;
+        if is_awaited {
+            self.awaited.insert(key);
+        }
+
+        let Some(symptom) = now.symptom.filter(|_| self.has_route) else { return };
+        let cause = symptom.cause.label();
+        let is_new =
+            before.and_then(|before| before.symptom).map(Symptom::label) != Some(symptom.label());
+        // Any other cause is a fault, whether the peer has started or not.
+        let is_silent = symptom.cause == Cause::Silent;
+        let is_overdue = is_silent && was_awaited && !is_awaited;
+        if is_new && is_silent && is_awaited {
+            info!(peer, cause, "waiting for peer: {symptom}");
+        } else if is_new || is_overdue {
             let state = if is_up { "up" } else { "down" };
-            let cause = symptom.cause.label();
             warn!(peer, cause, "peer {state}: {symptom}; `hushwire doctor` finds the cause");
         }
     }
@@ -163,6 +189,7 @@ impl Monitor {
     /// Forgets a peer that was removed.
     pub(super) fn remove_peer(&mut self, key: &PublicKey) {
         self.health.remove(key);
+        self.awaited.remove(key);
     }
 
     /// Returns the peers that were down at the last poll.
