@@ -20,7 +20,7 @@ quick_start() {
   on_both succeeds ip address add 172.16.0.2/24 dev eth0
   on_both succeeds systemctl enable --now "$DEBIAN"
   on_both counts_members 1
-  take_steps . 1 2 3 4 5
+  password_delay=10 take_steps . 1 2 3 4 5
   check_cluster
   prints_no_warning
 }
@@ -28,7 +28,7 @@ quick_start() {
 service_switch() {
   with_live_services
   check_before_switch
-  take_steps . 1 2 3 4 5
+  password_delay=10 take_steps . 1 2 3 4 5
   check_cluster
   prints_no_warning
   nothing_is_lost
@@ -58,13 +58,29 @@ blocked_tunnel() {
   roll_back_switch
 }
 
-# ufw allows port 51820, but not hush0. The reader adds that rule, repeats the step, and later goes back.
 blocked_overlay() {
   with_live_services
   on_both succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done; ufw --force enable'
+  repairs_overlay 'ufw allow in on hush0'
+}
+
+# The package's zone would allow hush0, so the interface is in another one.
+blocked_by_firewalld() {
+  with_live_services
+  on_both succeeds sh -ec 'firewall-offline-cmd --add-port=9093-9094/tcp --add-port=9094/udp --add-port=51820/udp --add-port=51820/tcp
+    firewall-offline-cmd --zone=drop --change-interface=hush0; systemctl start firewalld'
+  repairs_overlay 'firewall-cmd'
+}
+
+# repairs_overlay TEXT: a firewall allows port 51820, but not hush0. The reader runs the commands that `doctor` prints, which
+# contain this text, repeats the step, and later rolls back.
+repairs_overlay() {
+  local rules
   stops_safely 'machine2 has not joined, and is stopped'
-  until_true 60 has_finding 'ufw allow in on hush0' || fail "doctor does not name the rule: $(<"$work/said")"
-  on_both succeeds ufw allow in on hush0
+  until_true 60 has_finding "$1" || fail "doctor does not name the rule: $(<"$work/said")"
+  rules=$(sed -n '/allow hush0 here:$/,/see hushwire/{//!p}' "$work/said")
+  [[ $rules == *"$1"* ]] || fail "doctor prints no command: $(<"$work/said")"
+  on_both type_in "$rules"
   take_steps . 4
   on_both counts_members 2
   roll_back_switch
@@ -164,7 +180,8 @@ on_both() {
   done
 }
 
-# on_workstation COMMANDS: runs them on this host, with stand-ins for ssh and scp.
+# on_workstation COMMANDS: runs them on this host, with stand-ins for ssh and scp. With $password_delay, each scp
+# takes that many seconds, so that the machines start as far apart as a reader's.
 # shellcheck disable=SC2317 # the commands call them
 on_workstation() {
   (
@@ -173,7 +190,7 @@ on_workstation() {
       on sh -c "cd /root && $(with_addresses <<<"${*:2}")" || return
       [[ $* != *'hushwire attach'* ]] || forget_plaintext
     }
-    scp() { use_machine "${2//[^12]/}" && cp "$1" "$tree${2#*:}"; }
+    scp() { sleep "${password_delay:-0}" && use_machine "${2//[^12]/}" && cp "$1" "$tree${2#*:}"; }
     cd "$work" || exit
     eval "$1"
   ) 2>&1 | tee --append "$work/transcript"
