@@ -33,7 +33,7 @@ readonly FILES='
   config/systemd/alertmanager-netns.service               share/doc/hushwire/examples/alertmanager-netns.service'
 
 # Directories in config/ that are installed below share/doc/hushwire: each has a page, and the examples that it links to.
-readonly TOPICS=(ansible docker kubernetes migration network operations pod prometheus protocol security timers troubleshooting)
+readonly TOPICS=(ansible docker kubernetes migration network operations pod prometheus protocol security timers troubleshooting upgrading)
 
 # sed commands that turn a unit into its template.
 readonly INSTANCE='s#\([/-]\)hushwire\.toml#\1%i.toml#g; s/private\.key/%i.key/g; s/hushwire-firewall\.service/hushwire-firewall@%i.service/g

@@ -40,7 +40,7 @@ use support::{seconds, wait_for};
 
 const LINES: &str = include_str!("promises/lines.txt");
 const MANUAL: &str = include_str!("../config/man/hushwire.toml.5");
-const OPERATIONS: &str = include_str!("../config/operations/README.md");
+const UPGRADING: &str = include_str!("../config/upgrading/README.md");
 const COMMANDS: &str = include_str!("promises/commands.txt");
 
 #[test]
@@ -111,7 +111,7 @@ fn file_with(section: &str, line: &str, identities: &[Identity]) -> String {
 /// A machine with an older version refuses the whole file, so operators must know before.
 #[test]
 fn compatibility_table_names_the_versions_that_reject_a_key() {
-    let (_, table) = OPERATIONS.split_once("\n## Compatibility\n").expect("the section");
+    let (_, table) = UPGRADING.split_once("\n## Compatibility\n").expect("the section");
     for section in MANUAL.split("\n.SS ").skip(1) {
         let (name, text) = section.split_once('\n').expect("a heading, then text");
         let text = text.split("\n.SH ").next().unwrap_or_default();

@@ -36,6 +36,7 @@ const PAGES: &[(&str, &str)] = &[
     ("config/systemd", include_str!("../config/systemd/README.md")),
     ("config/timers", include_str!("../config/timers/README.md")),
     ("config/troubleshooting", include_str!("../config/troubleshooting/README.md")),
+    ("config/upgrading", include_str!("../config/upgrading/README.md")),
     ("tests", include_str!("README.md")),
     ("tests/bench", include_str!("bench/README.md")),
     ("tests/notifications", include_str!("notifications/README.md")),

@@ -253,7 +253,7 @@ at() {
 
 # block SECTION NUMBER: prints a shell block of the guides, or of the guide of $release if that is set.
 block() {
-  local guides=("$ROOT"/config/kubernetes/{,operations/}README.md)
+  local guides=("$ROOT"/config/{kubernetes,kubernetes/operations,upgrading}/README.md)
   [[ -z ${release-} ]] || guides=("$release/config/kubernetes/README.md")
   awk -v section="## $1" -v number="$2" '
     /^## / { in_section = $0 == section }
@@ -552,7 +552,7 @@ save_values() {
   local before manifest
   before=$(everywhere disruptions) manifest=$(stack_manifest)
   copy_files
-  guide Upgrade 2
+  guide 'Upgrade Kubernetes' 1
   stack_command_of_0_6 | image='' fails 'has no valid image' run
   stack_command_of_0_6 | run
   diff - <(stack_manifest) <<<"$manifest" || fail "0.6's command gives another result with today's files"
