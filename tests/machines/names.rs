@@ -229,4 +229,5 @@ fn machine_without_a_network_blames_no_peer() {
     wait_for_session(&tunnels[0], &underlay(2, Family::V4), 30);
     let log = tunnels[0].process().log();
     assert!(log.contains("no route to any peer") && !log.contains("peer down"), "{log}");
+    assert!(!log.contains("waiting for peer"), "{log}");
 }

@@ -28,14 +28,14 @@ use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 const MAX_UNKNOWN_KEYS: usize = 100;
 /// The size of a response with outages, which fits into one packet at every MTU.
 const MAX_OUTAGES_LEN: usize = 1000;
-/// How long after the start a peer may stay silent without a warning. A rollout reaches one machine after the other.
+/// How long after a start or reload a peer may stay silent without a warning. A rollout reaches the machines in turn.
 const STARTUP_GRACE: Duration = Duration::from_secs(60);
 
 pub(super) struct Monitor {
     packets: Arc<Handle>,
     /// The health of each peer at the last poll.
     health: BTreeMap<PublicKey, Condition>,
-    /// The peers that have not been up yet, during [`STARTUP_GRACE`].
+    /// The peers that this worker has not seen up yet, during [`STARTUP_GRACE`].
     awaited: BTreeSet<PublicKey>,
     /// False while the machine has no route to any peer.
     has_route: bool,
