@@ -192,7 +192,12 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
         false => format!(" --config {}", shell::quote(config)),
     };
     let (container, attach) = match has_service {
-        true => ("", format!("a systemd service: hushwire attach UNIT{option}\n     ")),
+        true => (
+            "",
+            format!(
+                "a systemd service: hushwire attach UNIT{option}\n       and then: systemctl enable --now UNIT\n     "
+            ),
+        ),
         false => (" (with Compose, its container)", String::new()),
     };
 
@@ -209,6 +214,7 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
   4. on each machine in turn, start Alertmanager through the launcher:
      hushwire wait --peers 1 --timeout 30{option}
      {attach}a container or a command: hushwire exec{option} -- alertmanager FLAGS
+     Stop a member again if it does not join, or it pages on its own
   5. hushwire doctor{option}
 The README has these commands. For a container, follow its guide instead.
 ",
