@@ -68,7 +68,7 @@ pub(super) fn failure(
         Err(_) => ("its gossip is unencrypted unless a firewall blocks it", ""),
         Ok(None) if has_gossip_port => (
             "members that list it send it silences in plaintext",
-            ". Then set strict in [filter], and reload",
+            ". Then set strict in [filter] in your copy of the file, and roll it out",
         ),
         Ok(None) => ("members that list it send it silences in plaintext", ""),
         Ok(Some(users)) => (effect_of_strict(facts, netns, &users, address), ""),
