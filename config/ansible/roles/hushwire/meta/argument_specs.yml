@@ -14,12 +14,11 @@ argument_specs:
       hushwire_network:
         description:
           - Network of all overlay addresses, such as C(10.99.0.0/24). The firewall blocks it outside the tunnel.
-          - Versions 0.1 and 0.2 refuse it, so install the new version on all machines first.
       hushwire_endpoint:
         description:
           - Name or address, and UDP port, at which the other machines reach this one.
           - The default is C(ansible_host) with port 51820. An empty string is for a machine behind NAT.
-          - A list has several of them. Version 0.2 refuses it, so install the new version on all machines first.
+          - A list has several of them.
         type: raw
       hushwire_tcp_fallback:
         description:
@@ -30,7 +29,6 @@ argument_specs:
       hushwire_alertmanager:
         description:
           - Whether this machine has an Alertmanager. Set it to false for a machine with Prometheus alone.
-          - Versions 0.1 and 0.2 refuse the line for such a machine, so install the new version on all machines first.
         type: bool
         default: true
       hushwire_package:
