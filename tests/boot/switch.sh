@@ -119,7 +119,7 @@ compose_migration() {
       migrate_project "$step"
       on_both counts_members 2
       use_machine "$number"
-      if [[ $step$number == listen1 ]]; then sleep 120; else type_in "$(block migration 'After each restart')"; fi
+      if [[ $step$number == listen1 ]]; then sleep 130; else type_in "$(block migration 'After each restart')"; fi
     done
   done
   : >"$work/clear"

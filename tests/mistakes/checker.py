@@ -28,7 +28,7 @@ RECOVERY_TIMEOUT = 150
 EXCEPTIONS = {
     "a [migration]": {State.NOT_MIGRATED},
     "Alertmanager starts without the launcher, **and** `strict` is off": {State.NO_LAUNCHER, State.NO_STRICT},
-    "it does so in a container that `netns` does not select": {State.NO_LAUNCHER, State.NOT_SELECTED},
+    "it starts without the launcher in a container that `netns`": {State.NO_LAUNCHER, State.NOT_SELECTED},
     "the ruleset is flushed while hushwire is stopped": {State.FLUSHED, State.NO_DAEMON},
 }
 # The advice that can be typed as it is printed.
