@@ -233,7 +233,7 @@ check_docker_cluster() {
 
 # While the container is stopped, or still the old one, the log has to say so.
 warns_only_of_the_container() {
-  expected_warnings='WARN detached: |WARN Alertmanager is outside the overlay' prints_no_warning
+  expected_warnings="$OPEN_PORT|WARN detached: |WARN Alertmanager is outside the overlay" prints_no_warning
 }
 
 # Prometheus asks Docker once a minute.

@@ -8,6 +8,8 @@ readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2) PROJECT=/root/monitoring
 readonly ALERT_INTERVAL=4 MAX_ALERTS=400
 # Alertmanager's own default for the storage is not that of our recipes.
 readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
+# The true warning for a live cluster, in a procedure that starts hushwire before it turns `strict` on.
+readonly OPEN_PORT='gossip port is open outside the overlay'
 # The reader's container engine.
 engine=docker
 
@@ -45,7 +47,7 @@ careful_switch() {
   sed -i '/^\[filter\]/a strict = "prometheus"' "$work/hushwire.toml"
   take_steps migration 5 6
   check_cluster
-  prints_no_warning
+  expected_warnings=$OPEN_PORT prints_no_warning
   nothing_is_lost
 }
 
@@ -468,10 +470,8 @@ prints_no_warning() {
   on_both logs_no_warning
 }
 
-# Until its switch, a live cluster does have an open port.
 logs_no_warning() {
   on journalctl --unit hushwire --quiet --output cat >"$work/said"
-  ! "$is_live" || sed -i '/gossip port is open outside the overlay/d' "$work/said"
   [[ -z ${expected_warnings-} ]] || sed -Ei "/$expected_warnings/d" "$work/said"
   ! grep -E 'WARN|ERROR' "$work/said" >"$work/warnings" || fail "machine$machine has logged: $(<"$work/warnings")"
 }
