@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -61,14 +61,19 @@ impl PidFd {
         format!("/proc/{}/ns/net", self.number).into()
     }
 
-    /// Opens its network namespace; `None` if it has exited.
+    /// Opens its network namespace; `None` if it is exiting or has exited.
     ///
     /// # Errors
     /// `EACCES` without `CAP_SYS_PTRACE`.
     pub fn namespace(&self) -> io::Result<Option<Namespace>> {
         let opened = Namespace::open(&self.path());
+        // An exiting process drops its namespaces before its pidfd becomes readable. A hidden process has no directory.
+        let is_exiting =
+            opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+                && Path::new(&format!("/proc/{}", self.number)).exists();
+
         // Its PID cannot be reused while it runs, so check after opening the path.
-        if self.has_ended() { Ok(None) } else { opened.map(Some) }
+        if is_exiting || self.has_ended() { Ok(None) } else { opened.map(Some) }
     }
 }
 
@@ -85,3 +90,27 @@ impl PartialEq for PidFd {
 }
 
 impl Eq for PidFd {}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{self, Command};
+
+    use super::*;
+
+    #[test]
+    fn exiting_process_has_no_namespace() {
+        let running = PidFd::find(process::id().cast_signed()).unwrap();
+        assert!(running.namespace().unwrap().is_some());
+
+        // The state between the two steps of an exit: a zombie's files in /proc, and a pidfd that is not readable yet.
+        let mut zombie = Command::new("true").spawn().unwrap();
+        let number = zombie.id().cast_signed();
+        PidFd::find(number).unwrap().wait_for_end().unwrap();
+        let namespace = PidFd { number, ..running.clone() }.namespace();
+        zombie.wait().unwrap();
+        assert!(namespace.unwrap().is_none());
+
+        let hidden = PidFd { number: i32::MAX, ..running };
+        assert!(hidden.namespace().is_err());
+    }
+}
