@@ -231,9 +231,10 @@ check_docker_cluster() {
   until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
 }
 
-# While the container is stopped, or still the old one, the log has to say so.
+# While the container is stopped, or still the old one, the log has to say so. So does the peer's, after a few seconds.
 warns_only_of_the_container() {
-  expected_warnings="$OPEN_PORT|WARN detached: |WARN Alertmanager is outside the overlay" prints_no_warning
+  local stopped='WARN detached: |peer="machine2" cause="connections_unanswered"'
+  expected_warnings="$stopped|$OPEN_PORT|WARN Alertmanager is outside the overlay" prints_no_warning
 }
 
 # Prometheus asks Docker once a minute.
