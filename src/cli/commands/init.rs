@@ -204,17 +204,19 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
     format!(
         "Next:
   1. run `hushwire init` on the other machines; all but one take --block-only.
-     Put all outputs into one file, and keep it
+     Put all outputs into one file, and keep it. In each firewall,
+     open the ports of the endpoints, and allow the interface hush0
   2. stop Alertmanager on all machines but the first, and disable it there
-  3. open the ports of the endpoints between the machines, and copy the file to
+  3. copy the file to
      {}
-     on each. Then start hushwire there{container}:
+     on each machine. Then start hushwire there{container}:
      hushwire check{option}
      {start}
   4. on each machine in turn, start Alertmanager through the launcher:
      hushwire wait --peers 1 --timeout 30{option}
      {attach}a container or a command: hushwire exec{option} -- alertmanager FLAGS
-     Stop a member again if it does not join, or it pages on its own
+     --peers is the number of other machines. If a member does not join, stop
+     and disable it at once, or it pages on its own
   5. hushwire doctor{option}
 The README has these commands. For a container, follow its guide instead.
 ",
