@@ -10,7 +10,7 @@ docker_and_compose() {
   succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
   refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
   succeeds hushwire install-launcher /opt/hushwire
-  succeeds sh -ec "$(successor '--network host' "$IMAGE_FLAGS" | sed 's/--volumes-from alertmanager //')"
+  succeeds sh -ec "$(successor '--network host' "$IMAGE_FLAGS" | sed 's/--volumes-from "[^"]*" //')"
   succeeds sh -ec "$(block docker 'swap them' | tail -n 2)"
   is_member
   succeeds docker rm --force alertmanager fragile

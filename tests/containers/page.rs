@@ -26,7 +26,9 @@ fn create(options: &str, image: &str) -> String {
 /// Returns the page's commands for a first container.
 fn first_container(options: &str, image: &str) -> String {
     let (_, start) = block("swap them").split_once("docker rm alertmanager\n").expect("it removes");
-    create(options, image).replace("--volumes-from alertmanager ", "") + start
+    let create = create(options, image);
+    let lines = create.split_inclusive('\n').filter(|line| !line.contains("--volumes-from"));
+    lines.chain([start]).collect()
 }
 
 /// Returns the same with the page's commands that create and connect the driver's network.
@@ -133,6 +135,8 @@ fn running_container_is_replaced_or_connected() {
     member.sees_joining("a replacement", || operator.type_in(block("swap them")));
     assert_has_timers(docker.pid("alertmanager"));
     assert_has_silence(lab.machine(1));
+    let sources = operator.type_in("docker inspect -f '{{.HostConfig.VolumesFrom}}' alertmanager");
+    assert!(!sources.contains("alertmanager"), "Docker 20.10 would hang at its next start");
     operator.type_in("docker stop alertmanager; docker rm alertmanager");
 
     operator.type_in(&first_container(PUBLISHED, IMAGE).replace("--wait=30 ", ""));
