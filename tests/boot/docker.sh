@@ -166,6 +166,36 @@ rollback_to_0_6() {
   [[ $(container_process) == "$started" ]] || fail 'the container was restarted'
 }
 
+container_of_0_6() {
+  local by_id by_name
+  with_project_directory
+  name_container alertmanager
+  by_id=$(successor '--restart always --publish 9093:9093' "$IMAGE_FLAGS" && block docker 'swap them')
+  by_name=${by_id/--volumes-from \"*\"/--volumes-from alertmanager}
+  type_in "docker run --detach --name alertmanager prom/alertmanager $IMAGE_FLAGS"
+  succeeds docker exec alertmanager sh -c ': >/alertmanager/marker'
+
+  type_in "$by_name"
+  type_in "$(block upgrading '## Repair a container of 0.6')"
+  said '[alertmanager]'
+  type_in "$by_id"
+  is_whole_within 60
+  succeeds timeout 120 systemctl restart docker
+  is_whole_within 60
+
+  type_in "$by_name"
+  is_whole_within 60
+  succeeds systemctl stop docker
+  if [[ $(on dockerd --version) == *' 20.10.'* ]]; then
+    ! on timeout 20 systemctl start docker || fail 'Docker 20.10 starts, although the guide says that it hangs'
+    type_in "$(block upgrading 'If Docker hangs already')"
+  else
+    succeeds timeout 120 systemctl start docker
+  fi
+  is_whole_within 60
+  succeeds docker exec alertmanager sh -c 'test -e /alertmanager/marker'
+}
+
 # The guide
 
 # Steps 1 to 3.
