@@ -241,12 +241,14 @@ fn removed_control_socket_is_recreated() {
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let (machine, worker) = (lab.machine(1), tunnels[0].worker());
     let answers = || tunnels[0].try_status().filter(|status| status.worker_pid == worker);
-    for removal in ["rm /run/wireguard/hush0.sock", "rm -r /run/wireguard"] {
+    // `rm -r` alone fails if hushwire recreates the socket before the directory is gone.
+    let remove_directory = "mv /run/wireguard /run/removed && rm -r /run/removed";
+    for removal in ["rm /run/wireguard/hush0.sock", remove_directory] {
         machine.run("sh", &["-c", removal]);
         wait_for("an answer of the same worker", seconds(10), answers);
         assert!(machine.run("wg", &["show", "hush0"]).contains("listening port"), "{removal}");
     }
-    machine.run("rm", &["-r", "/run/wireguard"]);
+    machine.run("sh", &["-c", remove_directory]);
     assert!(tunnels[0].hushwire("reload", &[]).status.success(), "a reload waits for it");
     // The systemd service listens in a directory of its own, and stays reachable without its link.
     let move_aside = "mv /run/wireguard /run/hushwire && touch /run/wireguard";
