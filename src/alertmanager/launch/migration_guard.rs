@@ -50,7 +50,8 @@ pub(super) fn check_settings(
         return Some(Refusal::new(
             format!("its cluster gossips on port {port}, and the overlay on {}", own.port()),
             format!(
-                "on all machines, set `port = {port}` in [gossip], allow it in [filter], and reload"
+                "in your copy of the configuration, set `port = {port}` in [gossip], and allow it in [filter]; \
+                 then copy the file to all machines, and reload"
             ),
         ));
     }
@@ -69,7 +70,7 @@ pub(super) fn check_settings(
 
     // At step 2, the members gossip through the tunnel, and it is the old flags that `strict` would cut off.
     if step == Migration::Listen && membership.is_strict {
-        let fix = "remove strict from the configuration on all machines, and reload";
+        let fix = "remove strict from your copy of the configuration; then copy the file to all machines, and reload";
         return Some(Refusal::new("strict blocks the gossip of the old cluster", fix));
     }
     None

@@ -157,14 +157,16 @@ fn refuse_blocked_migration(service: &Service, config: &Config) -> Result<(), Fa
     {
         return Err(Failure::failed(format_args!(
             "{} gossips on port {port}, and must keep it while it migrates.\n\
-             On all machines, set `port = {port}` in [gossip], allow it in [filter], and reload.",
+             In your copy of the configuration, set `port = {port}` in [gossip], and allow it in [filter]. \
+             Then copy the file to all machines, and reload.",
             service.name()
         )));
     }
 
     if config.is_strict() {
         return Err(Failure::failed(format_args!(
-            "strict blocks the gossip of the old cluster: remove it from {} on all machines, and reload",
+            "strict blocks the gossip of the old cluster: remove it from your copy of the configuration. \
+             Then copy the file to {} on all machines, and reload",
             config.path.display()
         )));
     }
