@@ -105,7 +105,7 @@ impl From<Outside> for Warning {
         let text = match outside {
             Outside::CutOff => &format!(
                 "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \
-                 `hushwire doctor` has the fix. If it was in a live cluster, start over. {}",
+                 `hushwire doctor` has the fix. If other members still run outside the overlay, start over. {}",
                 switch_advice()
             ),
             Outside::Plaintext => {
