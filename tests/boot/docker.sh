@@ -169,8 +169,13 @@ rollback_to_0_6() {
 container_of_0_6() {
   local by_id by_name
   with_project_directory
-  name_container alertmanager
-  by_id=$(successor '--restart always --publish 9093:9093' "$IMAGE_FLAGS" && block docker 'swap them')
+  type_in "$(block docker '## The network driver')"
+  type_in "$(block docker 'create the network yourself' | head -n 1)"
+  by_id=$(
+    successor '--restart always --publish 9093:9093' "$IMAGE_FLAGS" | sed 's/--wait=30 //'
+    block docker 'create the network yourself' | tail -n 1
+    block docker 'swap them'
+  )
   by_name=${by_id/--volumes-from \"*\"/--volumes-from alertmanager}
   type_in "docker run --detach --name alertmanager prom/alertmanager $IMAGE_FLAGS"
   succeeds docker exec alertmanager sh -c ': >/alertmanager/marker'
