@@ -208,65 +208,6 @@ fn assert_free_of_keys(what: &str, said: &[u8], private: &PrivateKey, secret: &P
     }
 }
 
-/// Both machines get new private keys and a new preshared key by reload, one machine after the other.
-#[test]
-fn rotation_of_all_keys_loses_at_most_3_of_300_pings() {
-    let lab = Lab::new(2);
-    let old = Identity::all(2, Family::V4, &[Family::V4]);
-    let (file, secret) = with_secret(&old);
-    let text = secret.to_base64().to_string();
-    let mut tunnels: Vec<_> = (1..)
-        .zip(&old)
-        .map(|(number, own)| {
-            Tunnel::start_with(lab.machine(number), own, &file, &[("cluster.psk", &text)])
-        })
-        .collect();
-    tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
-    lab.machine(1).run("ping", &["-c", "1", "-W", "5", &overlay(2, Family::V4)]);
-    let mut new = old.clone();
-    for identity in &mut new {
-        identity.private_key = PrivateKey::from_random(random_bytes());
-    }
-    // The changed key, and the identities and the preshared key after the change.
-    let steps: [(&str, Vec<Identity>, PresharedKey); 3] = [
-        ("machine1's key", vec![new[0].clone(), old[1].clone()], secret.clone()),
-        ("machine2's key", new.clone(), secret),
-        ("the preshared key", new.clone(), PresharedKey::from_bytes(random_bytes())),
-    ];
-    for (what, identities, secret) in steps {
-        let pings = Pings::start(lab.machine(1), &overlay(2, Family::V4), millis(10));
-        std::thread::sleep(millis(500));
-        let (file, _) = with_secret(&identities);
-        let start = Instant::now();
-        let before = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
-        for (tunnel, own) in tunnels.iter().zip(&identities) {
-            tunnel.write_secret("private.key", &own.private_key.to_base64());
-            tunnel.write_secret("cluster.psk", &secret.to_base64());
-            tunnel.write_config(&file);
-            tunnel.reload();
-            // An operator needs some time between two machines.
-            std::thread::sleep(millis(500));
-        }
-        wait_for("new sessions", seconds(20), || {
-            let young = |tunnel: &Tunnel<'_>| {
-                let peer = tunnel.status().peers.into_iter().next()?;
-                Some(peer.last_handshake? > before)
-            };
-            tunnels.iter().all(|tunnel| young(tunnel) == Some(true)).then_some(())
-        });
-        let renewed = start.elapsed();
-        let lost = pings.lost(300);
-        println!("{what}: {lost} pings lost; new sessions after {renewed:.0?}");
-        assert!(lost <= 3, "{what}: {lost} pings lost");
-    }
-    // Both sides use the new keys.
-    for (tunnel, (own, peer)) in tunnels.iter().zip([(&new[0], &new[1]), (&new[1], &new[0])]) {
-        let status = tunnel.status();
-        assert_eq!(status.interface.public_key, own.public_key());
-        assert_eq!(status.peers[0].public_key, peer.public_key());
-    }
-}
-
 /// The machines list both keys of machine1 while it changes its own, as the page of the systemd unit says.
 #[test]
 fn change_to_a_listed_key_interrupts_nobody_for_a_second() {
@@ -352,5 +293,71 @@ fn preshared_key_is_added_rotated_and_removed_without_losing_a_member() {
     }
     for alertmanager in &alertmanagers {
         assert_eq!(alertmanager.metric("alertmanager_cluster_peers_left_total"), 0.0);
+    }
+}
+
+mod timed {
+    use super::*;
+
+    /// Both machines get new private keys and a new preshared key by reload, one machine after the other.
+    #[test]
+    fn rotation_of_all_keys_loses_at_most_3_of_300_pings() {
+        let lab = Lab::new(2);
+        let old = Identity::all(2, Family::V4, &[Family::V4]);
+        let (file, secret) = with_secret(&old);
+        let text = secret.to_base64().to_string();
+        let mut tunnels: Vec<_> = (1..)
+            .zip(&old)
+            .map(|(number, own)| {
+                Tunnel::start_with(lab.machine(number), own, &file, &[("cluster.psk", &text)])
+            })
+            .collect();
+        tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
+        lab.machine(1).run("ping", &["-c", "1", "-W", "5", &overlay(2, Family::V4)]);
+        let mut new = old.clone();
+        for identity in &mut new {
+            identity.private_key = PrivateKey::from_random(random_bytes());
+        }
+        // The changed key, and the identities and the preshared key after the change.
+        let steps: [(&str, Vec<Identity>, PresharedKey); 3] = [
+            ("machine1's key", vec![new[0].clone(), old[1].clone()], secret.clone()),
+            ("machine2's key", new.clone(), secret),
+            ("the preshared key", new.clone(), PresharedKey::from_bytes(random_bytes())),
+        ];
+        for (what, identities, secret) in steps {
+            let pings = Pings::start(lab.machine(1), &overlay(2, Family::V4), millis(10));
+            std::thread::sleep(millis(500));
+            let (file, _) = with_secret(&identities);
+            let start = Instant::now();
+            let before = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+            for (tunnel, own) in tunnels.iter().zip(&identities) {
+                tunnel.write_secret("private.key", &own.private_key.to_base64());
+                tunnel.write_secret("cluster.psk", &secret.to_base64());
+                tunnel.write_config(&file);
+                assert!(
+                    tunnel.hushwire("reload", &[]).status.success(),
+                    "{what}: the reload fails"
+                );
+                // An operator needs some time between two machines.
+                std::thread::sleep(millis(500));
+            }
+            wait_for("new sessions", seconds(20), || {
+                let young = |tunnel: &Tunnel<'_>| {
+                    let peer = tunnel.status().peers.into_iter().next()?;
+                    Some(peer.last_handshake? > before)
+                };
+                tunnels.iter().all(|tunnel| young(tunnel) == Some(true)).then_some(())
+            });
+            let renewed = start.elapsed();
+            let lost = pings.lost(300);
+            println!("{what}: {lost} pings lost; new sessions after {renewed:.0?}");
+            assert!(lost <= 3, "{what}: {lost} pings lost");
+        }
+        // Both sides use the new keys.
+        for (tunnel, (own, peer)) in tunnels.iter().zip([(&new[0], &new[1]), (&new[1], &new[0])]) {
+            let status = tunnel.status();
+            assert_eq!(status.interface.public_key, own.public_key());
+            assert_eq!(status.peers[0].public_key, peer.public_key());
+        }
     }
 }
