@@ -49,7 +49,7 @@ fn wait_for_names(lab: &Lab, count: usize) {
 }
 
 /// Returns once the parent has polled the gossip port, which it does before it corrects the interface.
-fn wait_for_poll(tunnel: &Tunnel<'_>) {
+pub(crate) fn wait_for_poll(tunnel: &Tunnel<'_>) {
     // The first correction may belong to a check that had already begun.
     for _ in 0..2 {
         tunnel.machine().ip("link set hush0 txqueuelen 4000");

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::alerts::{self, Alerts};
 use crate::doctor::{all_healthy, assert_says, diagnosed, filter, healthy};
+use crate::leave::wait_for_poll;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::stopwatch::Stopwatch;
@@ -118,6 +119,8 @@ fn previous_instance_of_a_killed_member_is_named() {
     };
     let (_first, mut second) = (launch(1), launch(2));
     warned(&tunnels[0], &[]);
+    // hushwire learns of --no-timers when it first sees the gossip port.
+    wait_for_poll(&tunnels[1]);
     second.process().kill();
     let _second = launch(2);
     for (tunnel, machine) in tunnels.iter().zip(["machine2", "this machine"]) {
