@@ -10,7 +10,7 @@ use crate::support::message::Message;
 use crate::support::tunnel::{Identity, PORT, Tunnel};
 use crate::support::{median_and_worst, millis, random_text, seconds, wait_for};
 
-/// Silences from each member must reach every other one, with a median of well under a second.
+/// Silences from each member must reach every other one in well under a second.
 fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
     let lab = Lab::new(count);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(count, outside, &[inside]));

@@ -234,25 +234,19 @@ pub(crate) fn members(count: usize, family: Family) -> Vec<String> {
 }
 
 /// Creates silences on one member and waits for each on the others; returns the times to arrival.
-///
-/// Gossip goes to random members, so with more than two it can miss one, even on a perfect network. One silence may
-/// then wait for a state exchange, the first of which takes place within two minutes.
 #[track_caller]
 pub(crate) fn arrival_times(
     from: &Alertmanager<'_>,
     to: &[&Alertmanager<'_>],
     count: usize,
 ) -> Vec<Duration> {
-    let (by_gossip, by_state_exchange) = (seconds(10), seconds(130));
     let mut times = Vec::new();
     for number in 0..count {
-        let may_miss = to.len() > 1 && times.iter().all(|time| *time < by_gossip);
-        let limit = if may_miss { by_state_exchange } else { by_gossip };
         let comment = format!("silence {number}");
         let id = from.silence(&comment);
         let start = std::time::Instant::now();
         for member in to {
-            assert_eq!(member.wait_for_silence(&id, limit).0, comment);
+            assert_eq!(member.wait_for_silence(&id, seconds(10)).0, comment);
             times.push(start.elapsed());
         }
         // Start at a random point of the 200 ms gossip interval, or every measurement would be the same.
