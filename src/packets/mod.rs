@@ -167,6 +167,11 @@ impl Handle {
         self.command(|packets, now| packets.set_tun(now, Some(tun)));
     }
 
+    /// Stops or resumes reading the TUN. During a pause, packets wait in the kernel's queue.
+    pub(crate) fn set_tun_paused(&self, is_paused: bool) {
+        self.command(move |packets, _| packets.set_tun_paused(is_paused));
+    }
+
     /// Replaces the UDP sockets, or removes them, and closes the previous ones.
     ///
     /// # Errors
@@ -501,6 +506,14 @@ impl PacketLoop {
         }
         self.tun_lost = tun.is_none().then_some(now);
         self.tun = tun;
+    }
+
+    fn set_tun_paused(&self, is_paused: bool) {
+        let Some(tun) = &self.tun else { return };
+        let _ = epoll::delete(&self.epoll, tun.as_fd());
+        if !is_paused {
+            self.wait_for(tun.as_fd(), TUN);
+        }
     }
 
     fn set_udp(&mut self, now: Instant, udp: Option<Arc<Udp>>) {

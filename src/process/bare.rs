@@ -148,6 +148,7 @@ impl Bare {
         // The port is bound when the interface comes up, as in the kernel and wireguard-go.
         let packets = packets::start(new_device(None)?, None, Some(tun), notify)
             .map_err(|error| Error::Start("the packet loop", error))?;
+        packets.set_tun_paused(true);
         let (call, calls) = mpsc::channel(16);
         let listener = Listener::new(socket);
         let listener = listener.map_err(|error| Error::Start("the control socket", error))?;
@@ -300,11 +301,14 @@ impl Bare {
     }
 
     /// Opens the sockets when the interface comes up, and closes them when it goes down.
+    ///
+    /// The first packet can arrive before this notices that the interface is up. So the TUN stays paused until then.
     async fn set_up(&mut self, is_up: bool) {
         if std::mem::replace(&mut self.is_up, is_up) == is_up {
             return;
         }
         if !is_up {
+            self.packets.set_tun_paused(true);
             self.use_sockets(None).await;
             return info!(interface = self.name, "interface down");
         }
@@ -318,6 +322,7 @@ impl Bare {
                 error!(%error, interface = self.name, "interface up, but its port cannot be opened")
             }
         }
+        self.packets.set_tun_paused(false);
     }
 
     async fn use_sockets(&mut self, udp: Option<Udp>) {

@@ -145,6 +145,15 @@ fn device_runs_in_background_until_its_interface_is_deleted() {
 }
 
 #[test]
+fn device_ends_when_its_interface_is_deleted_while_down() {
+    let machine = Machine::new("machine");
+    let device = Device::start(&machine);
+    assert!(!status(&machine).interface.attached);
+    machine.ip("link delete wg0");
+    device.ends("its interface is deleted");
+}
+
+#[test]
 fn failed_start_is_reported_by_the_started_process() {
     let machine = Machine::new("machine");
     let _device = Device::start(&machine);
@@ -264,6 +273,36 @@ fn interface_works_after_a_move_to_another_namespace() {
     });
     drop(elsewhere);
     mover.ends("its namespace is gone");
+}
+
+/// On a busy machine, a packet can arrive before the device has noticed that its interface is up.
+#[test]
+fn first_packet_after_link_up_arrives() {
+    let lab = Lab::new(2);
+    let (first, second) = (lab.machine(1), lab.machine(2));
+    let keys = two_keys();
+    let slow = Device::configured(first, 1, &keys[0]);
+    let _peer = Device::configured(second, 2, &keys[1]);
+    introduce(first, second, &keys);
+    first.run("ping", &["-c1", "-W5", "10.99.0.2"]);
+    let sender = first.udp("10.99.0.1:0").unwrap();
+    let receiver = second.udp("10.99.0.2:7000").unwrap();
+    receiver.set_read_timeout(Some(seconds(10))).unwrap();
+
+    for round in 0..5 {
+        first.ip("link set wg0 down");
+        wait_for("the sockets to close", seconds(10), || {
+            first.run("ss", &["-Hlun", "sport = :51820"]).is_empty().then_some(())
+        });
+        kill(slow.pid, Signal::SIGSTOP).unwrap();
+        first.ip("link set wg0 up");
+        sender.send_to(&[round], "10.99.0.2:7000").unwrap();
+        kill(slow.pid, Signal::SIGCONT).unwrap();
+
+        let mut received = [u8::MAX];
+        receiver.recv(&mut received).expect("the packet was lost");
+        assert_eq!(received, [round]);
+    }
 }
 
 #[test]
