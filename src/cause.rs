@@ -217,7 +217,8 @@ causes! {
     }
     DisallowedSource = "disallowed_source", Identified, "Different files", PeerBlocks {
         message: "{machine} sends packets to {peer} from outside its allowed_ips" + ": {detail}",
-        fix: "add the address to its allowed_ips in the file of {peer}, or stop the program on {machine} that uses it",
+        fix: "add the address to its allowed_ips in your copy of the file, and roll that out. Or stop the program on \
+            {machine} that uses it",
         trouble: Peer "disallowed_source";
     }
 
@@ -233,7 +234,7 @@ causes! {
     UnknownKey = "unknown_key", Identified, "Old key", PeerBlocks {
         message: "{machine} uses a public key that is not in the file of {peer}" + ": {detail}",
         fix: "run `hushwire reload` on {machine}, which applies the key in its private.key. If the new one is right, \
-            write it into the [[peer]] block of {machine} on all machines, and reload them",
+            write it into the [[peer]] block of {machine} in your copy of the file, and roll that out",
         trouble: Observer "our_key_changed", Peer "their_key_changed";
     }
     PresharedKey = "preshared_key", Identified, "Preshared key", PeerBlocks {
@@ -301,7 +302,8 @@ causes! {
     }
     NoEndpoint = "no_endpoint", Identified, "Behind NAT", Same {
         message: "neither machine has an endpoint, so {machine} and {peer} cannot connect",
-        fix: "give one of the two an endpoint on all machines: a port that its router forwards, or an IPv6 address",
+        fix: "give one of the two an endpoint in your copy of the file, and roll that out. Use a port that its router \
+            forwards, or an IPv6 address",
         trouble: Observer "no_endpoint";
     }
     NoRoute = "no_route", Identified, "No route", Network {
@@ -352,7 +354,7 @@ causes! {
     }
     LargeDatagrams = "large_datagrams", Located, "Large datagrams", Same {
         message: "small packets pass, but not the largest gossip datagram",
-        fix: "correct the MTU of the path, or set mtu = 1200 in [interface] on all machines",
+        fix: "correct the MTU of the path, or set mtu = 1200 in [interface] in your copy of the file, and roll that out",
     }
 
     // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.

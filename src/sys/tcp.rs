@@ -33,10 +33,10 @@ pub fn listen(port: u16, fwmark: u32) -> io::Result<TcpListener> {
         let hint = match error.raw_os_error() {
             Some(libc::EADDRINUSE) => format!(
                 "stop the process that uses it (`ss -tlpn 'sport = :{port}'` shows it), or change the port in this \
-                 machine's endpoint on all machines"
+                 machine's endpoint in your copy of the file, and roll that out"
             ),
             Some(libc::EACCES) => LOW_PORT.to_owned(),
-            _ => "change the port in this machine's endpoint on all machines".to_owned(),
+            _ => "change the port in this machine's endpoint in your copy of the file, and roll that out".to_owned(),
         };
         io::Error::new(error.kind(), format!("TCP port {port}: {error}; {hint}"))
     })

@@ -226,7 +226,8 @@ fn open(family: Family, port: u16, fwmark: u32) -> io::Result<Option<OwnedFd>> {
         let hint = match error.raw_os_error() {
             Some(libc::EADDRINUSE) => format!(
                 "; stop the process that uses it (`ss -ulpn 'sport = :{port}'` shows it), or change the \
-                 port in this machine's endpoint on all machines, and in listen_port if that is set"
+                 port in this machine's endpoint, and in listen_port if that is set. Edit your copy of the file, and \
+                 roll that out"
             ),
             Some(libc::EPERM) if fwmark != 0 => "; a fwmark needs CAP_NET_ADMIN".to_owned(),
             // From bind(2). A running hushwire cannot get the capability.
