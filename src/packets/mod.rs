@@ -221,6 +221,7 @@ pub fn start(
         device,
         udp: None,
         tun: None,
+        is_tun_paused: false,
         tun_lost: None,
         tcp: Connections::new(epoll.clone()),
         epoll,
@@ -247,6 +248,7 @@ struct PacketLoop {
     device: Device,
     udp: Option<Arc<Udp>>,
     tun: Option<Tun>,
+    is_tun_paused: bool,
     /// The time since which there is no TUN, or its interface is down.
     tun_lost: Option<Instant>,
     /// Waits for the TUN, the sockets, the timer and `wake`.
@@ -287,6 +289,8 @@ impl PacketLoop {
             for event in ready.drain(..) {
                 match event.data.u64() {
                     _ if self.is_ended => {}
+                    // A command of this round has paused it.
+                    TUN if self.is_tun_paused => {}
                     TUN => self.read(now, is_alone),
                     COMMANDS => self.run_commands(now),
                     // The device handles it below.
@@ -505,10 +509,12 @@ impl PacketLoop {
             self.wait_for(tun.as_fd(), TUN);
         }
         self.tun_lost = tun.is_none().then_some(now);
+        self.is_tun_paused = false;
         self.tun = tun;
     }
 
-    fn set_tun_paused(&self, is_paused: bool) {
+    fn set_tun_paused(&mut self, is_paused: bool) {
+        self.is_tun_paused = is_paused;
         let Some(tun) = &self.tun else { return };
         let _ = epoll::delete(&self.epoll, tun.as_fd());
         if !is_paused {
