@@ -106,6 +106,8 @@ fn nothing_leaves_for_a_machine_that_only_others_have() {
         alertmanagers[0].wait_until_ready(&members(3, Family::V4));
     });
     tunnels[1].terminate();
+    // Alertmanager needs its address to probe each member in turn. Without it, it only dials a random one every 11 s.
+    machine.ip("addr add 10.99.0.2/32 dev lo");
     assert_gossip_was_waiting(machine);
 }
 
