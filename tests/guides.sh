@@ -1,0 +1,19 @@
+# Finds the code blocks of the guides by name, for the tests that type them.
+#
+# A guide names a block with an HTML comment on the line above it, which holds "block:" and the name. Tests spell each name
+# out in the same way, so that tests/readme.rs finds those that no guide has.
+# shellcheck shell=bash
+
+# guide_block NAME: prints that block, without the indentation of a list item. Fails unless exactly one guide has it.
+guide_block() {
+  find "${BASH_SOURCE[0]%/*}"/../{README.md,config} -name README.md -exec awk -v mark="<!-- $1 -->" -v name="$1" '
+    inside && /^ *```/ { inside = 0 }
+    inside { print substr($0, indent); lines++ }
+    marked && /^ *```/ { inside = 1; indent = index($0, "`"); found++ }
+    { marked = index($0, mark) }
+    END {
+      if (found == 1 && lines) exit
+      printf "the guides have %d blocks named %s, with %d lines\n", found, name, lines >"/dev/stderr"
+      exit 1
+    }' {} +
+}
