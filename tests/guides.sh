@@ -4,9 +4,12 @@
 # out in the same way, so that tests/readme.rs finds those that no guide has.
 # shellcheck shell=bash
 
-# guide_block NAME: prints that block, without the indentation of a list item. Fails unless exactly one guide has it.
+guides_root=$(realpath "${BASH_SOURCE[0]%/*}/..")
+
+# guide_block NAME: prints that block, without the indentation of a list item. Calls the script's `fail` unless exactly one
+# guide has it.
 guide_block() {
-  find "${BASH_SOURCE[0]%/*}"/../{README.md,config} -name README.md -exec awk -v mark="<!-- $1 -->" -v name="$1" '
+  find "$guides_root"/{README.md,config} -name README.md -exec awk -v mark="<!-- $1 -->" -v name="$1" '
     inside && /^ *```/ { inside = 0 }
     inside { print substr($0, indent); lines++ }
     marked && /^ *```/ { inside = 1; indent = index($0, "`"); found++ }
@@ -15,5 +18,5 @@ guide_block() {
       if (found == 1 && lines) exit
       printf "the guides have %d blocks named %s, with %d lines\n", found, name, lines >"/dev/stderr"
       exit 1
-    }' {} +
+    }' {} + || fail "cannot read $1 from the guides"
 }

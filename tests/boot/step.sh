@@ -26,20 +26,25 @@ main() {
   hushwire=$run/hushwire work=$run/scratch reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false
+  . tests/guides.sh
   for file in checks fixtures attach containers docker package service switch; do
     # shellcheck source=/dev/null
     . "tests/boot/$file.sh"
   done
   trap 'remember_error "$?"' ERR
+  trap 'exit 1' USR1
   trap explain EXIT
   prepare
   add_machine 1
   "$step"
   "$expects_plaintext" || no_plaintext
+  [[ ! -s $reason ]] || exit 1
 }
 
+# fail REASON: ends the step, also from a subshell such as $(...), where `exit` would end only that.
 fail() {
-  echo "$*" >"$reason"
+  [[ -s $reason ]] || echo "$*" >"$reason"
+  ((BASHPID == $$)) || kill -USR1 $$
   exit 1
 }
 
@@ -57,6 +62,7 @@ explain() {
   (($? != 0)) || return 0
   [[ -s $reason ]] || printf '%s\nafter this output:\n%s\n' "${error-the shell has exited}" "$(tail -n 5 "$run/$current.log")" >"$reason"
   set +e
+  trap '' USR1
   if [[ -e $work/hushwire.log ]]; then
     echo '-- the peer'
     tail -n 15 "$work"/{hushwire,alertmanager}.log

@@ -152,6 +152,7 @@ block() {
 # type_in COMMANDS: runs them on the current machine, and keeps their output.
 type_in() {
   local commands
+  [[ $1 ]] || fail 'there is nothing to type'
   commands=$(with_addresses <<<"$1" | sed 's/docker compose \(exec\|run\)/& -T/')
   [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
   commands=${commands//docker /$engine }
@@ -162,6 +163,7 @@ type_in() {
 # type_in_turn BLOCK: runs each command on the machine of its prompt.
 type_in_turn() {
   local prompt command
+  [[ $1 == *machine[12]'# '* ]] || fail "no line has a prompt: $1"
   while read -r prompt command; do
     [[ $prompt == machine[12]'#' ]] || continue
     use_machine "${prompt//[^12]/}"
@@ -186,6 +188,7 @@ on_both() {
 # takes that many seconds, so that the machines start as far apart as a reader's.
 # shellcheck disable=SC2317 # the commands call them
 on_workstation() {
+  [[ $1 ]] || fail 'there is nothing to type'
   (
     ssh() {
       use_machine "${1//[^12]/}"
