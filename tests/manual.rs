@@ -159,12 +159,22 @@ fn every_page_is_installed_with_working_links() {
     for folder in topics.map(|it| installed.join(it.file_name())).chain([installed.clone()]) {
         let page = fs::read_to_string(folder.join("README.md"))
             .unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
-        for link in page.split("](").skip(1) {
+        for link in page.split("](").skip(1).filter(|link| !link.starts_with("https://")) {
             let file = link.split([')', '#']).next().unwrap();
             assert!(folder.join(file).exists(), "{}: broken link to {file}", folder.display());
             assert_ne!(file, "README.md", "{}: the page links to itself", folder.display());
         }
     }
+}
+
+#[test]
+fn installed_pages_lack_the_names_of_their_blocks() {
+    let tree = Tree::new();
+    run(tree.installer("/usr", &[]));
+    let mut grep = Command::new("grep");
+    grep.args(["--recursive", "<!-- block"]).arg(tree.path().join("usr/share/doc"));
+    let found = grep.output().unwrap();
+    assert_eq!(found.status.code(), Some(1), "{}", String::from_utf8_lossy(&found.stdout));
 }
 
 #[test]

@@ -48,7 +48,7 @@ automatic_drop_in() {
   succeeds dpkg --remove hushwire
   restart "$DEBIAN"
   listens '*:9094'
-  succeeds sh -ec "$(sed -n '/^rm -r \/etc\/systemd\/hushwire/,/^```/p' config/operations/README.md | sed '$d')"
+  succeeds sh -ec "$(guide_block block:delete-records)"
   [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the cleanup of the operations page leaves files'
   restart "$DEBIAN"
   listens '*:9094'

@@ -181,7 +181,7 @@ container_of_0_6() {
   succeeds docker exec alertmanager sh -c ': >/alertmanager/marker'
 
   type_in "$by_name"
-  type_in "$(block upgrading '## Repair a container of 0.6')"
+  type_in "$(guide_block block:find-self-reference)"
   said '[alertmanager]'
   type_in "$by_id"
   is_whole_within 60
@@ -193,7 +193,7 @@ container_of_0_6() {
   succeeds systemctl stop docker
   if [[ $(on dockerd --version) == *' 20.10.'* ]]; then
     ! on timeout 20 systemctl start docker || fail 'Docker 20.10 starts, although the guide says that it hangs'
-    type_in "$(block upgrading 'If Docker hangs already')"
+    type_in "$(guide_block block:delete-self-reference)"
   else
     succeeds timeout 120 systemctl start docker
   fi

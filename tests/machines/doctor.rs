@@ -18,7 +18,7 @@ use crate::support::older::without;
 use crate::support::process::need;
 use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
+use crate::support::{Scratch, guides, millis, random_bytes, seconds, wait_for};
 
 const MANUAL: &str = include_str!("../../config/man/hushwire.8");
 
@@ -168,10 +168,10 @@ pub(crate) fn all_healthy(tunnels: &[Tunnel<'_>]) {
 
 #[test]
 fn healthy_cluster_gets_the_output_of_the_guide() {
-    let guide = include_str!("../../config/troubleshooting/README.md");
+    let guide = guides::block("block:healthy-doctor");
     let (_, shown) = guide.split_once("# hushwire doctor\n").unwrap();
     // The age of the last datagram varies.
-    let parts = shown.split("```").next().unwrap().split('…').flat_map(|it| it.split("0.8 s"));
+    let parts = shown.split('…').flat_map(|it| it.split("0.8 s"));
     let lab = Lab::new(2);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let _alertmanagers = Vec::from_iter(tunnels.iter().map(|it| {

@@ -13,9 +13,7 @@ use crate::support::machine::Machine;
 use crate::support::pings::Pings;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::wireguard::{End, PeerOptions, Program, WireGuard};
-use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
-
-const PAGE: &str = include_str!("../../config/network/README.md");
+use crate::support::{Scratch, guides, millis, random_bytes, seconds, wait_for};
 
 #[test]
 fn hushwire_initiates_to_wireguard_go() {
@@ -67,8 +65,7 @@ fn machine_with_the_file_of_the_page_and_no_hushwire_is_a_peer() {
     let mut tunnels = [start(1), start(2)];
     tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
 
-    let (_, page) = PAGE.split_once("```ini\n[Interface]\n").expect("the page has the file");
-    let mut text = format!("[Interface]\n{}", page.split("```").next().unwrap_or_default());
+    let mut text = guides::block("block:wg-quick-peer");
     for (number, identity) in (1..).zip(&identities) {
         let private_key = identity.private_key.to_base64();
         text = text

@@ -10,7 +10,7 @@ use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, seconds, wait_for};
+use crate::support::{Scratch, guides, seconds, wait_for};
 
 /// The routes that kube-prometheus-stack has by default.
 const STACK: &str = "\
@@ -181,20 +181,21 @@ fn api_with_a_password_leaves_the_members_checked_and_the_rest_not() {
 
 #[test]
 fn commands_that_confirm_a_cause_print_what_the_page_says() {
-    let page = include_str!("../../config/troubleshooting/README.md");
-    let section = page.split("\n## ").find(|it| it.starts_with("I was paged twice"));
-    let blocks = section.expect("a section").split("```sh\n").skip(1);
-    let commands: Vec<_> = blocks.filter_map(|block| block.lines().next()).collect();
     let lab = Lab::new(1);
     let flags = ["--cluster.listen-address=".to_owned()];
     let mut member = Alertmanager::start_with(lab.machine(1), alerts::CONFIGURATION, &flags);
     member.alert(&json!({"alertname": "Disk", "replica": "a"}));
-    let word = commands[0].split_once("--grep ").expect("it searches the journal").1;
+    let search = guides::block("block:find-flushes");
+    let word = search.split_once("--grep ").expect("it searches the journal").1.trim();
     wait_for("a flush", seconds(30), || member.process().log().contains(word).then_some(()));
-    let expected = ["Disk", "uptime", "webhook", "replica=\"a\"", "alertmanager_config_hash "];
-    assert_eq!(commands.len(), 1 + expected.len());
-    for (command, expected) in commands[1..].iter().zip(expected) {
-        assert_says(&lab.machine(1).run("sh", &["-c", command]), expected);
+    for (name, expected) in [
+        ("block:list-alerts", "Disk"),
+        ("block:show-uptime", "uptime"),
+        ("block:count-failed-requests", "webhook"),
+        ("block:list-alert-labels", "replica=\"a\""),
+        ("block:show-config-hash", "alertmanager_config_hash "),
+    ] {
+        assert_says(&lab.machine(1).run("sh", &["-c", &guides::block(name)]), expected);
     }
 }
 

@@ -8,14 +8,11 @@ use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel};
-use crate::support::{seconds, wait_for};
+use crate::support::{guides, seconds, wait_for};
 
-/// Returns the code block of the recipe that begins with this word, with the lab's addresses.
-fn recipe(start: &str) -> String {
-    let page = include_str!("../../config/network/README.md");
-    let (_, section) = page.split_once("## Behind an HTTP proxy").expect("the section exists");
-    let block = &section[section.find(&format!("\n{start} ")).expect("the block exists")..];
-    let block = block.split("```").next().unwrap_or_default().replace("\\\n", "");
+/// Returns a code block of the recipe, with the lab's addresses.
+fn recipe(name: &str) -> String {
+    let block = guides::block(name).replace("\\\n", "");
     block.replace("machine2.example.org", "192.0.2.2").replace("proxy.example.org", "192.0.2.3")
 }
 
@@ -39,12 +36,12 @@ fn cluster_forms_through_an_http_proxy() {
     lab.machine(1).run("nft", &[rules]);
     let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
     identities.iter_mut().for_each(|identity| identity.endpoint = None);
-    identities[1].extra = recipe("endpoint");
+    identities[1].extra = recipe("block:proxy-endpoints");
     let tunnels = Tunnel::start_all(&lab, &identities);
 
     let proxy = lab.machine(3).listen("192.0.2.3:3128").expect("the port is free");
     proxy.set_nonblocking(true).expect("it is open");
-    let socat = recipe("socat");
+    let socat = recipe("block:proxy-relay");
     let _socat =
         lab.machine(1).start("socat", &socat.split_whitespace().skip(1).collect::<Vec<_>>());
     wait_for("a session through the proxy", seconds(60), || {

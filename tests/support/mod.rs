@@ -13,6 +13,7 @@
 //! - [`forwarder`]: loses, delays, duplicates and records the datagrams between two tunnels
 //! - [`capture`]: captures packets; [`checksums`] checks them, [`message`] names WireGuard messages
 //! - [`frames`]: sends any Ethernet frame, and records the packets that a machine accepts
+//! - [`guides`]: the code blocks of the guides, by name
 //!
 //! Nothing here has a global name. When the test process ends or is killed, the pipe to each holder closes, and
 //! the kernel removes namespaces, interfaces and sockets. A missing program is an error that names the Debian
@@ -24,6 +25,7 @@ pub(crate) mod checksums;
 pub(crate) mod docker;
 pub(crate) mod forwarder;
 pub(crate) mod frames;
+pub(crate) mod guides;
 pub(crate) mod http;
 pub(crate) mod iperf3;
 pub(crate) mod lab;
