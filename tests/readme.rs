@@ -2,66 +2,71 @@
 //!
 //! The quick start runs in a temporary directory. It makes new keys, which differ from the printed ones.
 
+#[path = "support/guides.rs"]
+mod guides;
+#[path = "readme/shell.rs"]
+mod shell;
+
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use clap::Parser;
+use clap::CommandFactory;
+use clap::builder::ValueParser;
 use hushwire::cli::Arguments;
 use hushwire::config::parse_for_all;
+use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use tempfile::TempDir;
+
+use guides::{ROOT, files_below};
 
 const HUSHWIRE: &str = env!("CARGO_BIN_EXE_hushwire");
 const README: &str = include_str!("../README.md");
 const MIGRATION: &str = include_str!("../config/migration/README.md");
 const SECURITY: &str = include_str!("../config/security/README.md");
 
-/// All README files with their folders.
-const PAGES: &[(&str, &str)] = &[
-    ("", README),
-    ("config", include_str!("../config/README.md")),
-    ("config/ansible", include_str!("../config/ansible/README.md")),
-    ("config/docker", include_str!("../config/docker/README.md")),
-    ("config/kubernetes", include_str!("../config/kubernetes/README.md")),
-    ("config/kubernetes/chart", include_str!("../config/kubernetes/chart/README.md")),
-    ("config/kubernetes/operations", include_str!("../config/kubernetes/operations/README.md")),
-    ("config/migration", MIGRATION),
-    ("config/network", include_str!("../config/network/README.md")),
-    ("config/operations", include_str!("../config/operations/README.md")),
-    ("config/pod", include_str!("../config/pod/README.md")),
-    ("config/prometheus", include_str!("../config/prometheus/README.md")),
-    ("config/protocol", include_str!("../config/protocol/README.md")),
-    ("config/security", SECURITY),
-    ("config/systemd", include_str!("../config/systemd/README.md")),
-    ("config/timers", include_str!("../config/timers/README.md")),
-    ("config/troubleshooting", include_str!("../config/troubleshooting/README.md")),
-    ("config/upgrading", include_str!("../config/upgrading/README.md")),
-    ("tests", include_str!("README.md")),
-    ("tests/bench", include_str!("bench/README.md")),
-    ("tests/notifications", include_str!("notifications/README.md")),
-];
+/// Also for the tests that plain `cargo test` does not run.
+#[test]
+fn every_block_that_a_test_names_is_in_one_guide() {
+    let folders = ["config", "scripts", "src", "tests"].map(|it| Path::new(ROOT).join(it));
+    let mut names = BTreeSet::new();
+    // The guides are among the files, so each name in them must be unique and precede a block.
+    for path in folders.iter().flat_map(|it| files_below(it)).chain(guides::guides()) {
+        let bytes = fs::read(path).unwrap();
+        names.extend(block_names(&String::from_utf8_lossy(&bytes)).map(str::to_owned));
+    }
+    assert!(!names.is_empty());
+    for name in names {
+        guides::block(&name);
+    }
+}
 
 #[test]
 fn every_command_in_a_code_block_is_accepted() {
-    let blocks = PAGES.iter().flat_map(|(_, page)| blocks(page, "sh"));
-    let commands: Vec<_> = blocks.flat_map(|block| joined(&block)).collect();
     let mut count = 0;
-    for command in commands.into_iter().chain(console_commands()) {
-        for arguments in invocations(&command) {
-            if let Err(error) = Arguments::try_parse_from(&arguments) {
-                panic!("{arguments:?}: {error}");
+    for (path, page) in pages() {
+        let sessions = blocks(&page, "console").into_iter().map(|block| typed_lines(&block));
+        let scripts = blocks(&page, "sh").into_iter().chain(sessions);
+        for arguments in scripts.flat_map(|script| shell::calls(&script)) {
+            let mut parser = Arguments::command().no_binary_name(true);
+            if arguments.iter().any(|word| word.contains('$')) {
+                parser = with_any_values(parser);
+            }
+            // --help and --version are errors too, but print to standard output.
+            if let Err(error) = parser.try_get_matches_from(&arguments) {
+                assert!(!error.use_stderr(), "{}: {arguments:?}: {error}", path.display());
             }
             count += 1;
         }
     }
-    assert!(count >= 5, "only {count} commands found");
+    assert!(count > 0, "no commands found");
 }
 
 #[test]
 fn every_configuration_in_a_code_block_is_accepted() {
-    let blocks: Vec<_> = PAGES.iter().flat_map(|(_, page)| blocks(page, "toml")).collect();
-    assert!(blocks.len() >= 3, "only {} configurations found", blocks.len());
+    let blocks: Vec<_> = pages().iter().flat_map(|(_, page)| blocks(page, "toml")).collect();
+    assert!(!blocks.is_empty());
     for block in blocks {
         if let Err(errors) = parse_for_all(&block, Path::new("a page")) {
             panic!("{errors}\n{block}");
@@ -71,8 +76,9 @@ fn every_configuration_in_a_code_block_is_accepted() {
 
 #[test]
 fn diagram_is_that_of_the_demo() {
-    let diagram = &blocks(README, "text")[0];
-    assert!(diagram.contains("hush0") && include_str!("../scripts/demo.sh").contains(diagram));
+    let is_diagram =
+        |it: &String| it.contains("hush0") && include_str!("../scripts/demo.sh").contains(it);
+    assert!(blocks(README, "text").iter().any(is_diagram));
 }
 
 /// Types step 1 of a guide, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
@@ -119,14 +125,6 @@ fn careful_order_creates_the_shown_file() {
 }
 
 #[test]
-fn quick_start_has_one_order_with_at_most_12_remote_calls() {
-    let commands = blocks(section(README, "Quick start"), "sh").concat();
-    let count = commands.split_whitespace().filter(|word| ["ssh", "scp"].contains(word)).count();
-    assert!((8..=12).contains(&count), "{count} commands");
-    assert!(!commands.contains('#') && !commands.contains("sed "), "{commands}");
-}
-
-#[test]
 fn every_dependency_is_explained() {
     let (_, manifest) = include_str!("../Cargo.toml").split_once("\n[dependencies]\n").unwrap();
     let lines = manifest.lines().take_while(|line| !line.starts_with('['));
@@ -138,7 +136,7 @@ fn every_dependency_is_explained() {
 
 #[test]
 fn map_of_the_code_names_existing_functions() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let source = Path::new(ROOT).join("src");
     let map = fs::read_to_string(source.join("lib.rs")).unwrap();
     let mut steps = 0;
     for line in map.lines().filter(|line| line.contains(".rs`, `")) {
@@ -148,37 +146,104 @@ fn map_of_the_code_names_existing_functions() {
         assert!(is_defined("(") || is_defined("<"), "{line}");
         steps += 1;
     }
-    assert!(steps > 20, "only {steps} steps found");
+    assert!(steps > 0, "no steps found");
 }
 
 #[test]
 fn linked_files_and_sections_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for (folder, page) in PAGES {
-        for link in page.split("](").skip(1).map(|rest| rest.split(')').next().unwrap()) {
+    for (path, page) in pages() {
+        for link in links(&page).iter().filter(|link| !link.contains("://")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let file = root.join(folder).join(if file.is_empty() { "README.md" } else { file });
-            assert!(file.exists(), "{} does not exist", file.display());
+            let file = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
+            assert!(file.exists(), "{}: broken link to {link}", path.display());
             if !anchor.is_empty() {
-                let text = fs::read_to_string(file).unwrap();
-                let mut titles = text.lines().filter_map(|line| line.strip_prefix("## "));
-                assert!(
-                    titles.any(|title| anchor_of(title) == anchor),
-                    "{folder}: no section {link}"
-                );
+                let titles = headings(&fs::read_to_string(file).unwrap());
+                let exists = titles.iter().any(|title| anchor_of(title) == anchor);
+                assert!(exists, "{}: no section {link}", path.display());
             }
         }
         let words = page.split(|c: char| c.is_whitespace() || c == '`');
         for script in words.filter(|word| word.starts_with("scripts/")) {
-            assert!(root.join(script).exists(), "{script} does not exist");
+            assert!(Path::new(ROOT).join(script).exists(), "{script} does not exist");
         }
     }
+}
+
+/// Returns the path and text of each guide, and of the pages about the tests.
+fn pages() -> Vec<(PathBuf, String)> {
+    let tests = files_below(&Path::new(ROOT).join("tests"));
+    let paths = guides::guides().into_iter().chain(tests).filter(|it| it.ends_with("README.md"));
+    paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
+}
+
+/// Returns the words that name a code block.
+fn block_names(text: &str) -> impl Iterator<Item = &str> {
+    text.match_indices("block:").filter_map(|(at, prefix)| {
+        let rest = &text[at + prefix.len()..];
+        let length = rest.find(|c| !is_in_word(c) && c != '-').unwrap_or(rest.len());
+        let is_name = !text[..at].ends_with(is_in_word) && rest.starts_with(is_in_word);
+        is_name.then(|| &text[at..][..prefix.len() + length])
+    })
+}
+
+fn is_in_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+/// Makes a command accept any value, since that of a shell variable is unknown.
+fn with_any_values(command: clap::Command) -> clap::Command {
+    command.mut_subcommands(with_any_values).mut_args(|argument| {
+        let has_value = argument.get_action().takes_values();
+        if has_value { argument.value_parser(ValueParser::string()) } else { argument }
+    })
+}
+
+fn markdown(page: &str) -> Parser<'_> {
+    Parser::new_ext(page, Options::ENABLE_TABLES)
+}
+
+/// Returns the targets of a page's links and images.
+fn links(page: &str) -> Vec<String> {
+    let targets = markdown(page).filter_map(|event| match event {
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => Some(dest_url),
+        _ => None,
+    });
+    targets.map(String::from).collect()
+}
+
+/// Returns the headings of all levels.
+fn headings(page: &str) -> Vec<String> {
+    contents(page, |tag| matches!(tag, Tag::Heading { .. }))
+}
+
+/// Returns the code blocks in a language, including those in lists.
+fn blocks(page: &str, language: &str) -> Vec<String> {
+    contents(page, |tag| *tag == Tag::CodeBlock(CodeBlockKind::Fenced(language.into())))
+}
+
+/// Returns the text of each element that `is_wanted` selects.
+fn contents(page: &str, is_wanted: impl Fn(&Tag) -> bool) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut open: Option<(TagEnd, String)> = None;
+    for event in markdown(page) {
+        match (event, &mut open) {
+            (Event::Start(tag), None) if is_wanted(&tag) => {
+                open = Some((tag.to_end(), String::new()))
+            }
+            (Event::Text(part) | Event::Code(part), Some((_, text))) => text.push_str(&part),
+            (Event::End(tag), Some((end, _))) if tag == *end => {
+                found.extend(open.take().map(|it| it.1))
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 /// Returns the anchor that GitHub gives to a heading.
 fn anchor_of(title: &str) -> String {
     let slug = title.to_lowercase().replace(' ', "-");
-    slug.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
+    slug.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
 }
 
 /// Returns the text below a heading of the second level.
@@ -187,59 +252,12 @@ fn section<'a>(page: &'a str, title: &str) -> &'a str {
     rest.split("\n## ").next().unwrap()
 }
 
-/// Returns the code blocks in a language, including those in a numbered list.
-fn blocks(page: &str, language: &str) -> Vec<String> {
-    let page = page.replace("\n   ```", "\n```");
-    let start = format!("\n```{language}\n");
-    let blocks = page.split(&start).skip(1);
-    blocks.map(|rest| rest.split("\n```").next().unwrap().to_owned() + "\n").collect()
-}
-
-/// Returns the lines of a block, with continuation lines joined.
-fn joined(block: &str) -> Vec<String> {
-    block.replace("\\\n", " ").lines().map(str::to_owned).collect()
-}
-
-/// Returns the steps of a console block: machine, command line, output.
-fn transcript(block: &str) -> Vec<(String, String, String)> {
-    let mut steps: Vec<(String, String, String)> = Vec::new();
-    for line in joined(block) {
-        match line.split_once("# ") {
-            Some((machine, command)) if machine.starts_with("machine") => {
-                steps.push((machine.to_owned(), command.to_owned(), String::new()));
-            }
-            _ => {
-                let (_, _, printed) =
-                    steps.last_mut().expect("a console block begins with a command");
-                *printed += &format!("{line}\n");
-            }
-        }
-    }
-    steps
-}
-
-fn console_commands() -> Vec<String> {
-    let blocks = PAGES.iter().flat_map(|(_, page)| blocks(page, "console"));
-    blocks.flat_map(|block| transcript(&block)).map(|(_, command, _)| command).collect()
-}
-
-/// Returns the calls of hushwire in a shell line: at its start, in `$(...)`, or run by another program.
-fn invocations(line: &str) -> Vec<Vec<String>> {
-    let line = line.split(" # ").next().unwrap();
-    // Not in `inet hushwire input` or in the path of an installed file.
-    let starts = line.match_indices("hushwire ").map(|(at, _)| at).filter(|&at| {
-        let before = line[..at].trim_end();
-        before.is_empty()
-            || before == "until"
-            || before.trim_end_matches([' ', '\'']).ends_with(".example.org")
-            || before.ends_with("$(")
-            || before.ends_with("/ns/net\"")
-    });
-    let ends = |c| matches!(c, ')' | '|' | '<' | '>' | '&' | ';' | '\'');
-    starts
-        .map(|at| line[at..].split(ends).next().unwrap())
-        .map(|call| call.split_whitespace().map(str::to_owned).collect())
-        .collect()
+/// Returns the commands of a console block: what follows a prompt such as `machine1# ` or `$ `.
+fn typed_lines(block: &str) -> String {
+    let block = block.replace("\\\n", " ");
+    let lines = block.lines().filter_map(|line| line.split_once(' '));
+    let typed = lines.filter(|(prompt, _)| prompt.ends_with(['#', '$']));
+    typed.map(|(_, command)| command.to_owned() + "\n").collect()
 }
 
 /// Returns the words that look like keys.

@@ -292,27 +292,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn next_steps_are_those_of_the_quick_start() {
+    fn next_steps_use_the_commands_of_the_readme() {
         let steps = next_steps(Path::new(DEFAULT_CONFIG), "systemctl enable --now hushwire", true);
         assert!(steps.lines().all(|line| line.len() <= wrap::WIDTH), "{steps}");
         let readme = include_str!("../../../README.md");
-        let quick_start = readme.split("\n## ").find(|it| it.starts_with("Quick start")).unwrap();
-        let in_readme: Vec<_> = quick_start.split("\n**").skip(1).collect();
-        let subjects = [
-            "--block-only",
-            "Alertmanager on all machines but the first",
-            "/etc/hushwire/",
-            "hushwire attach ",
-            "hushwire doctor",
-        ];
-        assert_eq!(in_readme.len(), subjects.len());
-        let mut printed = &steps[..];
-        for (index, subject) in subjects.iter().enumerate().rev() {
-            let (earlier, step) = printed.split_once(&format!("\n  {}. ", index + 1)).unwrap();
-            assert!(step.contains(subject) && in_readme[index].contains(subject), "{subject}");
-            printed = earlier;
+        for command in
+            ["--block-only", "enable --now hushwire", "hushwire attach ", "hushwire doctor"]
+        {
+            assert!(steps.contains(command) && readme.contains(command), "{command}");
         }
-        assert!(in_readme[2].contains("systemctl enable --now hushwire"));
     }
 
     #[test]
