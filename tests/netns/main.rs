@@ -12,7 +12,7 @@
 //! Both devices are made in `underlay`, where their sockets stay. Then each TUN is moved to a namespace that has no
 //! other interface. Tests with another underlay draw it at their top.
 //!
-//! - [`throughput`]: 1 GiB by TCP and UDP, for all address families, directions and two MTUs
+//! - [`throughput`]: 1 GiB by TCP and 8 MiB by UDP, for all address families, directions and two MTUs
 //! - [`basics`]: ping, counters, roaming, listen ports, allowed IPs
 //! - [`nat`]: a peer behind NAT with a timeout of 2 s; [`sources`]: changing local addresses
 //! - [`quiet`]: a routing loop, and 1,000 silent peers
