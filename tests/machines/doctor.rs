@@ -389,6 +389,10 @@ fn machine_without_an_alertmanager_is_missed_by_nobody() {
 #[test]
 fn cause_on_the_path_is_named() {
     let lab = Lab::new(3);
+    for number in 1..=3 {
+        // "Nobody listens" needs an ICMP error, and other datagrams to the closed port could use up the rate limit.
+        lab.machine(number).sysctl("net/ipv4/icmp_ratelimit", "0");
+    }
     let identities = Identity::all(3, Family::V4, &[Family::V4]);
     let (mut tunnels, _alertmanagers) = healthy(&lab, &identities);
 

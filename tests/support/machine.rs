@@ -153,13 +153,14 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // The last two tell whether the kernel dropped packets.
+            // The last two tell whether the kernel dropped packets, or withheld ICMP errors.
             for what in [
                 "ip -brief addr",
                 "ip -brief route",
                 "ip -brief -6 route",
+                "ip -4 neighbour",
                 "ip -stats link",
-                "nstat --ignore --noupdate | grep -E 'Drop|Error|Discard'",
+                "nstat --ignore --noupdate | grep -E 'Drop|Error|Discard|NoPorts|Unreach|RateLimit'",
             ] {
                 let output = self.attempt("sh", &["-c", what]);
                 let text = String::from_utf8_lossy(&output.stdout);
