@@ -1,16 +1,20 @@
 //! Two and three Alertmanagers form a cluster over their overlay addresses, with only the flags that
 //! `hushwire alertmanager-flags` prints.
 
-use std::time::Instant;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
-use crate::support::alertmanager::{Alertmanager, arrival_times, members};
-use crate::support::capture::{Capture, Datagram, HOP_BY_HOP, ICMP, ICMPV6, IGMP, UDP};
-use crate::support::lab::{Family, Lab};
+use crate::support::alertmanager::{Alertmanager, NEXT_STATE_EXCHANGE, members};
+use crate::support::capture::{Capture, Captured, Datagram, HOP_BY_HOP, ICMP, ICMPV6, IGMP, UDP};
+use crate::support::lab::{Family, Lab, overlay};
 use crate::support::message::Message;
 use crate::support::tunnel::{Identity, PORT, Tunnel};
 use crate::support::{median_and_worst, millis, random_text, seconds, wait_for};
 
-/// Silences from each member must reach every other one in well under a second.
+/// A silence that has not arrived after this time counts as missed by gossip.
+const GOSSIP_TIMEOUT: Duration = seconds(2);
+
+/// The tunnels must deliver all gossip, silences must usually arrive in well under a second, and all members must agree.
 fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
     let lab = Lab::new(count);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(count, outside, &[inside]));
@@ -18,20 +22,88 @@ fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
     for alertmanager in &alertmanagers {
         alertmanager.wait_until_ready(&members(count, inside));
     }
-    for (number, from) in alertmanagers.iter().enumerate() {
-        let others: Vec<_> = alertmanagers
-            .iter()
-            .enumerate()
-            .filter(|(n, _)| *n != number)
-            .map(|(_, a)| a)
-            .collect();
-        let (median, worst) = median_and_worst(arrival_times(from, &others, 20));
-        let who = format!("{count} members, {inside:?} in {outside:?}, machine{}", number + 1);
-        println!("{who}: 20 silences arrive, median {median:.0?}, worst {worst:.0?}");
-        // Gossip is sent every 200 ms: the median without a tunnel is about 125 ms.
-        assert!(median < millis(400), "{who}: median {median:?}");
+
+    let mut silences = Vec::new();
+    delivers_all_gossip(&lab, count, inside, || {
+        for (index, from) in alertmanagers.iter().enumerate() {
+            let others = Vec::from_iter(alertmanagers.iter().filter(|it| !std::ptr::eq(*it, from)));
+            let mut times = Vec::new();
+            for number in 0..20 {
+                let comment = format!("silence {number}");
+                let id = from.silence(&comment);
+                times.extend(arrival_times(&id, &others));
+                silences.push((id, comment));
+                // Start at a random point of the 200 ms gossip interval, or every measurement would be the same.
+                std::thread::sleep(millis(fastrand::u64(..200)));
+            }
+            let (median, worst) = median_and_worst(times);
+            let who = format!("{count} members, {inside:?} in {outside:?}, machine{}", index + 1);
+            println!("{who}: 20 silences, median {median:.0?}, worst {worst:.0?}");
+            // Gossip is sent every 200 ms: the median without a tunnel is about 125 ms.
+            assert!(median < millis(400), "{who}: median {median:?}");
+        }
+    });
+
+    // With two members, each copy of a message goes to the other one.
+    let limit = if count == 2 { seconds(10) } else { NEXT_STATE_EXCHANGE };
+    for alertmanager in &alertmanagers {
+        for (id, comment) in &silences {
+            assert_eq!(alertmanager.wait_for_silence(id, limit).0, *comment);
+        }
+        alertmanager.assert_calm();
     }
-    alertmanagers.iter().for_each(Alertmanager::assert_calm);
+}
+
+/// Returns the time that a new silence takes to each member, or about [`GOSSIP_TIMEOUT`] for one that it misses.
+fn arrival_times(id: &str, members: &[&Alertmanager<'_>]) -> Vec<Duration> {
+    let start = Instant::now();
+    let arrival = |member: &&Alertmanager<'_>| {
+        let is_over = || member.comment(id).is_some() || start.elapsed() > GOSSIP_TIMEOUT;
+        wait_for("a silence", seconds(10), || is_over().then(|| start.elapsed())).0
+    };
+    members.iter().map(arrival).collect()
+}
+
+/// Asserts that each gossip datagram which enters a hush0 during `action` leaves the hush0 of its destination.
+fn delivers_all_gossip(lab: &Lab, count: usize, inside: Family, action: impl FnOnce()) {
+    let start = || Vec::from_iter((1..=count).map(|it| Capture::start(lab.machine(it), "hush0")));
+    let stop = |captures: Vec<Capture>| Vec::from_iter(captures.into_iter().map(Capture::stop));
+    let pairs = (1..=count).flat_map(|from| (1..=count).map(move |to| (from, to)));
+    let pairs = Vec::from_iter(pairs.filter(|(from, to)| from != to));
+
+    // Gossip never pauses, so the receivers' captures begin earlier and end later than the senders'.
+    let receivers = start();
+    let senders = start();
+    action();
+    let senders = stop(senders);
+    for &(from, to) in &pairs {
+        // The echo follows the datagrams that are still in the tunnel.
+        lab.machine(from).wait_for_echo(&overlay(to, inside));
+    }
+    let receivers = stop(receivers);
+
+    for (from, to) in pairs {
+        let path = [from, to].map(|it| overlay(it, inside).parse().expect("an address"));
+        let sent = gossip(&senders[from - 1], path);
+        // hushwire hands the kernel consecutive datagrams as one, so only the payload can be compared.
+        let mut arrived = gossip(&receivers[to - 1], path).concat();
+        let mut lost = 0;
+        for payload in &sent {
+            match arrived.windows(payload.len()).position(|it| it == *payload) {
+                Some(at) => _ = arrived.drain(at..at + payload.len()),
+                None => lost += 1,
+            }
+        }
+        let what = format!("of {} datagrams from machine{from} to machine{to}", sent.len());
+        println!("{lost} {what} were lost");
+        assert!(lost == 0 && !sent.is_empty(), "the tunnel lost {lost} {what}");
+    }
+}
+
+/// Returns the payloads that the member at one address has sent to another.
+fn gossip(captured: &Captured, path: [IpAddr; 2]) -> Vec<&[u8]> {
+    let datagrams = captured.datagrams.iter().filter(|it| [it.source, it.destination] == path);
+    datagrams.filter(|it| it.source_port == 9094).map(|it| &it.payload[..]).collect()
 }
 
 /// Alertmanager packs gossip into UDP datagrams of up to 1,400 bytes, and sends messages over 700 bytes by TCP.

@@ -3,7 +3,7 @@
 use hushwire::health::cluster::GossipPort;
 
 use crate::doctor::assert_says;
-use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, NEXT_STATE_EXCHANGE, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
@@ -35,13 +35,16 @@ impl<'lab> Live<'lab> {
         member.process().log()
     }
 
-    /// Waits until both list the old addresses, and silences pass in both directions.
+    /// Waits until both list the old addresses, and datagrams and silences pass in both directions.
     #[track_caller]
     fn assert_whole(&self) {
         let addresses = [1, 2].map(|number| format!("192.0.2.{number}:{}", self.port));
         for (from, to) in [(0, 1), (1, 0)] {
             self.members[from].wait_for_members(&addresses, seconds(20));
-            self.members[to].wait_for_silence(&self.members[from].silence("a"), seconds(20));
+            // A state exchange uses TCP, so the silence alone would not show that our firewall drops gossip.
+            self.members[from].wait_for_answered_probe();
+            self.members[to]
+                .wait_for_silence(&self.members[from].silence("a"), NEXT_STATE_EXCHANGE);
         }
     }
 }
@@ -176,7 +179,8 @@ fn cluster_at_the_second_step_forms_again_under_strict() {
     });
 
     first.wait_for_members(&members(2, Family::V4), seconds(20));
-    second.wait_for_silence(&first.silence("a"), seconds(20));
+    first.wait_for_answered_probe();
+    second.wait_for_silence(&first.silence("a"), NEXT_STATE_EXCHANGE);
 }
 
 #[test]

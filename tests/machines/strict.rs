@@ -115,10 +115,7 @@ fn assert_second_cluster_works(lab: &Lab, port: u16) {
             (SocketAddr::from(([127, 0, 0, 1], 9193)), format!("/api/v2/silence/{id}"));
         http::request(lab.machine(1), web, "GET", &path, "").ok().filter(|(code, _)| *code == 200)
     });
-    // Its probes by UDP are answered.
-    let pings = || other.metric("alertmanager_cluster_pings_seconds_count");
-    let before = pings();
-    wait_for("an answered probe", seconds(30), || (pings() > before).then_some(()));
+    other.wait_for_answered_probe();
 }
 
 /// Asserts that no silence passes between two Alertmanagers that keep trying, and that none is on the wire.

@@ -213,7 +213,7 @@ impl<'lab> Overlay<'lab> {
                 (member.metric("alertmanager_notifications_total") > 0.0).then_some(())
             });
             // With its gossip port closed, a member lacks the metric.
-            assert!(member.metric(MEMBERS) < 2.0);
+            assert!(member.try_metric(MEMBERS).is_none_or(|count| count < 2.0));
         }
         assert_ne!(failures(&self.tunnels[1].hushwire("doctor", &[])), [""; 0]);
     }

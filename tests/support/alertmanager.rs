@@ -1,6 +1,7 @@
 //! A stock Alertmanager in a machine, and the questions that the tests ask it over HTTP.
 
 use std::net::SocketAddr;
+use std::ops::Add;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,10 +12,16 @@ use super::lab::{Family, Lab, overlay, with_port};
 use super::machine::Machine;
 use super::process::Process;
 use super::tunnel::Tunnel;
-use super::{Scratch, millis, seconds, wait_for};
+use super::{Scratch, seconds, wait_for};
 
 /// The smallest configuration that Alertmanager accepts.
 pub(crate) const CONFIGURATION: &str = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n";
+
+/// The time within which a member exchanges its state: once a minute, after a random delay of up to a minute.
+///
+/// Gossip goes to random members, and memberlist spends its few copies on probes too. So it can miss a member even on a
+/// perfect network, and only this exchange is certain to reach it.
+pub(crate) const NEXT_STATE_EXCHANGE: Duration = seconds(130);
 
 /// Log messages that report damaged or lost gossip.
 const COMPLAINTS: &[&str] = &["invalid checksum", "UDP probes failed", "Failed to decode"];
@@ -138,13 +145,30 @@ impl<'lab> Alertmanager<'lab> {
         wait_for(&what, seconds(40), || (self.cluster() == ready).then_some(())).1
     }
 
-    /// Returns the sum of a metric over all its labels, 0 if the metric is absent.
+    /// Returns the sum of a metric over all its labels. Panics if the metric is absent.
+    #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {
+        self.try_metric(name)
+            .unwrap_or_else(|| panic!("{} has no metric {name}", self.machine.name))
+    }
+
+    /// Does the same for a metric that may be absent.
+    pub(crate) fn try_metric(&self, name: &str) -> Option<f64> {
         let (_, text) = self.request("GET", "/metrics", "");
         let samples = text.lines().filter(|line| {
             line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{']))
         });
-        samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).reduce(f64::add)
+    }
+
+    /// Waits until another member answers a new probe by UDP.
+    #[track_caller]
+    pub(crate) fn wait_for_answered_probe(&self) {
+        // The metric appears with the first answer.
+        let answers = || self.try_metric("alertmanager_cluster_pings_seconds_count");
+        let before = answers();
+        let what = format!("an answer to a probe of {}", self.machine.name);
+        wait_for(&what, seconds(30), || (answers() > before).then_some(()));
     }
 
     /// Fires an alert with these labels.
@@ -231,28 +255,6 @@ fn launch(machine: &Machine, before: &[String], scratch: &Scratch, flags: &[Stri
 /// Returns the gossip addresses of machines 1 to `count`, as Alertmanager shows them.
 pub(crate) fn members(count: usize, family: Family) -> Vec<String> {
     (1..=count).map(|number| with_port(&overlay(number, family), 9094)).collect()
-}
-
-/// Creates silences on one member and waits for each on the others; returns the times to arrival.
-#[track_caller]
-pub(crate) fn arrival_times(
-    from: &Alertmanager<'_>,
-    to: &[&Alertmanager<'_>],
-    count: usize,
-) -> Vec<Duration> {
-    let mut times = Vec::new();
-    for number in 0..count {
-        let comment = format!("silence {number}");
-        let id = from.silence(&comment);
-        let start = std::time::Instant::now();
-        for member in to {
-            assert_eq!(member.wait_for_silence(&id, seconds(10)).0, comment);
-            times.push(start.elapsed());
-        }
-        // Start at a random point of the 200 ms gossip interval, or every measurement would be the same.
-        std::thread::sleep(millis(fastrand::u64(..200)));
-    }
-    times
 }
 
 fn text(value: &Value) -> String {

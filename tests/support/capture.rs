@@ -41,6 +41,7 @@ pub(crate) const ICMPV6: u8 = 58;
 #[derive(Clone, Debug)]
 pub(crate) struct Datagram {
     pub(crate) source: IpAddr,
+    pub(crate) destination: IpAddr,
     pub(crate) source_port: u16,
     pub(crate) destination_port: u16,
     /// Length of the whole IP packet.
@@ -157,6 +158,7 @@ fn take_apart(raw: Vec<Vec<u8>>) -> Captured {
         if protocol == UDP && body.len() >= 8 {
             datagrams.push(Datagram {
                 source,
+                destination,
                 source_port: u16::from_be_bytes([body[0], body[1]]),
                 destination_port: u16::from_be_bytes([body[2], body[3]]),
                 packet_len: packet.len(),
