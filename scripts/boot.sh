@@ -16,7 +16,7 @@ readonly PROGRAMS='ip:iproute2 unshare:util-linux nsenter:util-linux flock:util-
   tcpdump:tcpdump curl:curl prometheus-alertmanager:prometheus-alertmanager amtool:prometheus-alertmanager
   prometheus:prometheus busybox:busybox-static nft:nftables'
 # The last commits of earlier versions, to test upgrades and rollbacks.
-declare -rA COMMITS=([0.1]=ca651cb [0.2]=e3dc3ef [0.3]=2c05149 [0.6]=b129cf7)
+declare -rA COMMITS=([0.1]=ca651cb [0.2]=e3dc3ef [0.3]=2c05149 [0.6]=b129cf7 [0.7]=8dd9883)
 
 # The table of steps, and the running steps: their names by process id, and their start times.
 declare -A form schedule old_version description running=() started

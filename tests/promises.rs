@@ -1,4 +1,4 @@
-//! Users of versions 0.1 to 0.6 wrote configuration, commands, names of files, chart values and Rust, and those versions
+//! Users of versions 0.1 to 0.7 wrote configuration, commands, names of files, chart values and Rust, and those versions
 //! left files behind. All of it goes on working.
 //!
 //! `promises/` has them, each with the version that allowed it. `config_files/` has whole files, and
@@ -16,6 +16,8 @@ mod api_of_0_4;
 mod api_of_0_5;
 #[path = "promises/api_of_0_6.rs"]
 mod api_of_0_6;
+#[path = "promises/api_of_0_7.rs"]
+mod api_of_0_7;
 #[path = "promises/chart.rs"]
 mod chart;
 #[path = "promises/names.rs"]
@@ -65,10 +67,10 @@ fn lines_of_earlier_configurations_are_accepted() {
     assert!(lines.len() > 30, "only {} lines found", lines.len());
 }
 
-/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Version 0.6
-/// has the same settings in all three files.
+/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Versions 0.6 and 0.7
+/// have the same settings in all three files.
 #[test]
-fn files_of_versions_0_5_and_0_6_are_accepted_without_a_warning() {
+fn files_of_versions_0_5_to_0_7_are_accepted_without_a_warning() {
     for (name, text) in [
         ("example.toml", include_str!("promises/files_of_0_5/example.toml")),
         ("init.toml", include_str!("promises/files_of_0_5/init.toml")),
@@ -210,6 +212,34 @@ fn state_of_version_0_6_is_read() {
     assert_state_is_read("state_of_0_6", "2026-12-28T07:21:13Z", &outages);
 }
 
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn state_of_version_0_7_is_read() {
+    let outages = ["10:10:43", "10:10:57", "10:11:18"];
+    assert_state_is_read("state_of_0_7", "2026-12-29T10:11:08Z", &outages);
+}
+
+/// Version 0.7 ran with this `hushwire.netns`, and kept its value in the last good configuration.
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn own_namespace_of_version_0_7_is_read() {
+    let files = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/netns_of_0_7");
+    let key = PrivateKey::from_random([1; 32]).to_base64();
+    let from_file = "cp \"$0/hushwire.netns\" .; grep -v '^#' \"$0\"/*.verbatim >hushwire.toml";
+    let from_copy =
+        "mkdir state; cp \"$0\"/run-* state; (cat state/*.toml; echo broken) >hushwire.toml";
+    for setup in [from_file, from_copy] {
+        let machine = Machine::new("machine1");
+        machine.ip("netns add alertmanager");
+        let script = format!("cd /run; {setup}; umask 077; echo \"$1\" >private.key");
+        machine.run("sh", &["-ec", &script, files, &key]);
+        let _hushwire = machine.start(HUSHWIRE, &["up", "--config", "/run/hushwire.toml"]);
+        machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
+        let addresses = machine.ip("-netns alertmanager address show hush0");
+        assert!(addresses.contains("10.99.0.1/32"), "{setup}: {addresses}");
+    }
+}
+
 /// Starts with the files that an earlier version wrote for /run/hushwire.toml, with `strict` for root.
 ///
 /// machine3 was removed, then the link went down, and hushwire was stopped. The `outages` began around the time `at`.
@@ -245,7 +275,7 @@ fn assert_state_is_read(folder: &str, at: &str, outages: &[&str]) {
 }
 
 /// Version 0.5 was stopped during an outage, and left this memory file with systemd. Its monotonic clock was set ahead
-/// by 30 years, so the gossip never expires. Version 0.6 has the same format.
+/// by 30 years, so the gossip never expires. Versions 0.6 and 0.7 have the same format.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {

@@ -23,7 +23,7 @@ use crate::config::{ValueError, values};
 use crate::doctor::Pod;
 use crate::net::ip::is_single;
 
-// The types of versions 0.3 to 0.6.
+// The types of versions 0.3 to 0.7.
 #[doc(hidden)]
 pub use crate::compat::cli::{
     AlertmanagerFlags, Arguments, Command, CommandLine, Container, Doctor, Firewall, Init,
