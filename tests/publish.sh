@@ -25,6 +25,7 @@ readonly STEPS=(
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
+  . tests/guides.sh
   other=aarch64
   [[ $ARCH != aarch64 ]] || other=x86_64
   case "$# ${1-}" in
@@ -300,8 +301,8 @@ image_of_the_kubernetes_page_runs() {
 
 # page PROGRAM prints the line of the operations page that installs a release with this program.
 page() {
-  sed -n "/^## Install a published release/,/^## /{s#registry.example.org/monitoring#$REGISTRY#; /^$1 /p}" \
-    "$work/tree/config/operations/README.md" | grep . || fail "the operations page has no command with $1"
+  guide_block block:download-release | sed "s#registry.example.org/monitoring#$REGISTRY#" | grep "^$1 " ||
+    fail "the operations page has no command with $1"
 }
 
 # verify DIRECTORY
