@@ -142,6 +142,7 @@ is_whole_within() {
   local amtool=(amtool --alertmanager.url=http://127.0.0.1:9093 silence) id
   until_true "$1" is_whole || fail "the cluster is not whole after $1 s: $(metric alertmanager_cluster_members)"
   left=$(metric alertmanager_cluster_peers_left_total)
+  [[ $left ]] || fail 'Alertmanager does not count the members that have left'
   id=$(on nsenter --target "$at" --net "${amtool[@]}" add --author boot --comment "$current" alertname=none) ||
     fail 'Alertmanager accepts no silence'
   until_true 10 has_silence "$id" || fail 'the silence does not arrive'
