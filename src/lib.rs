@@ -56,7 +56,7 @@
 //!    file. Its documentation is its help text.
 //! 2. Describe it in `../config/man/hushwire.8`, and run `UPDATE_GOLDEN=1 cargo test --test completions`.
 //!
-//! A new command is a new file there, and a variant of `Command` in `cli/commands/mod.rs`.
+//! A new command is a new file there, a variant of `Command` in `cli/commands/mod.rs`, and a name in `cli/help.rs`.
 //!
 //! # Add a key to the configuration
 //!

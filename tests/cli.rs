@@ -96,13 +96,19 @@ fn help_texts_fit_80_columns_and_have_examples() {
 }
 
 #[test]
-fn help_lists_the_everyday_commands_first() {
+fn help_groups_the_commands_from_the_setup_to_the_bare_device() {
     for option in ["--help", "-h"] {
         let output = hushwire(&[option]);
-        let (_, list) = text(&output.stdout).split_once("\nCommands:\n").unwrap();
-        let names = list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-        let names: Vec<_> = names.filter(|name| !name.is_empty()).take(6).collect();
-        assert_eq!(names, ["init", "check", "attach", "doctor", "status", "up"]);
+        let help = text(&output.stdout);
+        let order = [
+            "\nSet up:\n  init ",
+            "\n  doctor ",
+            "\n  docker-plugin ",
+            "\n  alertmanager-flags ",
+            "\n  [NAME]",
+        ];
+        let places = order.map(|part| help.find(part).expect(part));
+        assert!(places.is_sorted(), "{help}");
     }
 }
 

@@ -4,6 +4,7 @@
 //! Values are parsed by the rules of the configuration, so that a command never gets an invalid one.
 
 pub mod commands;
+mod help;
 mod mistyped;
 mod render;
 #[cfg(test)]
@@ -41,7 +42,7 @@ pub const DEFAULT_CONFIG: &str = "/etc/hushwire/hushwire.toml";
 #[derive(Debug, Parser)]
 #[command(name = "hushwire", version, max_term_width = 80, after_long_help = OVERVIEW)]
 #[command(args_conflicts_with_subcommands = true, arg_required_else_help = true)]
-#[command(verbatim_doc_comment, mut_subcommands = everyday_commands_first)]
+#[command(verbatim_doc_comment, help_template = help::template())]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Option<commands::Command>,
@@ -103,20 +104,9 @@ impl Cli {
     }
 }
 
-/// The commands that `--help` lists first, in the order in which a new user needs them.
-const EVERYDAY_COMMANDS: [&str; 5] = ["init", "check", "attach", "doctor", "status"];
-
-fn everyday_commands_first(command: clap::Command) -> clap::Command {
-    let rank = EVERYDAY_COMMANDS.iter().position(|name| *name == command.get_name());
-    let order = rank.unwrap_or(EVERYDAY_COMMANDS.len() + command.get_display_order());
-    command.display_order(order)
-}
-
 const OVERVIEW: &str = "\
 Start here, on each machine. It prints the next steps:
-  hushwire init --name machine1 --address 10.99.0.1 \\
-    --endpoint machine1.example.org:51820 \\
-    --endpoint tcp:machine1.example.org:51820
+  hushwire init machine1.example.org --address 10.99.0.1
 
 Or create a bare interface and configure it with the WireGuard tools:
   hushwire wg0

@@ -44,7 +44,7 @@ pub use device::{DeviceEnvironment, run as run_device};
 #[doc(hidden)]
 pub use crate::compat::cli::{run, run_line};
 
-/// A subcommand and its arguments. `--help` lists them in this order, after the everyday ones.
+/// A subcommand and its arguments. `cli/help.rs` has their groups in `--help`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Up(up::UpArgs),
