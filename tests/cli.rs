@@ -237,6 +237,55 @@ fn init_writes_a_key_and_prints_a_peer_block() {
 }
 
 #[test]
+fn init_derives_the_name_and_both_endpoints_from_the_host() {
+    for (arguments, name, endpoint) in [
+        (&["machine1.example.org"][..], "machine1", "machine1.example.org:51820"),
+        (&["machine1.example.org.:443"], "machine1", "machine1.example.org.:443"),
+        (&["machine1"], "machine1", "machine1:51820"),
+        (&["am.example.org", "--name", "west"], "west", "am.example.org:51820"),
+        (&["192.0.2.1", "--name", "a"], "a", "192.0.2.1:51820"),
+        (&["2001:db8::1", "--name", "a"], "a", "[2001:db8::1]:51820"),
+        (&["[2001:db8::1]", "--name", "a"], "a", "[2001:db8::1]:51820"),
+        (&["[2001:db8::1]:443", "--name", "a"], "a", "[2001:db8::1]:443"),
+    ] {
+        let scratch = Scratch::new();
+        let config = scratch.path("hushwire.toml");
+        let output = init(&config, &[arguments, &["--address", "10.99.0.1"]].concat());
+        assert_code(&output, 0);
+        let block = text(&output.stdout);
+        assert!(block.contains(&format!("\nname = \"{name}\"\n")), "{block}");
+        assert!(
+            block.contains(&format!("\nendpoint = [\"{endpoint}\", \"tcp:{endpoint}\"]\n")),
+            "{block}"
+        );
+    }
+}
+
+#[test]
+fn init_names_what_is_wrong_with_a_host() {
+    let scratch = Scratch::new();
+    let config = scratch.path("hushwire.toml");
+    let no_host = "no host that other machines can reach";
+    for (host, problem) in [
+        ("192.0.2.1", "an IP address gives this machine no name: add --name"),
+        ("_a.example.org", "add --name"),
+        ("root@machine1", no_host),
+        ("tcp:machine1:443", no_host),
+        ("machine1:0", no_host),
+        ("machine1:", no_host),
+        ("0.0.0.0", no_host),
+        ("192.0.2.256", no_host),
+        ("a\"b", no_host),
+        ("", no_host),
+    ] {
+        let output = init(&config, &[host, "--address", "10.99.0.1"]);
+        assert_code(&output, 2);
+        assert!(text(&output.stderr).contains(problem), "{}", text(&output.stderr));
+    }
+    assert_eq!(std::fs::read_dir(scratch.0.path()).unwrap().count(), 0);
+}
+
+#[test]
 fn repeated_init_prints_the_same_output_unless_the_key_is_invalid() {
     let scratch = Scratch::new();
     let config = scratch.path("hushwire.toml");

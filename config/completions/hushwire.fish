@@ -91,11 +91,11 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l interface -
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l json -d 'Print JSON, for scripts'
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The name of this machine, for people and for Alertmanager' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The name of this machine, for people and for Alertmanager [default: HOST up to its first dot]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'An overlay address that no other machine has; may be repeated' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'The host name or address, and the UDP port, at which peers reach this machine; may be repeated; omit it behind NAT' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'An endpoint in place of those of HOST: UDP, or TCP with `tcp:` before it; may be repeated. Behind NAT, give only --name' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out for a live cluster, until all members have moved' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l block-only -d 'Print no `[filter]`, because the configuration file has one'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l remove-from -d 'Remove the flags from this file instead of printing them' -r -F

@@ -79,12 +79,12 @@ impl Cli {
         }
     }
 
-    /// Refuses a repeated address, and an interface name that resembles a command.
+    /// Refuses conflicting values for `init`, and an interface name that resembles a command.
     ///
     /// `for_device` is true if the environment variables are those of a bare device. Then a resemblance is allowed.
     pub(crate) fn check(self, for_device: bool) -> Result<Self, clap::Error> {
         if let Some(commands::Command::Init(init)) = &self.command {
-            init.refuse_repeated()?;
+            init.validate()?;
         }
 
         let Some(name) = &self.name else { return Ok(self) };

@@ -183,9 +183,19 @@ impl Command {
     }
 }
 
+/// Reads a field of the current type, or calls the method that derives its value.
+macro_rules! read {
+    ($current:ident.$field:ident) => {
+        $current.$field
+    };
+    ($current:ident.$field:ident by $method:ident) => {
+        $current.$method()
+    };
+}
+
 /// Defines the released form of a command's arguments: these fields of the current type, which does the parsing.
 macro_rules! released {
-    ($name:ident of $current:ty { $($field:ident: $type:ty,)* }) => {
+    ($name:ident of $current:ty { $($field:ident: $type:ty $(= $method:ident)?,)* }) => {
         #[derive(Debug)]
         pub struct $name {
             $(pub $field: $type,)*
@@ -193,21 +203,21 @@ macro_rules! released {
 
         impl $name {
             fn write_to(self, current: &mut $current) {
-                $(current.$field = self.$field;)*
+                $(current.$field = self.$field.into();)*
             }
         }
 
         impl FromArgMatches for $name {
             fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
                 let current = <$current>::from_arg_matches(matches)?;
-                Ok(Self { $($field: current.$field,)* })
+                Ok(Self { $($field: read!(current.$field $(by $method)?),)* })
             }
 
             fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
                 let mut current = <$current>::default();
                 Self { $($field: take(&mut self.$field),)* }.write_to(&mut current);
                 let result = current.update_from_arg_matches(matches);
-                *self = Self { $($field: current.$field,)* };
+                *self = Self { $($field: read!(current.$field $(by $method)?),)* };
                 result
             }
         }
@@ -268,9 +278,9 @@ released!(Doctor of commands::doctor::DoctorArgs {
 });
 
 released!(Init of commands::init::InitArgs {
-    name: String,
+    name: String = name,
+    endpoint: Vec<String> = endpoints,
     address: Vec<IpNet>,
-    endpoint: Vec<String>,
     block_only: bool,
     file: ConfigFile,
 });

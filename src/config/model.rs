@@ -12,7 +12,7 @@ use crate::net::ip::is_single;
 use crate::tunnel::{Gossip, PresharedKey, PrivateKey, PublicKey};
 
 /// The conventional WireGuard port.
-const DEFAULT_LISTEN_PORT: u16 = 51820;
+pub(crate) const DEFAULT_LISTEN_PORT: u16 = 51820;
 
 /// A valid configuration for one machine. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]

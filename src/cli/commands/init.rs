@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use clap::Args;
@@ -17,9 +18,10 @@ use super::keys::new_private_key;
 use super::{Failure, enable_command};
 use crate::alertmanager::live_cluster;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, single_address};
-use crate::config::model::Config;
+use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
 use crate::config::strict::Strict;
-use crate::config::{self, PeerEndpoint, ValueError, network, parser, values};
+use crate::config::{self, Host, PeerEndpoint, Protocol, ValueError, network, parser, values};
+use crate::health::warning::DOCKER_GUIDE;
 use crate::overlay;
 use crate::process::unit::Unit;
 use crate::sys::file::create_readable_directory;
@@ -38,12 +40,9 @@ use crate::tunnel::{PrivateKey, PublicKey};
     verbatim_doc_comment,
     after_long_help = "\
 Examples, for the first machine and for all others:
-  hushwire init --name machine1 --address 10.99.0.1 \\
-    --endpoint machine1.example.org:51820 \\
-    --endpoint tcp:machine1.example.org:51820 > machines.toml
-  hushwire init --name machine2 --address 10.99.0.2 \\
-    --endpoint machine2.example.org:51820 \\
-    --endpoint tcp:machine2.example.org:51820 --block-only >> machines.toml
+  hushwire init machine1.example.org --address 10.99.0.1 > hushwire.toml
+  hushwire init machine2.example.org --address 10.99.0.2 \\
+    --block-only >> hushwire.toml
 
 Exit codes:
   0  the key is written and the block is printed
@@ -51,14 +50,19 @@ Exit codes:
   2  invalid arguments; nothing was changed"
 )]
 pub(crate) struct InitArgs {
-    /// The name of this machine, for people and for Alertmanager
+    /// The host name or address at which peers reach this machine, by UDP and by TCP. A port
+    /// may follow it [default: 51820]
+    #[arg(value_name = "HOST[:PORT]", value_parser = host, required_unless_present = "name")]
+    host: Option<PeerEndpoint>,
+    /// The name of this machine, for people and for Alertmanager [default: HOST up to its
+    /// first dot]
     #[arg(long, value_name = "NAME", value_parser = values::machine_name)]
-    pub(crate) name: String,
+    pub(crate) name: Option<String>,
     /// An overlay address that no other machine has; may be repeated
     #[arg(long, value_name = "ADDRESS", required = true, value_parser = single_address)]
     pub(crate) address: Vec<IpNet>,
-    /// The host name or address, and the UDP port, at which peers reach this machine; may
-    /// be repeated; omit it behind NAT
+    /// An endpoint in place of those of HOST: UDP, or TCP with `tcp:` before it; may be
+    /// repeated. Behind NAT, give only --name
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint)]
     pub(crate) endpoint: Vec<String>,
     /// Print no `[filter]`, because the configuration file has one
@@ -66,15 +70,48 @@ pub(crate) struct InitArgs {
     pub(crate) block_only: bool,
     #[command(flatten)]
     pub(crate) file: ConfigFile,
-    /// Block gossip outside the tunnel for this user, who runs Alertmanager
+    /// Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out
+    /// for a live cluster, until all members have moved
     #[arg(long, value_name = "USER", value_parser = config::strict::user)]
     #[arg(conflicts_with = "block_only")]
     pub(crate) strict: Option<String>,
 }
 
 impl InitArgs {
-    /// Refuses a value that is given twice, because `check` would refuse the printed block.
-    pub(crate) fn refuse_repeated(&self) -> Result<(), clap::Error> {
+    /// Returns the name of this machine, which is empty if [`Self::validate`] fails.
+    pub(crate) fn name(&self) -> String {
+        let of_host = || match &self.host.as_ref()?.host {
+            Host::Name(host) => values::machine_name(host.split('.').next()?).ok(),
+            Host::Address(_) => None,
+        };
+        self.name.clone().or_else(of_host).unwrap_or_default()
+    }
+
+    /// Returns the endpoints of this machine.
+    pub(crate) fn endpoints(&self) -> Vec<String> {
+        match &self.host {
+            Some(udp) if self.endpoint.is_empty() => {
+                let tcp = PeerEndpoint { protocol: Protocol::Tcp, ..udp.clone() };
+                vec![udp.to_string(), tcp.to_string()]
+            }
+            _ => self.endpoint.clone(),
+        }
+    }
+
+    /// Refuses a machine without a name, and a value that is given twice, because `check` would refuse the printed block.
+    pub(crate) fn validate(&self) -> Result<(), clap::Error> {
+        let refuse = |kind, problem: String| {
+            let message = format!("{problem}\n\nFor more information, try '--help'.\n");
+            Err(clap::Error::raw(kind, message))
+        };
+        if self.name().is_empty() {
+            let problem = match self.host.as_ref().and_then(PeerEndpoint::address) {
+                Some(_) => "an IP address gives this machine no name",
+                None => "this host name does not begin with a valid name for a machine",
+            };
+            return refuse(ErrorKind::MissingRequiredArgument, format!("{problem}: add --name"));
+        }
+
         let addresses: Vec<_> =
             self.address.iter().map(|address| address.addr().to_string()).collect();
         let options =
@@ -83,15 +120,27 @@ impl InitArgs {
         for (option, values) in options {
             let mut earlier = HashSet::new();
             if let Some(value) = values.iter().find(|value| !earlier.insert(*value)) {
-                let message = format!(
-                    "invalid value '{value}' for '{option}': it is given twice\n\n\
-                     For more information, try '--help'.\n"
-                );
-                return Err(clap::Error::raw(ErrorKind::ValueValidation, message));
+                let problem = format!("invalid value '{value}' for '{option}': it is given twice");
+                return refuse(ErrorKind::ValueValidation, problem);
             }
         }
         Ok(())
     }
+}
+
+/// Parses a host name or an address, which a port may follow, as a UDP endpoint.
+fn host(text: &str) -> Result<PeerEndpoint, ValueError> {
+    let with_port = match text.parse::<IpAddr>() {
+        Ok(ip) => SocketAddr::new(ip, DEFAULT_LISTEN_PORT).to_string(),
+        Err(_) if text.contains(':') && !text.ends_with(']') => text.to_owned(),
+        Err(_) => format!("{text}:{DEFAULT_LISTEN_PORT}"),
+    };
+
+    let endpoint = with_port.parse().ok().filter(|it: &PeerEndpoint| it.protocol == Protocol::Udp);
+    endpoint.ok_or_else(|| {
+        ValueError::new("this is no host that other machines can reach")
+            .allowed("machine1.example.org, machine1.example.org:443, 192.0.2.1, [2001:db8::1]:443")
+    })
 }
 
 /// Checks an endpoint by the rules of the configuration, and returns it unchanged.
@@ -137,7 +186,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
     );
     let mut notes = wrap::words(String::new(), 0, &wrote);
     if let Some(warning) = strict_warning(arguments, &text, config) {
-        // Nothing is cut yet, and the next steps prevent it.
+        // Nothing is cut until hushwire starts with this file.
         notes += &wrap::words("\nnote: ".to_owned(), 2, &warning);
     }
 
@@ -171,8 +220,8 @@ fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), 
 /// Returns this machine's part of the configuration.
 fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
     let filter = (wants_filter && !arguments.block_only).then(|| filter(arguments));
-    let InitArgs { name, endpoint, address, .. } = arguments;
-    filter.unwrap_or_default() + &block(name, &[key], endpoint, address)
+    let block = block(&arguments.name(), &[key], &arguments.endpoints(), &arguments.address);
+    filter.unwrap_or_default() + &block
 }
 
 /// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
@@ -183,42 +232,32 @@ fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<Strin
     live_cluster::warning(&Config { strict, ..printed })
 }
 
-/// Returns the steps of the README's quick start. `start` is the command that starts hushwire.
+/// Returns the steps that follow, for a new cluster and for an added machine. `start` is the command that starts hushwire.
 ///
-/// Without a service, this may be the image, whose user starts containers and sees no Alertmanager.
+/// Without a service, this may be the image, whose user starts containers.
 fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
     let option = match config == Path::new(DEFAULT_CONFIG) {
         true => String::new(),
         false => format!(" --config {}", shell::quote(config)),
     };
-    let (container, attach) = match has_service {
-        true => (
-            "",
-            format!(
-                "a systemd service: hushwire attach UNIT{option}\n       and then: systemctl enable --now UNIT\n     "
-            ),
-        ),
-        false => (" (with Compose, its container)", String::new()),
+    let (container, launch) = match has_service {
+        true => {
+            ("", format!("hushwire attach UNIT{option}\n     For a container, see {DOCKER_GUIDE}"))
+        }
+        false => (" or its container", format!("hushwire exec{option} -- alertmanager FLAGS")),
     };
 
     format!(
         "Next:
-  1. run `hushwire init` on the other machines; all but one take --block-only.
-     Put all outputs into one file, and keep it. In each firewall,
-     open the ports of the endpoints, and allow the interface hush0
-  2. stop Alertmanager on all machines but the first, and disable it there
-  3. copy the file to
+  1. Add this output to the file that all machines share, and copy that to
      {}
-     on each machine. Then start hushwire there{container}:
+     on each. Allow the endpoints' ports and the interface hush0 in firewalls.
+  2. Where hushwire runs, reload it. Elsewhere, start it{container}:
      hushwire check{option}
      {start}
-  4. on each machine in turn, start Alertmanager through the launcher:
-     hushwire wait --peers 1 --timeout 30{option}
-     {attach}a container or a command: hushwire exec{option} -- alertmanager FLAGS
-     --peers is the number of other machines. If a member does not join, stop
-     and disable it at once, or it pages on its own
-  5. hushwire doctor{option}
-The README has these commands. For a container, follow its guide instead.
+  3. Start Alertmanager through the launcher, one machine after the other:
+     {launch}
+  4. hushwire doctor{option}
 ",
         config.display()
     )
@@ -229,8 +268,10 @@ fn filter(arguments: &InitArgs) -> String {
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others = others.into_iter().map(|(address, _)| address);
     // The argument parser has validated them.
-    let endpoints =
-        arguments.endpoint.iter().filter_map(|endpoint| endpoint.parse::<PeerEndpoint>().ok());
+    let endpoints = arguments
+        .endpoints()
+        .into_iter()
+        .filter_map(|endpoint| endpoint.parse::<PeerEndpoint>().ok());
     let addresses = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));
     let others: Vec<_> = others.chain(addresses).collect();
     let networks = network::around(arguments.address.iter().copied(), &others);
@@ -296,9 +337,7 @@ mod tests {
         let steps = next_steps(Path::new(DEFAULT_CONFIG), "systemctl enable --now hushwire", true);
         assert!(steps.lines().all(|line| line.len() <= wrap::WIDTH), "{steps}");
         let readme = include_str!("../../../README.md");
-        for command in
-            ["--block-only", "enable --now hushwire", "hushwire attach ", "hushwire doctor"]
-        {
+        for command in ["enable --now hushwire", "hushwire attach ", "hushwire doctor"] {
             assert!(steps.contains(command) && readme.contains(command), "{command}");
         }
     }
@@ -313,7 +352,7 @@ mod tests {
         }
         assert!(!steps.contains("systemctl") && !steps.contains("attach"), "{steps}");
         let in_image = next_steps(Path::new(DEFAULT_CONFIG), "hushwire up", false);
-        assert!(in_image.contains("with Compose, its container"), "{in_image}");
+        assert!(in_image.contains("or its container"), "{in_image}");
         assert!(in_image.lines().all(|line| line.len() <= wrap::WIDTH), "{in_image}");
     }
 }
