@@ -392,6 +392,8 @@ fn cause_on_the_path_is_named() {
     for number in 1..=3 {
         // "Nobody listens" needs an ICMP error, and other datagrams to the closed port could use up the rate limit.
         lab.machine(number).sysctl("net/ipv4/icmp_ratelimit", "0");
+        // A bridge lets a batch of datagrams pass whatever its MTU is, and a busy machine sends batches.
+        lab.machine(number).run("ethtool", &["-K", "eth0", "tx-udp-segmentation", "off"]);
     }
     let identities = Identity::all(3, Family::V4, &[Family::V4]);
     let (mut tunnels, _alertmanagers) = healthy(&lab, &identities);
