@@ -274,7 +274,7 @@ class Checker:
         if not old or (first.host.number, restart) in self.followed:
             return
         report = " ".join(it["found"] for _, _, found in self.findings() for it in found)
-        if not any(f"member {address} is outside the overlay" in report for address in old):
+        if not any(f"member {address} " in report for address in old):
             return
         for machines, verb in (others, "stop"), ([first], "restart"), (others, "start"):
             for machine in machines:
