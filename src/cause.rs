@@ -442,7 +442,7 @@ causes! {
     }
     Migration = "migration", Identified, "Migration", Same {
         message: "it runs with --migrate {detail}, so its gossip port accepts plaintext on all addresses",
-        fix: "once all members have taken this step, take the next one",
+        fix: "once all members have taken this step, take the next one of the migration guide",
     }
     OpenPort = "open_port", Identified, "Open port", Launcher {
         message: "{detail}",
@@ -454,8 +454,7 @@ causes! {
     }
     StrayMember = "stray_member", Identified, "Member outside the overlay", RemoteLauncher {
         message: "member {detail} is outside the overlay",
-        fix: "on its machine, run `hushwire attach UNIT` for a service, or start its container through \
-              `hushwire exec`",
+        fix: "on {machine}, run `hushwire attach UNIT` for a service, or deploy its container with the launcher",
     }
     UnconfinedUser = "unconfined_user", Identified, "Member outside the overlay", Configuration {
         message: "it runs as {detail}, which strict does not name",
@@ -503,6 +502,14 @@ causes! {
     FailedPeers = "failed_peers", Identified, "Stale member", Same {
         message: "it counts {detail} as failed, although no member is missing there",
         fix: "this ends by itself after --cluster.reconnect-timeout: 5 minutes with the launcher's timers, else 6 hours",
+    }
+    NoOtherMember = "no_other_member", Identified, "Running alone", Same {
+        message: "it runs alone, and lists no other member",
+        fix: "until one joins, it notifies of every alert that it receives",
+    }
+    NotEnabled = "not_enabled", Identified, "Not running", SidecarLog {
+        message: "the unit {detail} is not enabled, so after a reboot this machine pages on its own",
+        fix: "run `systemctl enable {detail}`",
     }
     NoSocketList = "no_socket_list", Identified, "No inet_diag", Same {
         message: "the kernel does not list sockets (inet_diag), so no leave message is sent when Alertmanager dies",

@@ -102,6 +102,13 @@
 //! 8. `process/parent/alertmanager_exit.rs`, `update`: after a crash, sees that the gossip port has closed
 //! 9. `tunnel/leave.rs`, `leaves`: builds the leave message for each peer
 //!
+//! # The move of a member in a live cluster
+//!
+//! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next two steps
+//! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
+//! 3. `alertmanager/convergence/joined.rs`, `check`: decides whether they are one cluster, with all its live members
+//! 4. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless that check passes again
+//!
 //! # A reload
 //!
 //! 1. `cli/commands/reload.rs`, `run`: checks the file, and asks the running hushwire

@@ -1,11 +1,11 @@
-//! Finds a live cluster outside the overlay, which `strict` would cut and `attach` would split.
+//! Finds a live cluster outside the overlay, which `strict` would cut, and says how it moves.
 //!
 //! A cluster is live if a local Alertmanager lists another member now. An open port or a peer flag shows none: a new
 //! Alertmanager has the one, and the last member of a cluster has both. Only commands may ask, since the answers are untrusted.
 //! They ask only an Alertmanager that may be this machine's member, or whose gossip `strict` would block.
 
 use std::iter::{once_with, successors};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
@@ -20,11 +20,28 @@ use super::observe::sockets::{self, Socket, Sockets};
 use super::strict::{self, is_outside_overlays};
 use super::systemd::record;
 use crate::config::model::Config;
-use crate::health::warning::switch_advice;
+use crate::health::status::MIGRATION_PAGE;
+use crate::health::warning::{DOCKER_GUIDE, STRICT_COMES_LAST};
 use crate::overlay::{self, Users};
+use crate::text;
 
 /// How long a finished `systemctl reload` waits for its warning. systemd gives the whole command 10 s.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The live cluster of a local Alertmanager, in which a member has not moved to the overlay.
+pub(crate) struct LiveCluster {
+    /// Why it cannot move by an ordinary rolling restart.
+    pub(crate) exception: Option<Exception>,
+}
+
+/// A setup in which members do not answer through the tunnel before they have moved.
+#[derive(Clone, Copy)]
+pub(crate) enum Exception {
+    Tls,
+    Proxy,
+    OtherPort(u16),
+    OneAddress(IpAddr),
+}
 
 /// How to proceed with a live cluster.
 pub(crate) enum Advice {
@@ -51,21 +68,52 @@ struct Local {
     uid: Option<u32>,
     /// The other members that are outside the overlay.
     others: Vec<String>,
+    /// True if it advertises an address outside the overlay, and all other members have moved.
+    is_last: bool,
+    exception: Option<Exception>,
     /// True if the installed rules of `strict` block its gossip. It may still list members that it meets through the tunnel.
     is_cut_off: bool,
 }
 
-/// Returns the members outside the overlay from which an Alertmanager would be split by a move to the overlay.
-pub(crate) fn members_outside(process: Process, config: &Config) -> Vec<String> {
-    let flags = process.flags();
-    if flags.gossip_port().is_none() {
-        return Vec::new();
+impl LiveCluster {
+    /// Returns the cluster of an Alertmanager; `None` if it is alone, `strict` cuts it off, or all members have moved.
+    pub(crate) fn of(process: Process, config: &Config) -> Option<Self> {
+        let flags = process.flags();
+        flags.gossip_port()?;
+        match Local::of(process, config) {
+            Some(Local { is_cut_off: true, .. }) => None,
+            Some(Local { others, exception, .. }) if !others.is_empty() => Some(Self { exception }),
+            // The last member joins the others on the overlay, wherever it has listened.
+            Some(Local { is_last, exception, .. }) => {
+                (is_last && exception.is_none()).then_some(Self { exception })
+            }
+            // It is starting, so assume that the configured peers are alive.
+            None => (!old_peers(&flags, config).is_empty()).then_some(Self { exception: None }),
+        }
     }
-    match Local::of(process, config) {
-        Some(Local { is_cut_off: true, .. }) => Vec::new(),
-        Some(local) => local.others,
-        // It is starting, so assume that the configured peers are alive.
-        None => old_peers(&flags, config),
+}
+
+impl Exception {
+    /// Names the case, and its first step. `unit` is the word for the service in a command.
+    pub(crate) fn advice(self, unit: &str) -> String {
+        let first_step = match self {
+            Self::Tls => {
+                "It gossips over TLS, so it takes the switch or the three-step migration".to_owned()
+            }
+            Self::Proxy => {
+                "It gossips through a proxy, so it takes the switch or the three-step migration"
+                    .to_owned()
+            }
+            Self::OtherPort(port) => format!(
+                "It gossips on port {port}. In your copy of the configuration, set `port = {port}` in [gossip], \
+                 allow it in [filter], and roll the file out"
+            ),
+            Self::OneAddress(ip) => format!(
+                "It listens only on {ip}, where the tunnel does not reach it. First run \
+                 `hushwire attach {unit} --migrate listen` on each machine"
+            ),
+        };
+        format!("{first_step}; see {MIGRATION_PAGE}")
     }
 }
 
@@ -75,21 +123,28 @@ pub(crate) fn is_cut_off(process: Process, config: &Config) -> bool {
 }
 
 /// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and none is on the overlay.
-pub(crate) fn advice(config: &Config) -> Option<Advice> {
+///
+/// `fix` returns how the member of this machine gets the launcher.
+pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice> {
     candidates(config).into_iter().find_map(|Candidate { process, is_guess }| {
         let local = Local::of(process, config)?;
         if local.others.is_empty() || local.is_cut_off {
             return None;
         }
 
-        let finding = format!("is in a live cluster with {}, outside the overlay", local.others.join(" and "));
-        let switch = switch_advice();
-        Some(match process.container() {
-            Some((_, id)) if is_guess => Advice::Guess(format!(
-                "The Alertmanager in container {id:.12} {finding}. If that is this machine's member, do the \
-                 following instead. {switch}"
+        let finding = format!("is in a live cluster with {}, outside the overlay", text::list(&local.others));
+        Some(match (process.container(), local.exception) {
+            (Some((_, id)), _) if is_guess => Advice::Guess(format!(
+                "The Alertmanager in container {id:.12} {finding}. If that is this machine's member, follow \
+                 {DOCKER_GUIDE} instead"
             )),
-            _ => Advice::Member(format!("Alertmanager {finding}. {switch}")),
+            (_, Some(exception)) => {
+                Advice::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT")))
+            }
+            (_, None) => Advice::Member(format!(
+                "Alertmanager {finding}. Move its members one after the other. Here, {}",
+                fix()
+            )),
         })
     })
 }
@@ -158,16 +213,16 @@ fn warning_among(candidates: &[Candidate], config: &Config) -> Option<String> {
             && uid.is_none_or(is_named)
             && is_outside_overlays(gossip, config)
         {
-            "strict does not reach that port, and attaching one member would split the cluster"
+            "strict does not reach that port, and would cut off the members that have moved"
         } else {
             continue;
         };
 
         let place = if uid.is_none() { " in a container" } else { "" };
         return Some(format!(
-            "an Alertmanager gossips on {gossip}{place}, outside the overlay, in a live cluster with {}: {effect}. {}",
-            others.join(" and "),
-            switch_advice()
+            "an Alertmanager gossips on {gossip}{place}, outside the overlay, in a live cluster with {}: {effect}. \
+             {STRICT_COMES_LAST}",
+            text::list(others),
         ));
     }
     None
@@ -263,43 +318,73 @@ impl Local {
         let sockets = Sockets::list_all().tcp;
         let uid = sockets.iter().find(|socket| socket.address == gossip).map(|socket| socket.uid);
         let has_tls = observed.flags.as_ref().is_some_and(Flags::has_tls);
-        let others = if strict::is_outdated(gossip) && !gossip.ip().is_loopback() {
-            // The overlay was renumbered. It still lists its peers, and cannot reach them.
-            Vec::new()
-        } else if has_tls && observed.api.is_err() {
-            // Only the kernel can tell. With TLS, members keep their connections open.
-            let clients = sockets::clients(gossip.port()).into_iter();
-            clients.filter(|ip| !config.is_in_overlay(*ip)).map(|ip| ip.to_string()).collect()
-        } else {
-            listed_outside(observed, gossip, config)?
-        };
         let installed = overlay::installed_strict(&config.interface.name).ok().flatten();
         let is_cut_off =
             !has_tls && installed.is_some_and(|users| covers(&users, uid, gossip, config));
-        Some(Self { gossip, uid, others, is_cut_off })
+        let mut local = Self {
+            gossip,
+            uid,
+            others: Vec::new(),
+            is_last: false,
+            exception: exception(gossip, has_tls, config),
+            is_cut_off,
+        };
+
+        if strict::is_outdated(gossip) && !gossip.ip().is_loopback() {
+            // The overlay was renumbered. It still lists its peers, and cannot reach them.
+        } else if has_tls && observed.api.is_err() {
+            // Only the kernel can tell. With TLS, members keep their connections open.
+            let clients = sockets::clients(gossip.port()).into_iter();
+            let outside = clients.filter(|ip| !config.is_in_overlay(*ip));
+            local.others = outside.map(|ip| ip.to_string()).collect();
+        } else {
+            local.read_members(observed, config)?;
+        }
+        Some(local)
+    }
+
+    /// Fills in what its member list shows. Returns `None` if it does not answer.
+    fn read_members(&mut self, observed: &Observed, config: &Config) -> Option<()> {
+        let members = observed.members(&observed.label().unwrap_or_default()).ok()?;
+        let has_moved_member =
+            members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
+        // In a new cluster, the first member that moves joins all others through the tunnel, and they then list each other.
+        let had_no_peer =
+            observed.flags.as_ref().is_some_and(|flags| old_peers(flags, config).is_empty());
+        if members.len() == 1 || self.is_cut_off && had_no_peer && has_moved_member {
+            return Some(());
+        }
+
+        // Its own address is listed, perhaps also under a former name. Behind HAProxy, all members advertise the local proxy.
+        let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
+        let is_own = |address: &SocketAddr| {
+            Some(*address) == advertised && !address.ip().is_loopback()
+                || address.port() == self.gossip.port() && membership::is_assigned(*address)
+        };
+        let (own, others): (Vec<_>, Vec<_>) =
+            observed::strays(config, [&members]).into_iter().partition(is_own);
+
+        self.is_last = !own.is_empty() && others.is_empty() && has_moved_member;
+        if others.iter().any(|address| address.ip().is_loopback()) {
+            self.exception.get_or_insert(Exception::Proxy);
+        }
+        self.others = others.iter().map(ToString::to_string).collect();
+        Some(())
     }
 }
 
-/// Returns the other members that an Alertmanager lists outside the overlay.
-fn listed_outside(observed: &Observed, gossip: SocketAddr, config: &Config) -> Option<Vec<String>> {
-    let mut members = observed.members(&observed.label().unwrap_or_default()).ok()?;
-    // An attached member joins all that still listen on every address, as by default. They were no cluster before.
-    let was_alone =
-        observed.flags.as_ref().is_some_and(|flags| old_peers(flags, config).is_empty());
-    let mode = observed.process.and_then(|process| process.launch_mode());
-    let is_migrating = matches!(mode.as_deref(), Some("listen" | "advertise"));
-    let has_overlay_member = members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-    if members.len() == 1 || was_alone && !is_migrating && has_overlay_member {
-        return Some(Vec::new());
+/// Returns the exception that a member's own gossip port shows.
+fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Exception> {
+    let ip = gossip.ip();
+    if has_tls {
+        Some(Exception::Tls)
+    } else if ip.is_loopback() {
+        Some(Exception::Proxy)
+    } else if gossip.port() != config.gossip_port() {
+        Some(Exception::OtherPort(gossip.port()))
+    } else {
+        (!ip.is_unspecified() && !config.is_in_overlay(ip)).then_some(Exception::OneAddress(ip))
     }
-    // Its own address is listed, perhaps also under a former name. Behind HAProxy, all members advertise the local proxy.
-    let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
-    let is_own = |address: SocketAddr| {
-        Some(address) == advertised && !address.ip().is_loopback()
-            || address.port() == gossip.port() && membership::is_assigned(address)
-    };
-    members.retain(|(address, _)| !is_own(*address));
-    Some(observed::strays(config, [&members]).iter().map(ToString::to_string).collect())
 }
 
 /// Returns the Alertmanagers of this network namespace, and those in its containers.

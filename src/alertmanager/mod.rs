@@ -8,8 +8,8 @@
 //! - [`launch`]: `hushwire exec`, and the flags that it adds
 //! - [`install`]: `attach`, `detach` and the uninstall, which change how a service of [`systemd`] starts
 //! - [`observe`]: what `doctor`, `wait` and `attach` see of the local Alertmanager
-//! - [`convergence`]: whether the next member may restart
-//! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that this would cut
+//! - [`convergence`]: whether this member has joined, and whether the next one may restart
+//! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that has yet to move
 //!
 //! Shared modules:
 //!
@@ -17,7 +17,9 @@
 //! - [`command`]: finds Alertmanager among the words of a command; [`words`] splits a line into them
 //! - [`flags`]: parses and rewrites an argument list
 //! - [`memberlist`]: a client of the gossip port; [`decoder`]: the sandbox for its responses, and those of the API
+//! - [`census`]: which member answers at an address
 
+pub(crate) mod census;
 pub(crate) mod command;
 pub(crate) mod convergence;
 pub(crate) mod decoder;

@@ -58,7 +58,8 @@ impl From<Status> for DaemonState {
 impl From<Cluster> for ClusterState {
     fn from(cluster: Cluster) -> Self {
         let symptoms = |it: &Machine| Some((it.public_key.clone(), it.report.as_ref()?.symptoms()));
-        Self { symptoms: cluster.machines.iter().filter_map(symptoms).collect(), cluster }
+        let symptoms = cluster.machines.iter().filter_map(symptoms).collect();
+        Self { symptoms, cluster, outside: Vec::new() }
     }
 }
 

@@ -85,6 +85,12 @@ impl Config {
         self
     }
 
+    /// Narrows it to the machine whose running hushwire has these addresses, which needs no private key.
+    pub(crate) fn for_addresses(&self, own: &[IpNet]) -> Self {
+        let is_own = |peer: &Peer| own.iter().any(|it| self.address_of(peer) == Some(it.addr()));
+        self.clone().for_block(self.peers.iter().position(is_own))
+    }
+
     /// Describes the conflict if another interface has an address in the overlay.
     pub(crate) fn overlap(&self, address: IpAddr, interface: &str) -> Option<String> {
         let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));

@@ -11,7 +11,8 @@ use super::finding::{Check, THIS_MACHINE};
 use super::missing_members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
-use super::{latency, paging, parallel, stray, timers};
+use super::stray::{self, Stray};
+use super::{latency, paging, parallel, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
 use crate::alertmanager::live_cluster::{self, Advice};
@@ -25,7 +26,7 @@ use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::control::uapi::fetch_label;
 use crate::health::status::Status;
-use crate::overlay;
+use crate::{overlay, text};
 
 /// The time that an Alertmanager which has just started gets to open its API.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
@@ -133,43 +134,52 @@ impl<'a> LocalAlertmanager<'a> {
     pub(super) fn check(
         &self,
         facts: &Facts,
-        status: &Status,
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
-        strays: &mut Vec<SocketAddr>,
+        strays: &mut Vec<Stray>,
         is_pod: bool,
     ) -> Vec<Check> {
-        let mut checks = self.check_alone(facts, netns, healthy, !strays.is_empty(), is_pod);
+        let mut checks = self.check_alone(facts, netns, healthy, strays, is_pod);
+        checks.extend(self.runs_alone().then(|| Check::warning(Cause::NoOtherMember, "")));
         if let Some(fix) = &self.container_fix {
             for check in checks.iter_mut().filter(|check| check.cause == Some(Cause::NotAPeer)) {
                 check.fix = Some(format!("restart the container. If that does not help, {fix}"));
             }
         }
         let is_outside = !self.is_listening() && self.launch.is_none();
-        let advice = is_outside.then(|| live_cluster::advice(self.config)).flatten();
+        let advice =
+            is_outside.then(|| live_cluster::advice(self.config, || self.launcher_fix())).flatten();
         if let Some(Advice::Guess(guess)) = &advice {
-            for fix in checks.iter_mut().filter_map(|check| check.fix.as_mut()) {
+            let failures = checks.iter_mut().filter(|check| check.is_failure());
+            for fix in failures.filter_map(|check| check.fix.as_mut()) {
                 *fix += &format!("\n{guess}");
             }
         } else if let Some(Advice::Member(advice)) = advice {
-            // All members are outside, and attaching them one by one would split the cluster.
-            strays.clear();
-            let advice = match &self.container_fix {
-                Some(fix) => {
-                    format!("{advice}\nIf the other members are on the overlay already, {fix}")
+            // Each member has the same failure, and the same next step.
+            let live = strays.extract_if(.., |stray| stray.may_be_live());
+            let outside: BTreeSet<_> = live.map(|stray| stray.label()).collect();
+            let has_tls = self.observed.flags.as_ref().is_some_and(Flags::has_tls);
+            let place = if has_tls { "outside the overlay" } else { "in plaintext" };
+            for failure in checks.iter_mut().filter(|check| check.is_failure()) {
+                if !outside.is_empty() {
+                    failure.message += &format!("; still {place}: {}", text::list(&outside));
                 }
-                None => advice,
-            };
-            return checks.into_iter().map(|check| check.with_fix(advice.clone())).collect();
+                failure.fix = Some(advice.clone());
+            }
+            return checks;
         }
-        if let Some(own) = self.advertised().filter(|it| strays.contains(it))
+        if let Some(own) = strays.iter().position(|stray| Some(stray.address) == self.advertised())
             && let Some(failure) = checks.iter_mut().find(|it| it.is_failure())
         {
             failure.message +=
-                &format!(", so {}", stray::failure(facts, status, netns, own).message);
-            strays.retain(|address| *address != own);
+                &format!("; {}", stray::failure(facts, netns, &strays.remove(own)).message);
         }
         checks
+    }
+
+    /// Returns true if it lists only itself, although the file has other members.
+    fn runs_alone(&self) -> bool {
+        self.config.member_count() > 1 && self.listed.as_ref().is_ok_and(|listed| listed.len() == 1)
     }
 
     fn check_alone(
@@ -177,7 +187,7 @@ impl<'a> LocalAlertmanager<'a> {
         facts: &Facts,
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
-        has_strays: bool,
+        strays: &[Stray],
         is_pod: bool,
     ) -> Vec<Check> {
         let Observed { api, flags, process, .. } = &self.observed;
@@ -200,11 +210,13 @@ impl<'a> LocalAlertmanager<'a> {
                 checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
             }
             // A stray member would count as missing, too.
-            _ if has_strays => {}
+            _ if !strays.is_empty() => {}
             _ => checks.extend(self.check_members(facts, netns, healthy)),
         }
         let strict = stray::check_strict(facts, self.config, netns, self.own);
-        checks.extend(strict.filter(|it| !has_strays || it.is_failure()));
+        // It would cut off a member that has not moved, and one that runs alone does not see those.
+        let is_too_early = strays.iter().any(Stray::may_be_live) || self.runs_alone();
+        checks.extend(strict.filter(|it| !is_too_early || it.is_failure()));
         let api = match api {
             Ok(api) => api,
             Err(reason) => {
@@ -278,9 +290,8 @@ impl<'a> LocalAlertmanager<'a> {
 
     /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.
     fn launcher_fix(&self) -> String {
-        let general =
-            "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
-        self.container_fix.clone().or_else(attach::explain).unwrap_or_else(|| general.to_owned())
+        let fix = self.container_fix.clone().or_else(attach::explain);
+        fix.unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned())
     }
 
     fn check_members(
@@ -336,7 +347,7 @@ impl<'a> LocalAlertmanager<'a> {
     }
 
     /// Returns the gossip address that it advertises to the other members.
-    fn advertised(&self) -> Option<SocketAddr> {
+    pub(super) fn advertised(&self) -> Option<SocketAddr> {
         self.observed.api.as_ref().ok()?.advertised()
     }
 

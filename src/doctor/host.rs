@@ -17,6 +17,7 @@ use crate::health::state::DaemonState;
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
 use crate::health::warning::Kind;
 use crate::overlay;
+use crate::process::unit::Unit;
 use crate::sys::platform::Platform;
 use crate::text::wrap::duration;
 
@@ -85,6 +86,9 @@ pub(super) fn check_running(
         checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
         if status.warnings.iter().any(|warning| warning.kind == Kind::NoSocketList) {
             checks.push(Check::warning(Cause::NoSocketList, ""));
+        }
+        if let Some(unit) = Unit::find(&running.path).filter(Unit::is_disabled) {
+            checks.push(Check::warning(Cause::NotEnabled, &unit.name));
         }
         checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));
         checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));

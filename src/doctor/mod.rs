@@ -21,7 +21,6 @@ mod missing_members;
 mod netns;
 mod other_ports;
 mod paging;
-mod parallel;
 mod peers;
 mod ping;
 mod pod;
@@ -55,12 +54,12 @@ use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::{PeerStatus, Status};
+use crate::sys::parallel::{self, join};
 use alertmanager::LocalAlertmanager;
 use cluster_view::ClusterView;
 use finding::Subject;
 use gather::Gathered;
 use kernel::DropCounters;
-use parallel::join;
 use peers::PeerResult;
 
 #[doc(hidden)]
@@ -103,8 +102,10 @@ pub(crate) fn run_checks(
     thread::scope(|scope| {
         let alertmanager = scope.spawn(|| {
             let local = LocalAlertmanager::inspect(facts, status, &netns);
-            let listed = local.iter().flatten().flat_map(LocalAlertmanager::members).collect();
-            (local, stray::find(facts, status, &netns, &listed))
+            let member = local.iter().flatten().next();
+            let listed = member.map(LocalAlertmanager::members).unwrap_or_default();
+            let own = member.and_then(LocalAlertmanager::advertised);
+            (local, stray::find(facts, status, &netns, &listed, own))
         });
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
@@ -141,12 +142,12 @@ pub(crate) fn run_checks(
         results.retain(|it| facts.gossips_with(it.peer));
         let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
-            Some(Ok(local)) => local.check(facts, status, &netns, &results, &mut strays, is_pod),
+            Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, is_pod),
             Some(Err(_)) => vec![Check::skipped("not checked: run this as root")],
             None => Vec::from_iter(alertmanager::check_launch()),
         };
         of_alertmanager.extend(container::check_detached(facts, status));
-        of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, status, &netns, *it)));
+        of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, &netns, it)));
         checks.extend(of_alertmanager.into_iter().map(|it| it.about(Subject::Alertmanager)));
         checks.extend(other_ports);
         checks

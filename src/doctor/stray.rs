@@ -1,5 +1,6 @@
 //! Finds members of the cluster outside the overlay, to which the others send plaintext, and checks `strict`.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use std::time::Duration;
 use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
-use crate::alertmanager::memberlist::{self, Alive, Member};
+use crate::alertmanager::census::{self, Identity};
+use crate::alertmanager::memberlist::{Alive, Member};
 use crate::alertmanager::observe::sockets::Sockets;
 use crate::alertmanager::observe::{discover, observed};
 use crate::cause::{Cause, Context};
@@ -17,17 +19,49 @@ use crate::control::uapi::fetch_label;
 use crate::health::status::{PeerStatus, Status};
 use crate::overlay::{self, Users};
 use crate::process::{LastKnownGood, Removed};
-use crate::sys::accounts;
+use crate::sys::{accounts, parallel};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the members outside the overlay. `listed` are the members of the local Alertmanager.
+/// A member outside the overlay.
+pub(super) struct Stray {
+    pub(super) address: SocketAddr,
+    /// The name of its machine, if that is known.
+    machine: Option<String>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Live,
+    /// It lists only itself.
+    Alone,
+    /// It is listed, and answers nowhere.
+    Gone,
+    /// It does not answer on the overlay, and `strict` forbids asking it elsewhere.
+    Unknown,
+}
+
+impl Stray {
+    /// Returns false if only a member list is left of it.
+    pub(super) fn may_be_live(&self) -> bool {
+        self.state != State::Gone
+    }
+
+    /// Returns the name of its machine, else its address.
+    pub(super) fn label(&self) -> String {
+        self.machine.clone().unwrap_or_else(|| self.address.to_string())
+    }
+}
+
+/// Returns the members outside the overlay. `listed` are the members of the local Alertmanager, which advertises `own`.
 pub(super) fn find(
     facts: &Facts,
     status: &Status,
     netns: &OverlayNetns,
     listed: &Alive,
-) -> Vec<SocketAddr> {
+    own: Option<SocketAddr>,
+) -> Vec<Stray> {
     let Some(config) = &facts.config else { return Vec::new() };
     // A member that is alone sends nothing to anybody.
     let listed = Some(listed).filter(|listed| listed.len() > 1);
@@ -44,41 +78,68 @@ pub(super) fn find(
     });
     let unlisted: Vec<_> = unlisted.collect();
     let label = fetch_label(&facts.interface).unwrap_or_default();
-    let states =
-        netns.inside(|| memberlist::fetch_members(&unlisted, &label, TIMEOUT)).unwrap_or_default();
-    let mut all = observed::strays(config, states.iter().flatten().chain(listed));
+    // Another check reports that the namespace cannot be entered.
+    let answers = netns.inside(|| census::take(&unlisted, &label, TIMEOUT)).unwrap_or_default();
+    let answers: Vec<_> =
+        unlisted.iter().zip(answers).filter_map(|(member, it)| Some((member, it.ok()?))).collect();
+    let lists = || answers.iter().map(|(_, answer)| &answer.listed).chain(listed);
+    let mut addresses = observed::strays(config, lists());
 
     // The firewall blocks the addresses of removed machines.
     let removed = Removed::listed(&LastKnownGood::of(&config.path, facts.kept.parent()));
-    all.retain(|it| !removed.contains(&it.ip().into()));
-    all.into_iter().collect()
+    addresses.retain(|it| !removed.contains(&it.ip().into()));
+
+    parallel::map(addresses, |address| {
+        let is_there = |identity: &Identity| identity.0 == address;
+        let responder = answers.iter().find(|(_, it)| it.identity.as_ref().is_some_and(is_there));
+        if let Some((member, answer)) = responder {
+            let state = if answer.listed.len() == 1 { State::Alone } else { State::Live };
+            return Stray { address, machine: Some(member.name.clone()), state };
+        }
+        if Some(address) == own {
+            return Stray {
+                address,
+                machine: config.interface.machine.clone(),
+                state: State::Live,
+            };
+        }
+
+        let names: BTreeSet<_> = lists().flatten().filter(|it| is_there(it)).collect();
+        let is_gone = || census::live(names, &label).is_empty();
+        let state = match (!config.is_strict()).then(|| netns.inside(is_gone)) {
+            Some(Ok(true)) => State::Gone,
+            Some(Ok(false)) => State::Live,
+            _ => State::Unknown,
+        };
+        let has_ip = |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| it.ip() == address.ip());
+        let machine = status.peers.iter().find(has_ip).map(|peer| peer.label().to_owned());
+        Stray { address, machine, state }
+    })
 }
 
 /// Returns the failure for a member outside the overlay.
-pub(super) fn failure(
-    facts: &Facts,
-    status: &Status,
-    netns: &OverlayNetns,
-    address: SocketAddr,
-) -> Check {
-    let is_there = |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| it.ip() == address.ip());
-    let machine = status.peers.iter().find(is_there).map(|peer| format!(" ({})", peer.label()));
-    let has_gossip_port = address.port() == gossip_port(facts);
-    let (effect, prevention) = match installed(facts, netns) {
-        Err(_) => ("its gossip is unencrypted unless a firewall blocks it", ""),
-        Ok(None) if has_gossip_port => (
-            "members that list it send it silences in plaintext",
-            ". Then set strict in [filter] in your copy of the file, and roll it out",
-        ),
-        Ok(None) => ("members that list it send it silences in plaintext", ""),
-        Ok(Some(users)) => (effect_of_strict(facts, netns, &users, address), ""),
+pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Check {
+    let Stray { address, machine, state } = stray;
+    let effect = match (state, installed(facts, netns)) {
+        (State::Alone, _) => "it runs alone, and notifies on its own",
+        (State::Gone, _) => "it no longer answers, and delays notifications while it is listed",
+        (_, Err(_)) => "its gossip is unencrypted unless a firewall blocks it",
+        (_, Ok(None)) => "members that list it send it silences in plaintext",
+        (_, Ok(Some(users))) => effect_of_strict(facts, netns, &users, *address),
     };
-    let detail = format!("{address}{}", machine.unwrap_or_default());
-    let mut failure = Check::failed_here(Cause::StrayMember, &detail);
-    failure.message += &format!(": {effect}");
+    let detail = machine.as_ref().map_or(address.to_string(), |name| format!("{address} ({name})"));
+    let context =
+        Context { machine: machine.as_deref().unwrap_or("its machine"), peer: "", detail: &detail };
+
     // Alertmanager 0.25 never suspects a member if the firewall refuses its probes, and passes it on to each new member.
-    let if_gone = ". If it has been gone for minutes, stop all members but one, restart that one, and start the others";
-    failure.with_fix(Cause::StrayMember.fix(Context::default()) + prevention + if_gone)
+    let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
+    let fix = match state {
+        State::Live | State::Alone => Cause::StrayMember.fix(context),
+        State::Gone => format!("wait until Alertmanager drops it. If {if_gone}"),
+        State::Unknown => format!("{}. If {if_gone}", Cause::StrayMember.fix(context)),
+    };
+    let message = format!("{}: {effect}", Cause::StrayMember.message(context));
+    Check::diagnosed(Cause::StrayMember, message, fix)
 }
 
 /// Returns what the installed rules do to the gossip between this machine's Alertmanager and a member outside.
@@ -129,15 +190,18 @@ pub(super) fn check_strict(
     let sockets = netns.inside(|| Sockets::list(own.port())).ok()?.ok()?;
     let uid = sockets.accepting(own).next()?.uid;
     let value = match netns {
-        OverlayNetns::Own if !discover::is_in_sidecar() => format!("{:?}", accounts::name(uid)),
-        _ => "true".to_owned(),
+        _ if discover::is_in_sidecar() => "true".to_owned(),
+        OverlayNetns::Own => format!("{:?}", accounts::name(uid)),
+        // The file is shared, and `true` would also cover the neighbours on a machine with a service.
+        _ => uid.to_string(),
     };
     match installed(facts, netns).ok()? {
         None if config.filter.is_some() => {
             let when =
                 if all_accept_strict(facts) { "" } else { " once all machines run 0.4 or later" };
-            Some(Check::passed("it lists no member outside the overlay").with_fix(format!(
-                "to block plaintext to such a member, add below [filter]{when}:\nstrict = {value}"
+            Some(Check::passed("no live member is outside the overlay").with_fix(format!(
+                "to block plaintext gossip from now on, add this below [filter] in your copy of the file{when}, \
+                 and roll it out:\nstrict = {value}"
             )))
         }
         Some(users) if !users.contains(uid) => {

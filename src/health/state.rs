@@ -100,6 +100,9 @@ pub(crate) struct ClusterState {
     pub(crate) cluster: Cluster,
     /// By the public key of the machine that has reported them.
     pub(crate) symptoms: BTreeMap<String, Symptoms>,
+    /// The other machines that report an Alertmanager outside the overlay, for the log.
+    #[serde(skip)]
+    pub(crate) outside: Vec<String>,
 }
 
 impl ClusterState {

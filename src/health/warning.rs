@@ -7,11 +7,16 @@ use std::net::{IpAddr, SocketAddr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::status::MIGRATION_PAGE;
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
+/// How a member moves to the overlay, for the daemon, which does not know what runs it.
+pub(crate) const HOW_TO_MOVE: &str =
+    "run `hushwire attach UNIT` for a service, or deploy its container with the launcher";
+/// The advice for a live cluster that meets `strict`.
+pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \"Quick start\" in \
+    /usr/share/doc/hushwire/README.md";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Warning {
@@ -105,12 +110,12 @@ impl From<Outside> for Warning {
         let text = match outside {
             Outside::CutOff => &format!(
                 "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \
-                 `hushwire doctor` has the fix. If other members still run outside the overlay, start over. {}",
-                switch_advice()
+                 {HOW_TO_MOVE}. If it was in a live cluster, strict came too early. {STRICT_COMES_LAST}"
             ),
-            Outside::Plaintext => {
-                "Alertmanager's gossip port is open outside the overlay, in plaintext; `hushwire doctor` has the fix"
-            }
+            Outside::Plaintext => &format!(
+                "Alertmanager's gossip port is open outside the overlay, so this machine gossips in plaintext; \
+                 {HOW_TO_MOVE}"
+            ),
             Outside::OutdatedAddress => {
                 "Alertmanager listens on an address that this machine no longer has; restart it to join the overlay"
             }
@@ -120,13 +125,4 @@ impl From<Outside> for Warning {
         };
         Self::new(Kind::Outside(outside), text)
     }
-}
-
-/// Returns how a live cluster moves to the overlay: by the switch, or else by the migration.
-pub(crate) fn switch_advice() -> String {
-    format!(
-        "Before strict takes effect, stop Alertmanager on all machines but one, then move that one: see \
-         \"Quick start\" in /usr/share/doc/hushwire/README.md, or for a container {DOCKER_GUIDE}. \
-         If all members must keep running, follow {MIGRATION_PAGE}"
-    )
 }

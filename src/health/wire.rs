@@ -48,7 +48,16 @@ impl Request {
     }
 }
 
-/// A [`Report`] on the wire.
+/// A report, with what the public [`Report`] has no field for.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct FullReport {
+    pub(crate) report: Report,
+    pub(crate) symptoms: Symptoms,
+    /// True if the machine's Alertmanager has its gossip port outside the overlay. Versions before 0.8 do not report that.
+    pub(crate) is_outside: bool,
+}
+
+/// A [`FullReport`] on the wire.
 #[derive(Serialize, Deserialize)]
 struct WireReport {
     version: String,
@@ -60,6 +69,8 @@ struct WireReport {
     up: Vec<String>,
     /// Other peers, with the seconds since which they are down, and their trouble.
     others: Vec<(String, Option<f64>, Value)>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    outside: bool,
 }
 
 /// Returns the bytes that the report of one of these machines needs.
@@ -69,15 +80,14 @@ pub fn max_report_len(machines: usize) -> usize {
 
 /// Returns a report of at most `max_len` bytes. Peers that do not fit are left out, those that are up first.
 pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
-    encode_report(report, &report.symptoms(), max_len)
+    let full =
+        FullReport { report: report.clone(), symptoms: report.symptoms(), is_outside: false };
+    encode_report(&full, max_len)
 }
 
 /// Like [`write_report`], with symptoms in place of the troubles.
-pub(crate) fn encode_report(
-    report: &Report,
-    symptoms: &Symptoms,
-    max_len: usize,
-) -> Option<Vec<u8>> {
+pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>> {
+    let FullReport { report, symptoms, is_outside } = full;
     let symptom = |peer: &PeerReport| symptoms.get(&peer.public_key);
     let short = |peer: &PeerReport| peer.public_key.chars().take(SHORT).collect::<String>();
     let is_healthy = |peer: &&PeerReport| peer.down_for.is_none() && symptom(peer).is_none();
@@ -94,6 +104,7 @@ pub(crate) fn encode_report(
         gossip_port: Some(report.gossip_port),
         up: up.into_iter().map(short).collect(),
         others: others.collect(),
+        outside: *is_outside,
     };
     loop {
         let text = serde_json::to_vec(&wire).ok()?;
@@ -108,11 +119,11 @@ pub(crate) fn encode_report(
 
 /// Reads a report. `machines` are all public keys in base64: its peers have their order, and others are left out.
 pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
-    decode_report(text, machines).map(|(report, _)| report)
+    decode_report(text, machines).map(|full| full.report)
 }
 
 /// Like [`read_report`], with the symptoms. It leaves out those that a later version has added.
-pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<(Report, Symptoms)> {
+pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<FullReport> {
     let wire: WireReport = serde_json::from_slice(text).ok()?;
     // The text is shown on a terminal.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
@@ -146,7 +157,7 @@ pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<(Report,
         configuration: wire.configuration,
         attached: wire.attached,
     };
-    Some((report, symptoms))
+    Some(FullReport { report, symptoms, is_outside: wire.outside })
 }
 
 #[cfg(test)]

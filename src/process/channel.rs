@@ -19,7 +19,7 @@ use tokio::io::unix::AsyncFd;
 use crate::config::Revoked;
 use crate::container::driver::Endpoint;
 use crate::health::status::{ConfigurationStatus, ParentStatus, Refused};
-use crate::health::warning::Warning;
+use crate::health::warning::{Kind, Outside, Warning};
 use crate::sys::{fd_passing, readable};
 use crate::tunnel::PublicKey;
 
@@ -153,6 +153,13 @@ pub struct State {
     pub has_member: bool,
     /// The container that has the interface.
     pub container: Option<Endpoint>,
+}
+
+impl State {
+    /// Returns true if a warning says that an Alertmanager is outside the overlay in this way.
+    pub(crate) fn has(&self, outside: Outside) -> bool {
+        self.warnings.iter().any(|warning| warning.kind == Kind::Outside(outside))
+    }
 }
 
 /// One end of the socket.

@@ -26,6 +26,7 @@ mod message;
 pub mod namespace;
 pub mod netlink;
 pub mod notify;
+pub(crate) mod parallel;
 pub(crate) mod pidfd;
 pub(crate) mod platform;
 pub mod sandbox;

@@ -4,3 +4,12 @@ pub(crate) mod fnv;
 pub(crate) mod shell;
 pub(crate) mod time;
 pub mod wrap;
+
+use std::fmt::Display;
+
+/// Returns items as a sentence has them: `a, b and c`.
+pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+    let mut items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
+    let last = items.pop().unwrap_or_default();
+    if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) }
+}

@@ -22,6 +22,11 @@ debian_unit() {
   [[ $(<"$tree$DEFAULTS") == "$OPERATOR_ARGS" ]] || fail "$DEFAULTS was edited"
   succeeds hushwire attach "$DEBIAN"
   said already
+  succeeds systemctl disable hushwire
+  succeeds hushwire attach "$DEBIAN"
+  said 'run `systemctl enable hushwire`'
+  succeeds hushwire doctor
+  said '! the unit hushwire is not enabled'
   refuses 'Permission denied' setpriv --reuid prometheus cat /etc/hushwire/private.key
   refuses private.key setpriv --reuid prometheus hushwire check
   if grep 'falls back' "$work/said"; then fail 'the service can read the key'; fi
@@ -340,7 +345,7 @@ former_cluster() {
   listens 192.0.2.2:9094
   until_true 60 has_two_members || fail 'the former cluster does not form'
   until_true 10 test -s "$work/clear" || fail 'the capture cannot see plaintext'
-  refuses 'stop Alertmanager on all machines but one' hushwire attach own
+  refuses 'First run `hushwire attach own.service --migrate listen`' hushwire attach own
   said migration/README.md
   listens 192.0.2.2:9094
   succeeds hushwire attach own --migrate listen
@@ -386,6 +391,7 @@ old_members() {
   expects_plaintext=true
   kill "$peer" && wait "$peer"
   succeeds hushwire detach restored --restore
+  said 'strict is still in force'
   # shellcheck disable=SC2086
   prometheus-alertmanager --config.file="$work/alertmanager.yml" --storage.path="$work/peer/data" $old \
     --cluster.advertise-address=192.0.2.1:9094 --cluster.peer=10.99.0.2:9094 >/dev/null 2>&1 &
@@ -408,7 +414,7 @@ live_container() {
   until_true 60 has_two_members || fail 'the cluster does not form'
   succeeds hushwire check
   said 'in a container, outside the overlay, in a live cluster with 192.0.2.1:9095'
-  refuses 'stop Alertmanager on all machines but one' hushwire doctor
+  refuses 'is in a live cluster with 192.0.2.1:9095' hushwire doctor
   kill "$old"
   until_true 60 on sh -c '! hushwire check 2>&1 | grep warning' || fail 'the last member counts as a cluster'
 }

@@ -27,7 +27,8 @@
 //! - [`keys`]: keys in memory, in outputs, and their rotation
 //! - [`names`]: host names as endpoints; [`endpoints`]: several of one machine
 //! - [`migration`]: an existing cluster moves to hushwire, while [`alerts`] fire; [`rolling`]: its Alertmanagers restart
-//! - [`switch`]: it moves with one restart for each member, and back
+//! - [`joined`]: what `wait --joined`, `doctor` and the log say while it moves by a rolling restart
+//! - [`switch`]: it moves while all members but one are stopped, and back
 //! - [`migration_guard`]: the launcher takes no step that would cut its member off
 //! - [`doctor`]: each cause that `hushwire doctor` can name
 //! - [`agreement`]: status, doctor and history name the same cause; [`evidence`]: no false verdicts
@@ -73,6 +74,7 @@ mod history;
 mod host_firewall;
 mod interop;
 mod join;
+mod joined;
 mod keys;
 mod launcher;
 mod leave;

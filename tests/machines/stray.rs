@@ -45,7 +45,7 @@ fn leaks(strict: &str) -> bool {
         });
         println!("{said}");
         assert_eq!(said.contains("in plaintext"), strict.is_empty(), "{said}");
-        assert!(!said.contains("it lists no member outside"), "{said}");
+        assert!(!said.contains("no live member is outside"), "{said}");
     }
     wait_for("a warning in the status", seconds(20), || {
         tunnels[0].said("status").contains("gossiped to a member outside").then_some(())

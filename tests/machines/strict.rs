@@ -139,7 +139,7 @@ fn sent_gossip(captured: &Captured) -> usize {
 }
 
 /// Returns the flags for no cluster label, and for one if this Alertmanager knows labels.
-fn labels(machine: &Machine) -> Vec<&'static [&'static str]> {
+pub(crate) fn labels(machine: &Machine) -> Vec<&'static [&'static str]> {
     let help = machine.attempt("prometheus-alertmanager", &["--help"]);
     let help = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).into_owned();
     let mut labels: Vec<&[&str]> = vec![&[]];
@@ -156,11 +156,11 @@ fn live_cluster<'lab>(lab: &'lab Lab, port: u16, more: &[&str]) -> [Alertmanager
     [inside, outside]
 }
 
-/// Asserts that a text advises the switch, and then the migration.
+/// Asserts that a text tells a live cluster to do without `strict` for now.
 #[track_caller]
-fn assert_advises_the_switch(text: &str) {
-    let (_, rest) = text.split_once("all machines but one").unwrap_or_default();
-    assert!(rest.contains("Quick start") && rest.contains("migration/README.md"), "{text}");
+fn assert_defers_strict(text: &str) {
+    let (_, rest) = text.split_once("until all members have moved").unwrap_or_default();
+    assert!(rest.contains("Quick start"), "{text}");
 }
 
 fn words(bytes: &[u8]) -> String {
@@ -257,8 +257,8 @@ fn start_cuts_a_live_cluster_in_both_directions_and_warns() {
     let mut host = Host::start(&lab, "\"root\"");
     // The outside member still lists this one, and so sends it datagrams.
     assert_apart(&lab, &inside, &outside, "a live cluster");
-    assert_advises_the_switch(&host.wait_for_log("strict blocks its gossip"));
-    assert_advises_the_switch(&words(&host.tunnel.hushwire("check", &[]).stderr));
+    assert_defers_strict(&host.wait_for_log("strict blocks its gossip"));
+    assert_defers_strict(&words(&host.tunnel.hushwire("check", &[]).stderr));
     // The port is closed whatever a client would send.
     let connected = lab.machine(2).connect(([192, 0, 2, 1], 9094).into(), seconds(30));
     assert_eq!(connected.map(drop).map_err(|it| it.kind()), Err(ErrorKind::ConnectionRefused));
@@ -268,21 +268,39 @@ fn start_cuts_a_live_cluster_in_both_directions_and_warns() {
 fn every_command_warns_of_a_live_cluster_on_any_port_and_with_tls() {
     let scratch = Scratch::new("tls");
     let tls = tls_flag(&scratch);
-    for (port, flags, effect, logged) in [
-        (9094, &[][..], "strict cuts it off", "strict blocks its gossip"),
-        (9094, &[&tls[..]], "strict cuts it off", "strict blocks its gossip"),
-        (9095, &[], "strict does not reach that port", "outside the overlay, on [::]:9095"),
+    for (port, flags, advice, effect, logged) in [
+        (
+            9094,
+            &[][..],
+            "Here, run `hushwire attach",
+            "strict cuts it off",
+            "strict blocks its gossip",
+        ),
+        (
+            9094,
+            &[&tls[..]],
+            "It gossips over TLS",
+            "strict cuts it off",
+            "strict blocks its gossip",
+        ),
+        (
+            9095,
+            &[],
+            "set `port = 9095`",
+            "strict does not reach that port",
+            "outside the overlay, on [::]:9095",
+        ),
     ] {
         let lab = Lab::new(2);
         let _members = live_cluster(&lab, port, flags);
         let mut host = Host::start(&lab, "false");
-        let doctor = host.tunnel.said("doctor");
-        assert_advises_the_switch(&doctor);
-        assert!(!doctor.contains("run `hushwire attach"), "{doctor}");
+        let doctor = words(host.tunnel.said("doctor").as_bytes());
+        assert!(doctor.contains(advice), "{doctor}");
+        assert_eq!(doctor.contains("run `hushwire attach"), advice.contains("attach"), "{doctor}");
         for said in host.turn_strict_on() {
             let seen = format!("in a live cluster with 192.0.2.2:{port}: {effect}");
             assert!(said.contains(&seen), "{said}");
-            assert_advises_the_switch(&said);
+            assert_defers_strict(&said);
         }
         host.wait_for_log(logged);
     }
@@ -331,9 +349,8 @@ fn switch_of_a_live_cluster_prints_no_false_warning() {
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let mut tunnels = Tunnel::start_all(&lab, &identities);
     for command in ["status", "doctor"] {
-        let has_advice =
-            || Some(tunnels[0].said(command)).filter(|said| said.contains("Quick start"));
-        assert_advises_the_switch(&wait_for(command, seconds(30), has_advice).0);
+        let has_advice = || tunnels[0].said(command).contains("in a live cluster").then_some(());
+        wait_for(command, seconds(30), has_advice);
     }
     second.process().terminate(seconds(20));
     first.wait_for_members(&["192.0.2.1:9094".to_owned()], seconds(30));

@@ -1,4 +1,4 @@
-//! A live cluster moves to hushwire by the switch of the README's quick start, and back again: all members but one
+//! A live cluster moves to hushwire by the switch of the migration guide, and back again: all members but one
 //! stop, that one restarts, and the others follow. The old transports are those of [`crate::migration`].
 
 use crate::alerts::{Alerts, CONFIGURATION};

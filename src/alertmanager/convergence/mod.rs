@@ -1,9 +1,11 @@
 //! Decides whether the next Alertmanager may restart, for `hushwire wait --cluster`.
 //!
 //! That holds when all members reach each other ([`connectivity`]), have the same silences and notifications
-//! ([`replication`]), and can notify ([`warmup`]). The checks change nothing in the cluster.
+//! ([`replication`]), and can notify ([`warmup`]). The checks change nothing in the cluster. [`joined`] is the weaker
+//! check of `wait --joined`, which also holds while a cluster moves to the overlay.
 
 pub(crate) mod connectivity;
+pub(crate) mod joined;
 mod replication;
 mod warmup;
 
@@ -34,6 +36,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLE_INTERVALS: u32 = 50;
+
+const TLS_REFUSAL: &str =
+    "Alertmanager has --cluster.tls-config, so only members with a certificate can query it";
 
 /// The result of one poll.
 #[derive(Debug, Default)]
@@ -160,9 +165,7 @@ impl Convergence {
             let is_same =
                 |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
             match (status.peers.iter().find(is_same), config.address_of(peer)) {
-                (None, _) => missing.push(format!(
-                    "the running hushwire does not know {name}, which is in the file: run `hushwire reload`"
-                )),
+                (None, _) => missing.push(not_loaded(&name)),
                 (Some(peer), _) if !peer.up => {
                     missing.push(format!("{name} is {}", peer.describe(status.time)));
                 }
@@ -183,8 +186,7 @@ impl Convergence {
         interface: &str,
     ) -> Result<Option<String>, String> {
         if observed.and_then(|it| it.flags.as_ref()).is_some_and(Flags::has_tls) {
-            let text = "Alertmanager has --cluster.tls-config, so only members with a certificate can query it";
-            return Err(text.to_owned());
+            return Err(TLS_REFUSAL.to_owned());
         }
         Ok(self.label.clone().or_else(|| observed?.label()).or_else(|| fetch_label(interface)))
     }
@@ -223,6 +225,12 @@ impl Convergence {
         // A report can be lost or late.
         Some(query()).filter(|pairs| pairs.unknown.is_empty()).unwrap_or_else(query)
     }
+}
+
+fn not_loaded(name: &str) -> String {
+    format!(
+        "the running hushwire does not know {name}, which is in the file: run `hushwire reload`"
+    )
 }
 
 fn local(address: SocketAddr, observed: &Observed) -> Local {

@@ -10,11 +10,9 @@ use super::debian;
 use super::verify::{Peers, Started};
 use crate::alertmanager::flags::{self, LISTEN};
 use crate::alertmanager::launch::launcher::shell_line;
-use crate::alertmanager::live_cluster;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
-use crate::config::model::Config;
 use crate::sys::command::run;
 
 /// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
@@ -23,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of processes that shows a crash loop. The launcher's own restart makes two.
 const CRASH_LOOP_THRESHOLD: usize = 3;
 const TLS_FLAG: &str = "--cluster.tls-config";
+/// How an Alertmanager gets the launcher, if [`explain`] knows nothing better.
+pub(crate) const GENERAL_ADVICE: &str =
+    "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
 
 /// The effect of a change on a service.
 pub(crate) enum Applied {
@@ -44,13 +45,18 @@ pub(crate) enum Restart {
     Yes,
     /// It must also be on the overlay, and must not be cut off from all peers that answer.
     OnOverlay,
+    /// It must be on the overlay, and the caller checks its cluster.
+    IntoCluster,
 }
 
 /// Replaces or deletes the record of a service, and restarts it if it should be running.
+///
+/// `verify` is the caller's own check after a restart. Its error causes a rollback too.
 pub(crate) fn apply(
     service: &Service,
     mode: Option<Mode<'_>>,
     restart: Restart,
+    verify: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Applied> {
     let name = service.name();
     if service.is_container() && mode.is_some() {
@@ -63,25 +69,99 @@ pub(crate) fn apply(
         record::install_launch_script().map_err(|error| cannot_write(name, mode, &error))?;
         return Err(io::Error::other(wrapper_advice(service)));
     }
-    let before = record::read(name);
-    service.set_mode(mode).map_err(|error| cannot_write(name, mode, &error))?;
-    let is_same = before == record::read(name);
-    let mut has_restarted = false;
-    let applied = prepare(service, mode, restart, is_same).and_then(|early| {
-        has_restarted = early.is_none();
-        early.map_or_else(|| restart_and_verify(service, mode, restart), Ok)
-    });
-    let Err(error) = applied else { return applied };
 
-    let restored = service.write_record(before.as_deref());
-    if let Err(second) = restored.and_then(|()| systemctl(&["daemon-reload"])) {
-        return Err(io::Error::other(format!("{error}\nThe rollback failed too: {second}")));
+    let was_applied = is_applied(service, mode);
+    let before = record::read(name);
+    let running = record_of_running_flags(service)?;
+    service.set_mode(mode).map_err(|error| cannot_write(name, mode, &error))?;
+
+    let unchanged = |error| match restore(service, before.as_deref()) {
+        Ok(()) => io::Error::other(format!("{error}\nNothing was changed.")),
+        Err(second) => rollback_failure(&error, &second),
+    };
+    let wrapped = load_record(service, mode).map_err(unchanged)?;
+    if was_applied {
+        return Ok(Applied::Unchanged);
     }
-    if !has_restarted {
-        return Err(io::Error::other(format!("{error}\nNothing was changed.")));
+    if restart == Restart::No || !service.should_run() {
+        return Ok(Applied::Pending);
     }
+    if let Some(error) = wrapped.restart_obstacle(matches!(mode, Some(Mode::Overlay { .. }))) {
+        let error = io::Error::other(format!("{name} runs, but would not start again: {error}"));
+        return Err(unchanged(error));
+    }
+
+    let applied = restart_and_verify(service, mode, restart);
+    applied
+        .and_then(|applied| verify().map(|()| applied))
+        .map_err(|error| roll_back(service, running.as_deref(), &error))
+}
+
+/// Returns true if the service has the record for a mode, and its Alertmanager runs in that mode.
+pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
+    let expected = match mode {
+        Some(Mode::Overlay { migration, .. }) => {
+            Some(migration.map_or("overlay", flags::Migration::name))
+        }
+        Some(Mode::Alone) => Some("alone"),
+        Some(Mode::Unchanged) => Some("unchanged"),
+        Some(Mode::ClosedByDefault) | None => None,
+    };
+    let is_in_effect = |process: Process| {
+        let listen = process.flags().value(LISTEN).and_then(|it| it.parse::<SocketAddr>().ok());
+        process.launch_mode().as_deref() == expected
+            && (expected != Some("overlay") || listen.is_some_and(|it| !is_outdated(it, mode)))
+    };
+
+    service.record_for(mode).is_ok_and(|text| text == record::read(service.name()))
+        && service.alertmanager().is_some_and(is_in_effect)
+}
+
+/// Returns the mode in which a service starts with its own cluster flags.
+pub(crate) fn own_flags_mode(service: &Service) -> Option<Mode<'static>> {
+    let is_wrapped = service.obeys_record() && !service.is_direct();
+    // Debian's drop-in would put a unit without cluster flags on the overlay.
+    (is_wrapped || debian::is_automatic(service)).then_some(Mode::Unchanged)
+}
+
+/// Returns the record with which a service restarts with the cluster flags that it has now.
+///
+/// That is its present one, unless its next start would move it: by Debian's drop-in, or after `attach --no-restart`.
+fn record_of_running_flags(service: &Service) -> io::Result<Option<String>> {
+    let name = service.name();
+    let (present, is_automatic) = (record::read(name), debian::is_automatic(service));
+    let has_own_flags = service.alertmanager().is_some_and(|process| {
+        let has_drop_in_flags = is_automatic && process.flags().value(LISTEN).is_some();
+        !has_drop_in_flags && process.launch_mode().is_none_or(|mode| mode == "unchanged")
+    });
+
+    let would_move = record::is_attached(name) || is_automatic && present.is_none();
+    if has_own_flags && would_move {
+        service.record_for(own_flags_mode(service))
+    } else {
+        Ok(present)
+    }
+}
+
+/// Restarts a service with an earlier record, and returns the error with that outcome.
+fn roll_back(service: &Service, record: Option<&str>, error: &io::Error) -> io::Error {
+    let name = service.name();
+    if let Err(second) = restore(service, record) {
+        return rollback_failure(error, &second);
+    }
+
+    // The log, to which the message points, has the reason if it does not start.
     let _ = service.restart();
-    Err(io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`.")))
+    io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`."))
+}
+
+fn restore(service: &Service, record: Option<&str>) -> io::Result<()> {
+    service.write_record(record)?;
+    systemctl(&["daemon-reload"]).map(drop)
+}
+
+fn rollback_failure(error: &io::Error, second: &io::Error) -> io::Error {
+    io::Error::other(format!("{error}\nThe rollback failed too: {second}"))
 }
 
 /// Returns the error for a record or script that cannot be written, with the way to the overlay that needs neither.
@@ -107,13 +187,8 @@ fn cannot_write(name: &str, mode: Option<Mode<'_>>, error: &io::Error) -> io::Er
     io::Error::other(message)
 }
 
-/// Makes systemd use the new record. Returns `None` if the service must be restarted now, and can be.
-fn prepare(
-    service: &Service,
-    mode: Option<Mode<'_>>,
-    restart: Restart,
-    is_same: bool,
-) -> io::Result<Option<Applied>> {
+/// Makes systemd use the new record, and returns the service as it will start.
+fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service> {
     let name = service.name();
     systemctl(&["daemon-reload"])?;
     let wrapped = Service::load(name)?;
@@ -132,31 +207,7 @@ fn prepare(
             "{name} runs\n    {shown}\nbut the generator has found another command in its files:\n    {generated}"
         )));
     }
-    let expected = match mode {
-        Some(Mode::Overlay { migration, .. }) => {
-            Some(migration.map_or("overlay", flags::Migration::name))
-        }
-        Some(Mode::Alone) => Some("alone"),
-        Some(Mode::Unchanged) => Some("unchanged"),
-        _ => None,
-    };
-    let is_in_effect = |process: Process| {
-        let listen = process.flags().value(LISTEN).and_then(|it| it.parse::<SocketAddr>().ok());
-        process.launch_mode().as_deref() == expected
-            && (expected != Some("overlay") || listen.is_some_and(|it| !is_outdated(it, mode)))
-    };
-    if is_same && service.process().and_then(Process::find_alertmanager).is_some_and(is_in_effect) {
-        return Ok(Some(Applied::Unchanged));
-    }
-    if restart == Restart::No || !service.should_run() {
-        return Ok(Some(Applied::Pending));
-    }
-    match wrapped.restart_obstacle(matches!(mode, Some(Mode::Overlay { .. }))) {
-        Some(error) => {
-            Err(io::Error::other(format!("{name} runs, but would not start again: {error}")))
-        }
-        None => Ok(None),
-    }
+    Ok(wrapped)
 }
 
 /// Returns true if hushwire has published another address for the member.
@@ -185,14 +236,15 @@ fn restart_and_verify(
     }
     service.restart()?;
     let started = wait_for_start(name)?;
-    let process = Service::load(name)?.process().and_then(Process::find_alertmanager);
+    let process = Service::load(name)?.alertmanager();
     if let Some((message, fix)) = process.and_then(|process| process.refusal()) {
         return Err(io::Error::other(format!("{name}: {message}; {fix}")));
     }
     let gossip = started.gossip;
+    let needs_overlay = matches!(restart, Restart::OnOverlay | Restart::IntoCluster);
     let is_wildcard = gossip.is_some_and(|address| address.ip().is_unspecified());
     match (mode, gossip) {
-        (Some(Mode::Overlay { .. }), None) if restart == Restart::OnOverlay => {
+        (Some(Mode::Overlay { .. }), None) if needs_overlay => {
             let reason = reason_for_running_alone(name).map(|reason| format!(" ({reason})"));
             failure(&format!("cannot join the overlay{}", reason.unwrap_or_default()))
         }
@@ -201,11 +253,14 @@ fn restart_and_verify(
             if is_wildcard || is_outdated(address, mode) {
                 return failure(&format!("gossips on {address}, not on its overlay address"));
             }
-            if restart == Restart::OnOverlay && started.is_unreachable() {
+            if needs_overlay && started.is_unreachable() {
                 return failure(&format!(
                     "listens on {address}, but nothing reaches it there; if it has IPAddressDeny=, add the overlay's \
                      subnet to IPAddressAllow="
                 ));
+            }
+            if restart == Restart::IntoCluster {
+                return Ok(Applied::Restarted { gossip, peers: None });
             }
             let peers = started.peers();
             let is_cut_off =
@@ -227,7 +282,7 @@ fn wait_for_start(name: &str) -> io::Result<Started> {
     for _ in 0..MAX_POLLS {
         sleep(POLL_INTERVAL);
         let service = Service::load(name)?;
-        let process = service.process().and_then(Process::find_alertmanager);
+        let process = service.alertmanager();
         if let Some(started) = process.and_then(Started::observe) {
             return Ok(started);
         }
@@ -280,16 +335,10 @@ fn wrapper_advice(service: &Service) -> String {
     )
 }
 
-/// Returns the other members outside the overlay with which a service's Alertmanager forms a cluster now.
-pub(crate) fn members_outside(service: &Service, config: &Config) -> Vec<String> {
-    let process = service.process().and_then(Process::find_alertmanager);
-    process.map(|process| live_cluster::members_outside(process, config)).unwrap_or_default()
-}
-
 /// Returns a warning if a service's Alertmanager has its own TLS for gossip. A running one has just been restarted.
 pub(crate) fn tls_warning(service: &Service) -> Option<String> {
     let line = service.lines().into_iter().find(|line| line.text.contains(TLS_FLAG));
-    let process = service.process().and_then(Process::find_alertmanager);
+    let process = service.alertmanager();
     process.map_or(line.is_some(), |process| process.flags().has_tls()).then(|| {
         let place = line.map_or(service.name().to_owned(), |line| {
             format!("{}, line {}", line.file.display(), line.number)

@@ -12,11 +12,12 @@ mod state;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use std::{panic, thread};
 
 pub use state::{Alive, Entry, Kind, read_state};
 
 use super::decoder::{self, Format, Record};
+use crate::net::memberlist::ping_request;
+use crate::sys::parallel;
 use crate::sys::timed_stream::TimedStream;
 
 /// A member's state: its entries as records, and then its member list.
@@ -95,18 +96,21 @@ pub(crate) fn fetch_states(
     timeout: Duration,
     visit: impl Fn(usize, Entry) + Sync,
 ) -> Vec<Result<Alive, Error>> {
-    let visit = &visit;
-    thread::scope(|scope| {
-        let spawn = |(index, &Member { address, .. }): (usize, &Member)| {
-            scope.spawn(move || match fetch(address, label, timeout, &mut |it| visit(index, it)) {
-                Err(Error::Closed | Error::Timeout(_)) if speaks_tls(address) => Err(Error::Tls),
-                result => result,
-            })
-        };
-        let threads: Vec<_> = members.iter().enumerate().map(spawn).collect();
-        let results = threads.into_iter().map(thread::ScopedJoinHandle::join);
-        results.map(|result| result.unwrap_or_else(|it| panic::resume_unwind(it))).collect()
+    parallel::map(members.iter().enumerate(), |(index, &Member { address, .. })| {
+        match fetch(address, label, timeout, &mut |it| visit(index, it)) {
+            Err(Error::Closed | Error::Timeout(_)) if speaks_tls(address) => Err(Error::Tls),
+            result => result,
+        }
     })
+}
+
+/// Returns true if the member at an address has this name. Any other closes the connection without a response.
+pub(crate) fn ping(address: SocketAddr, label: &str, name: &[u8], timeout: Duration) -> bool {
+    let response = TimedStream::tcp(address, timeout).and_then(|mut stream| {
+        stream.write_all(&ping_request(label.as_bytes(), name))?;
+        stream.read(&mut [0; 512])
+    });
+    response.is_ok_and(|length| length > 0)
 }
 
 #[expect(clippy::disallowed_methods, reason = "this function times the response")]
@@ -168,6 +172,7 @@ fn speaks_tls(address: SocketAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, TcpStream};
+    use std::thread;
 
     use super::*;
 

@@ -282,6 +282,11 @@ impl Service {
         all.find(|it| it.is_alertmanager() || Some(*it) == main && is_binary(it))
     }
 
+    /// Returns the process that runs Alertmanager's binary, which may be a child of the launcher.
+    pub(crate) fn alertmanager(&self) -> Option<Process> {
+        self.process()?.find_alertmanager()
+    }
+
     /// Returns Alertmanager's own error if it runs now, and would not start again with or without a cluster.
     pub(crate) fn restart_obstacle(&self, has_cluster: bool) -> Option<String> {
         rehearsal::obstacle(self.process()?, self.next_arguments().as_deref(), has_cluster)
@@ -289,15 +294,19 @@ impl Service {
 
     /// Writes its record, or deletes it. This takes effect with a `daemon-reload`.
     pub(crate) fn set_mode(&self, mode: Option<Mode<'_>>) -> io::Result<()> {
+        self.write_record(self.record_for(mode)?.as_deref())
+    }
+
+    /// Returns the text of its record for a mode.
+    pub(crate) fn record_for(&self, mode: Option<Mode<'_>>) -> io::Result<Option<String>> {
         let aliases =
             self.get("Names").split(' ').filter(|name| *name != self.name()).map(str::to_owned);
         let template = self.name().split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));
         let names: Vec<_> = aliases.chain(template).collect();
-        let text = mode.map(|mode| mode.render(&names)).transpose()?;
-        self.write_record(text.as_deref())
+        mode.map(|mode| mode.render(&names)).transpose()
     }
 
-    /// Does the same with the text of a record.
+    /// Writes the text of a record, or deletes it.
     pub(crate) fn write_record(&self, text: Option<&str>) -> io::Result<()> {
         match text {
             Some(text) => record::write(self.name(), text),

@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::shell_line;
+use crate::alertmanager::words;
 use crate::sys::file;
 
 const DIRECTORY: &str = "/etc/systemd/hushwire";
@@ -86,6 +87,13 @@ pub(crate) fn attached_with(config: &Path) -> Vec<String> {
     let mut units = units();
     units.retain(|unit| read(unit).is_some_and(|text| text.contains(&line)));
     units
+}
+
+/// Returns the configuration file with which a unit is attached.
+pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
+    let text = read(unit)?;
+    let quoted = text.lines().find_map(|line| line.strip_prefix("config="))?;
+    words::unquoted(quoted).pop().map(PathBuf::from)
 }
 
 /// Writes a record, and the scripts that act on it.

@@ -2,29 +2,36 @@
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::path::Path;
 
 use clap::Args;
-use ipnet::IpNet;
 
-use super::{Environment, Failure, enable_command, read_or_last_known_good, remark, running_with};
+use super::{
+    Environment, Failure, enable_command, read_or_last_known_good, remark, rolling, running_with,
+};
+use crate::alertmanager::convergence::joined::Joined;
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::install::attach::{self, Applied, Restart};
-use crate::alertmanager::install::debian;
 use crate::alertmanager::install::verify::Peers;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
-use crate::cli::ConfigFile;
+use crate::cause::{Cause, Context};
+use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
-use crate::config::parser;
+use crate::config::{self, parser};
 use crate::health::status::Status;
-use crate::health::warning::switch_advice;
-use crate::text::wrap;
+use crate::overlay;
+use crate::process::unit::Unit;
+use crate::text::{self, wrap};
 
 /// Put the Alertmanager of a systemd service on the overlay
 ///
 /// From now on the service starts through `hushwire exec`. If it is running, it is
 /// restarted. None of its files is edited, and your later changes to them take
 /// effect. For a wrapper script, this prints the line to change.
+///
+/// Move a live cluster one machine after the other. Its member is restarted only
+/// if `hushwire wait --joined` passes, and rolled back unless that passes again.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -57,6 +64,9 @@ pub(crate) struct AttachArgs {
 ///
 /// It runs alone from now on, with its gossip port closed, also after hushwire is
 /// uninstalled. If it is running, it is restarted.
+///
+/// With --restore, it warns if strict is still in force, or if the member does not
+/// rejoin its cluster.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -94,60 +104,103 @@ pub(super) fn attach(
     let path = arguments.file.path();
     let config =
         read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path))?;
-    if !arguments.force {
-        match arguments.migrate {
-            None => refuse_live_cluster(&service, &config)?,
-            Some(_) => refuse_blocked_migration(&service, &config)?,
-        }
-    }
-
-    let running = running_with(path);
-    if running.is_none() {
-        let start = enable_command(path);
-        remark(format_args!(
-            "hushwire: the tunnel is not running, so there is no cluster until `{start}`"
-        ));
-    }
-
-    let state = match arguments.migrate {
-        None => "attached to the overlay",
-        Some(_) => "migrating, with its gossip port open",
-    };
-    // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
-    let must_join = !arguments.force && (running.is_some() || arguments.migrate.is_some());
-    let restart = if must_join { Restart::OnOverlay } else { Restart::Yes };
-    let mode = Mode::Overlay {
+    let mode = |running: Option<&Status>| Mode::Overlay {
         config: path,
         migration: arguments.migrate,
         adds_timers: !arguments.no_timers,
-        published: running.and_then(|status| member_address(&status, &config)),
+        published: running.and_then(|status| member_address(status, &config)),
     };
-    change(&service, Some(mode), &arguments.unit, restart, state, Some(&config), out)?;
+
+    let is_applied = attach::is_applied(&service, Some(mode(running_with(path).as_deref())));
+    let is_moving = match arguments.migrate {
+        _ if arguments.force => false,
+        Some(_) => refuse_blocked_migration(&service, &config).map(|()| false)?,
+        None => !is_applied && rolling::wait_until_movable(&service, &config)?,
+    };
+
+    // The tunnel may have started meanwhile.
+    let running = running_with(path);
+    match &running {
+        None => remark(format_args!(
+            "hushwire: the tunnel is not running, so there is no cluster until `{}`",
+            enable_command(path)
+        )),
+        Some(status) if !is_applied && !is_moving && arguments.migrate.is_none() => {
+            warn(rolling::merge_warning(&service, &config, status));
+        }
+        Some(_) => {}
+    }
+
+    // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
+    let restart = if arguments.unit.no_restart {
+        Restart::No
+    } else if is_moving {
+        Restart::IntoCluster
+    } else if !arguments.force && (running.is_some() || arguments.migrate.is_some()) {
+        Restart::OnOverlay
+    } else {
+        Restart::Yes
+    };
+    let mut joined = None;
+    let applied = attach::apply(&service, Some(mode(running.as_deref())), restart, || {
+        if is_moving {
+            let failure =
+                |cause| io::Error::other(format!("{} has not joined: {cause}", service.name()));
+            joined = Some(rolling::wait_until_joined(service.name(), &config).map_err(failure)?);
+        }
+        Ok(())
+    });
+    let applied = applied.map_err(Failure::failed)?;
+    print(&describe_attached(&service, applied, joined, arguments.migrate, &config), out)?;
 
     // A migration keeps the old transport for now.
-    if arguments.migrate.is_none()
-        && let Some(warning) = attach::tls_warning(&service)
-    {
-        remark(format_args!("warning: {warning}"));
-    }
+    warn(arguments.migrate.is_none().then(|| attach::tls_warning(&service)).flatten());
+    warn(running.and_then(|_| not_enabled_warning(path)));
     Ok(())
 }
 
-/// Fails if attaching the service would split its cluster.
-fn refuse_live_cluster(service: &Service, config: &Config) -> Result<(), Failure> {
-    let outside = attach::members_outside(service, config);
-    if outside.is_empty() {
-        return Ok(());
-    }
+fn describe_attached(
+    service: &Service,
+    applied: Applied,
+    joined: Option<Joined>,
+    migration: Option<Migration>,
+    config: &Config,
+) -> String {
+    let state = match migration {
+        None => "attached to the overlay",
+        Some(_) => "migrating, with its gossip port open",
+    };
+    let outcome = describe(service, &applied, state);
 
-    Err(Failure::failed(format_args!(
-        "{} is in a live cluster with {}, outside the overlay. Nothing was changed.\n\
-         {}\n\
-         With --force, expect duplicate notifications until all members are attached.",
-        service.name(),
-        outside.join(" and "),
-        switch_advice(),
-    )))
+    match (applied, joined) {
+        (_, Some(joined)) => outcome + &describe_move(&joined),
+        (Applied::Restarted { gossip: None, .. }, _) => format!(
+            "restarted {}: it is attached, and runs alone until the overlay is up",
+            service.name()
+        ),
+        (Applied::Restarted { peers, .. }, _) if migration.is_none() => {
+            outcome + &describe_peers(peers, config)
+        }
+        _ => outcome,
+    }
+}
+
+/// Returns the lines about a live cluster in which this member has just moved.
+fn describe_move(joined: &Joined) -> String {
+    let mut lines = format!("\njoined: {}", text::list(&joined.others));
+    for observed in &joined.absent {
+        lines += &format!("\nno member: {observed}");
+    }
+    match joined.outside.is_empty() {
+        true => lines + "\nall members have moved; next, run `hushwire doctor`",
+        false => format!("{lines}\nstill to move: {}", text::list(&joined.outside)),
+    }
+}
+
+fn not_enabled_warning(path: &Path) -> Option<String> {
+    let unit = Unit::find(path).filter(Unit::is_disabled)?;
+    let context = Context { detail: &unit.name, ..Context::default() };
+    Some(format!("{}; {}", Cause::NotEnabled.message(context), Cause::NotEnabled.fix(context)))
 }
 
 /// Fails if the configuration would cut the service off from its old cluster.
@@ -173,31 +226,52 @@ fn refuse_blocked_migration(service: &Service, config: &Config) -> Result<(), Fa
     Ok(())
 }
 
-/// Returns the gossip address of this machine, whose block is found by the addresses of the running hushwire.
+/// Returns the gossip address of this machine.
 fn member_address(status: &Status, for_all: &Config) -> Option<SocketAddr> {
-    let own: Vec<_> = status.interface.address.iter().map(IpNet::addr).collect();
-    let block = for_all
-        .peers
-        .iter()
-        .position(|peer| for_all.address_of(peer).is_some_and(|address| own.contains(&address)));
-
-    let address = for_all.clone().for_block(block).own_address()?;
+    let address = for_all.for_addresses(&status.interface.address).own_address()?;
     Some(SocketAddr::new(address, for_all.gossip_port()))
 }
 
 pub(super) fn detach(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let service = load(&arguments.unit)?;
-    let is_wrapped = service.obeys_record() && !service.is_direct();
+    let name = service.name();
     let (mode, state) = match arguments.restore {
         false => (Some(Mode::Alone), "detached, with its gossip port closed"),
-        // Debian's drop-in would put a unit without cluster flags back on the overlay.
-        true => {
-            let needs_record = is_wrapped || debian::is_automatic(&service);
-            (needs_record.then_some(Mode::Unchanged), "back on its own cluster flags")
-        }
+        true => (attach::own_flags_mode(&service), "back on its own cluster flags"),
     };
+    let must_rejoin = arguments.restore && rolling::has_other_members(&service);
+    let strict = arguments.restore.then(|| strict_warning(name)).flatten();
 
-    change(&service, mode, &arguments.unit, Restart::Yes, state, None, out)
+    let restart = if arguments.unit.no_restart { Restart::No } else { Restart::Yes };
+    let applied = attach::apply(&service, mode, restart, || Ok(())).map_err(Failure::failed)?;
+    print(&describe(&service, &applied, state), out)?;
+
+    let is_restarted = matches!(applied, Applied::Restarted { .. });
+    if strict.is_some() {
+        warn(strict);
+    } else if must_rejoin
+        && is_restarted
+        && let Err(cause) = rolling::wait_until_rejoined(name)
+    {
+        warn(Some(format!(
+            "{name} has not rejoined its cluster: {cause}. Expect duplicate notifications. Check its own \
+             --cluster.peer flags, and that the old gossip port is open on all machines"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns a warning if the firewall still has the rules of `strict`, which stay when hushwire stops.
+fn strict_warning(unit: &str) -> Option<String> {
+    let path = record::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into());
+    let interface = config::interface_name(&path).unwrap_or_else(|_| config::DEFAULT_NAME.into());
+    overlay::installed_strict(&interface).ok()??;
+
+    Some(format!(
+        "strict is still in force, and blocks gossip outside the tunnel. Expect duplicate notifications until you \
+         remove it from your copy of {}, and roll that out",
+        path.display()
+    ))
 }
 
 fn load(choice: &UnitChoice) -> Result<Service, Failure> {
@@ -228,29 +302,12 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
     })
 }
 
-fn change(
-    service: &Service,
-    mode: Option<Mode<'_>>,
-    choice: &UnitChoice,
-    restart: Restart,
-    state: &str,
-    config: Option<&Config>,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
+/// Returns what has become of a service that is to be in this state.
+fn describe(service: &Service, applied: &Applied, state: &str) -> String {
     let name = service.name();
-    let restart = if choice.no_restart { Restart::No } else { restart };
-
-    let text = match attach::apply(service, mode, restart).map_err(Failure::failed)? {
+    match applied {
         Applied::Unchanged => format!("{name} is already {state}"),
-        Applied::Restarted { gossip: None, .. } if matches!(mode, Some(Mode::Overlay { .. })) => {
-            format!("restarted {name}: it is attached, and runs alone until the overlay is up")
-        }
-        Applied::Restarted { peers, .. } => {
-            let members =
-                config.filter(|_| matches!(mode, Some(Mode::Overlay { migration: None, .. })));
-            let members = members.map(|config| describe_peers(peers, config));
-            format!("restarted {name}: it is {state}{}", members.unwrap_or_default())
-        }
+        Applied::Restarted { .. } => format!("restarted {name}: it is {state}"),
         Applied::Pending => {
             let verb = match service.should_run() {
                 true => "restart",
@@ -259,8 +316,17 @@ fn change(
             };
             format!("{name} is {state}, from its next start: `systemctl {verb} {name}`")
         }
-    };
-    Ok(out.write_all(wrap::lines(&text).as_bytes())?)
+    }
+}
+
+fn print(text: &str, out: &mut dyn Write) -> io::Result<()> {
+    out.write_all(wrap::lines(text).as_bytes())
+}
+
+fn warn(warning: Option<String>) {
+    if let Some(warning) = warning {
+        remark(format_args!("warning: {warning}"));
+    }
 }
 
 /// Returns a line for the peers that have joined, and one for the others.

@@ -20,6 +20,7 @@ mod outages;
 mod package;
 pub(crate) mod reload;
 pub(crate) mod resolve;
+mod rolling;
 pub(crate) mod status;
 pub(crate) mod up;
 pub(crate) mod wait;

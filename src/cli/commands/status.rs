@@ -200,11 +200,11 @@ fn outside_fix(status: &Status) -> Option<String> {
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
     let netns = OverlayNetns::of(&status.interface, config.as_ref());
 
-    // While the interface has no container, a live cluster may be a neighbour's.
-    let switch =
-        config.as_ref().filter(|_| status.interface.attached).and_then(live_cluster::advice);
     let fix = || container::launcher_fix(&status.interface, &netns).or_else(attach::explain);
-    match switch {
+    let or_general = || fix().unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned());
+    // While the interface has no container, a live cluster may be a neighbour's.
+    let config = config.filter(|_| status.interface.attached);
+    match config.and_then(|config| live_cluster::advice(&config, or_general)) {
         Some(live_cluster::Advice::Member(advice)) => Some(advice),
         Some(live_cluster::Advice::Guess(guess)) => {
             Some(fix().map(|fix| format!("{fix}. {guess}")).unwrap_or(guess))
@@ -444,7 +444,7 @@ pub(super) mod tests {
     use crate::health::cluster::tests::healthy;
     use crate::health::cluster::{Cluster, GossipPort};
     use crate::health::status::{ConfigurationStatus, InterfaceStatus, ParentStatus};
-    use crate::health::wire::{decode_report, encode_report};
+    use crate::health::wire::{FullReport, decode_report, encode_report};
     use crate::sys::sandbox::{Landlock, Rights};
     use crate::tunnel::{SessionState, Symptom, Tcp, Trouble};
 
@@ -698,10 +698,11 @@ this machine
 
         let mut cluster = ClusterState::from(healthy(&["first1".into(), "second".into()]));
         let report = cluster.machines[0].report.as_ref().unwrap();
-        let response = encode_report(report, &[("second".into(), symptom)].into(), 1000).unwrap();
-        let (view, symptoms) = decode_report(&response, &["second".into()]).unwrap();
-        assert_eq!(view, *report);
-        cluster.symptoms.insert("first1".into(), symptoms);
+        let symptoms = [("second".into(), symptom)].into();
+        let sent = FullReport { report: report.clone(), symptoms, is_outside: true };
+        let received = decode_report(&encode_report(&sent, 1000).unwrap(), &["second".into()]);
+        assert_eq!(received.as_ref(), Some(&sent));
+        cluster.symptoms.insert("first1".into(), sent.symptoms);
         let message = Observation::from(symptom).message("first1", "second");
         assert!(matrix::render(&cluster).contains(message.trim_end()));
         let json = cluster_json(&cluster);

@@ -6,32 +6,42 @@ use std::io::Write;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
+use super::rolling::{cannot_enter, check_joined};
 use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
+use crate::alertmanager::convergence::joined::{Joined, NotJoined};
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::{Running, seconds};
 use crate::config::loader;
+use crate::config::model::Config;
 use crate::control::uapi::fetch_state_within;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
+use crate::text::{self, wrap};
 
 /// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two checks of --joined, each of which makes every member serialize its full state.
+const JOINED_INTERVAL: Duration = Duration::from_millis(500);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Wait until the overlay is ready: for start scripts and health checks
 ///
 /// Returns when the interface is up with its addresses, and the given number of
-/// peers are up. With --cluster, it also waits until the next Alertmanager may
-/// restart. After the timeout, prints the conditions that are not met.
+/// peers are up. With --joined, it also waits until this machine's Alertmanager is
+/// in the cluster, and with --cluster, until the next Alertmanager may restart.
+/// After the timeout, prints the conditions that are not met.
 #[derive(Debug, Default, Args)]
 #[command(
+    group = ArgGroup::new("members").multiple(true),
     verbatim_doc_comment,
     after_long_help = "\
-Examples, in a start script, and between two restarts of Alertmanager:
+Examples: in a start script; before and after a member moves to the overlay;
+and between two later restarts of Alertmanager:
   hushwire wait --timeout 10 && exec alertmanager ...
+  hushwire wait --joined
   hushwire wait --cluster --alert-resend --timeout 300
 
 Exit codes:
@@ -44,9 +54,13 @@ pub(crate) struct WaitArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     #[arg(value_parser = count, allow_negative_numbers = true)]
     pub(crate) peers: usize,
+    /// Also wait until the Alertmanager here is in one cluster with all others, moved or
+    /// not, and each of them answers through the tunnel
+    #[arg(long, group = "members")]
+    pub(crate) joined: bool,
     /// Also wait until all Alertmanagers have settled, reach each other, and have the
     /// same silences
-    #[arg(long)]
+    #[arg(long, group = "members")]
     pub(crate) cluster: bool,
     /// Fail after this many seconds, such as 30 or 0.5. With this option, also wait for
     /// hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s
@@ -56,7 +70,7 @@ pub(crate) struct WaitArgs {
     #[command(flatten)]
     pub(crate) running: Running,
     /// The Alertmanagers' --cluster.label [default: that of the Alertmanager here]
-    #[arg(long, value_name = "LABEL", requires = "cluster")]
+    #[arg(long, value_name = "LABEL", requires = "members")]
     pub(crate) label: Option<String>,
     /// Also wait until each Alertmanager has run this long, so that Prometheus has resent
     /// its alerts [default: 130, enough for an evaluation interval of up to 2m]
@@ -78,7 +92,7 @@ pub(super) fn run(
     let interface = interface_name(&arguments.running)?;
     let resend = arguments.alert_resend.unwrap_or_default();
     let started = Instant::now();
-    let mut cluster = None;
+    let (mut config, mut cluster) = (None, None);
     let mut progress = Progress::default();
 
     loop {
@@ -100,11 +114,27 @@ pub(super) fn run(
             }
         };
 
-        let missing = missing(&status, arguments.peers);
+        let mut missing = missing(&status, arguments.peers);
+        let (mut joined, mut pause) = (None, INTERVAL);
+        if missing.is_empty() && arguments.joined {
+            let config = match &mut config {
+                Some(config) => config,
+                none => none.insert(running_config(&status, "--joined", environment)?),
+            };
+            match check_joined(config, &status, arguments.label.as_deref(), left()) {
+                Ok(cluster) => joined = Some(cluster),
+                Err(NotJoined::Yet(unmet)) => (missing, pause) = (unmet, JOINED_INTERVAL),
+                Err(NotJoined::Never(cause)) => return Err(Failure::failed(cause)),
+            }
+        }
+
         if missing.is_empty() && arguments.cluster {
             let cluster = match &mut cluster {
                 Some(cluster) => cluster,
-                none => none.insert(convergence(&status, arguments, environment)?),
+                none => {
+                    let config = running_config(&status, "--cluster", environment)?;
+                    none.insert(Convergence::new(config, arguments.label.clone(), resend))
+                }
             };
             let next = poll(cluster, &status, left())?;
             // A member that has responded before is not to blame if the timeout interrupts it.
@@ -114,7 +144,7 @@ pub(super) fn run(
         } else {
             progress = Progress {
                 missing,
-                pause: INTERVAL,
+                pause,
                 start_delay: progress.start_delay,
                 ..Progress::default()
             };
@@ -124,7 +154,8 @@ pub(super) fn run(
             for what in &progress.unchecked {
                 remark(format_args!("not checked: {what}"));
             }
-            return print_ready(&interface, &status, arguments, out);
+            print_ready(&interface, &status, arguments, out)?;
+            return joined.map_or(Ok(()), |joined| print_joined(&joined, out));
         }
 
         let left = left();
@@ -153,34 +184,38 @@ fn print_ready(
     Ok(writeln!(out)?)
 }
 
-/// Starts the cluster checks with the configuration of the running hushwire.
-fn convergence(
+fn print_joined(joined: &Joined, out: &mut dyn Write) -> Result<(), Failure> {
+    let mut lines = format!("joined: {}", text::list(&joined.others));
+    if !joined.outside.is_empty() {
+        lines += &format!("\nstill to move: {}", text::list(&joined.outside));
+    }
+    for observed in &joined.absent {
+        lines += &format!("\nno member: {observed}");
+    }
+    Ok(out.write_all(wrap::lines(&lines).as_bytes())?)
+}
+
+/// Reads the configuration of the running hushwire, which `option` needs.
+fn running_config(
     status: &Status,
-    arguments: &WaitArgs,
+    option: &str,
     environment: &Environment,
-) -> Result<Convergence, Failure> {
+) -> Result<Config, Failure> {
     let Some(running) = &status.configuration else {
-        let text = "--cluster needs a configuration file, and this interface has none";
+        let text = format!("{option} needs a configuration file, and this interface has none");
         return Err(Failure::failed(text));
     };
 
     let (config, _) = read_or_last_known_good(&running.path, environment, |text| {
         loader::parse(text, &running.path, &environment.config)
     })?;
-    Ok(Convergence::new(
-        config,
-        arguments.label.clone(),
-        arguments.alert_resend.unwrap_or_default(),
-    ))
+    Ok(config)
 }
 
 fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Progress, Failure> {
     let netns = OverlayNetns::of(&status.interface, Some(cluster.config()));
-    let progress = netns.inside(|| cluster.poll(status, left)).map_err(|error| {
-        let text = "cannot query Alertmanager in the network namespace of the interface";
-        Failure::failed(format_args!("{text}: {error}; run this as root"))
-    })?;
-    progress.map_err(Failure::failed)
+    let progress = netns.inside(|| cluster.poll(status, left));
+    progress.map_err(|error| Failure::failed(cannot_enter(&error)))?.map_err(Failure::failed)
 }
 
 /// Returns the conditions that are not met yet: the interface is up, and this many peers are up.

@@ -14,6 +14,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use wire::{Lzw, Reader, Value, malformed};
 
 /// Message types, from memberlist's net.go.
+const PING: u8 = 0;
 const ALIVE: u8 = 4;
 const DEAD: u8 = 5;
 pub(crate) const PUSH_PULL: u8 = 6;
@@ -43,11 +44,20 @@ pub(crate) fn split_label(bytes: &[u8]) -> (&[u8], &[u8]) {
 
 /// Returns the datagram by which a member leaves the cluster: it declares itself dead.
 pub(crate) fn leave(label: &[u8], name: &[u8], incarnation: u32) -> Vec<u8> {
-    // The 16-bit form of a string, which every version of MessagePack has.
-    let name = [&[0xda][..], &(name.len() as u16).to_be_bytes(), name].concat();
+    let name = string(name);
     let incarnation = [&b"\xabIncarnation\xce"[..], &incarnation.to_be_bytes()].concat();
     [&label_header(label), &[DEAD, 0x83][..], &incarnation, b"\xa4Node", &name, b"\xa4From", &name]
         .concat()
+}
+
+/// Returns the request that only the member with this name acknowledges.
+pub(crate) fn ping_request(label: &[u8], name: &[u8]) -> Vec<u8> {
+    [&label_header(label), &[PING, 0x82][..], b"\xa5SeqNo\x01\xa4Node", &string(name)].concat()
+}
+
+/// Encodes a string in its 16-bit form, which every version of MessagePack has.
+fn string(text: &[u8]) -> Vec<u8> {
+    [&[0xda][..], &(text.len() as u16).to_be_bytes(), text].concat()
 }
 
 /// Passes each member that a datagram declares alive to `visit`. The label must have been removed.

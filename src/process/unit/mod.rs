@@ -15,6 +15,7 @@ use std::process::Command;
 
 use super::KEY_COPIES;
 use crate::alertmanager::systemd::settings::Settings;
+use crate::alertmanager::systemd::systemctl;
 use crate::config::ServiceUser;
 use crate::sys::file;
 
@@ -50,6 +51,19 @@ impl Unit {
         let instance = name.split('@').next_back()?;
         let settings = Settings::parse(&String::from_utf8_lossy(&text).replace("%i", instance));
         Some(Self { name, settings })
+    }
+
+    /// Returns true if it runs now, and neither it nor Docker's socket for it starts at the next boot.
+    pub(crate) fn is_disabled(&self) -> bool {
+        let state = |unit: &str, property| {
+            systemctl(&["show", "--value", "--property", property, "--", unit]).unwrap_or_default()
+        };
+        let is_disabled =
+            |unit| ["disabled", "enabled-runtime"].contains(&state(unit, "UnitFileState").trim());
+
+        state(&self.name, "ActiveState").trim() == "active"
+            && is_disabled(&self.name)
+            && (self.name != "hushwire" || is_disabled("hushwire-docker.socket"))
     }
 
     /// Returns the user who must be able to read the files.

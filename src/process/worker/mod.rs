@@ -31,6 +31,7 @@ use crate::control::uapi::{
 };
 use crate::health::outages::log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
+use crate::health::warning::Outside;
 use crate::packets::{self, Alarms, Ended, Handle, Notice, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::clock::{Clock, monotonic, unix_time};
@@ -296,8 +297,12 @@ impl Worker {
     async fn handle_message(&mut self, message: ToWorker, mut fds: Vec<OwnedFd>) {
         match message {
             ToWorker::State(state) => {
+                let had_strays = self.state.has(Outside::StrayMember);
                 self.state = *state;
                 let _ = self.poll().await;
+                if !had_strays && self.state.has(Outside::StrayMember) {
+                    self.monitor.log_members_outside(&self.config, &self.state).await;
+                }
             }
             ToWorker::Docker(result) => self.servers.finish_docker(result),
             ToWorker::AlertmanagerStarted(ago) => {

@@ -17,11 +17,13 @@ use crate::config::model::Config;
 use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::outages::log::{Fault, OutageLog, Sample};
 use crate::health::outages::record::{MachineRecord, Record, read_record, write_record};
-use crate::health::state::{ClusterState, Symptoms};
-use crate::health::wire::{self, Request};
+use crate::health::state::ClusterState;
+use crate::health::warning::{HOW_TO_MOVE, Outside};
+use crate::health::wire::{self, FullReport, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
+use crate::text;
 use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 
 /// The maximum number of unknown keys to warn about: anyone can generate keys.
@@ -186,6 +188,20 @@ impl Monitor {
         }
     }
 
+    /// Asks the other machines whose member has not moved to the overlay, and logs their names.
+    pub(super) async fn log_members_outside(&self, config: &Config, state: &State) {
+        // Without the packet loop, the worker exits with that error.
+        let Ok(query) = self.query_cluster(config, state).await else { return };
+        let place = if config.is_strict() { "outside the overlay" } else { "in plaintext" };
+        tokio::spawn(async move {
+            if let Ok(ClusterState { outside, .. }) = query.await
+                && let Some(next) = outside.first()
+            {
+                info!("still {place}: {}; on {next}, {HOW_TO_MOVE}", text::list(&outside));
+            }
+        });
+    }
+
     /// Forgets a peer that was removed.
     pub(super) fn remove_peer(&mut self, key: &PublicKey) {
         self.health.remove(key);
@@ -227,7 +243,7 @@ impl Monitor {
         let mut machines: Vec<_> = peers.collect();
         let mut symptoms = BTreeMap::new();
         if let Some(key) = self.own_key(config).await? {
-            let (report, observed) = self.report(state).await?;
+            let FullReport { report, symptoms: observed, .. } = self.report(state).await?;
             symptoms.insert(key.to_string(), observed);
             let own = machine(&config.interface.machine, key, Some(report));
             machines.insert(config.interface.block.unwrap_or_default().min(machines.len()), own);
@@ -237,7 +253,7 @@ impl Monitor {
             request: Request::Report,
             max_len: wire::max_report_len(machines.len()),
             decode: Box::new(move |response| wire::decode_report(response, &keys)),
-            reaches: |(report, _): &(Report, Symptoms), key| {
+            reaches: |FullReport { report, .. }: &FullReport, key| {
                 let key = key.to_string();
                 report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
             },
@@ -251,16 +267,18 @@ impl Monitor {
                 return Ok(cluster.clone());
             }
             let mut responses = queries.run(query).await?;
+            let mut outside = Vec::new();
             for machine in &mut machines {
                 let key = machine.public_key.parse().ok();
                 if let Some(response) = key.and_then(|key| responses.remove(&key)) {
                     machine.through = response.relay.map(|relay| relay.to_string());
-                    let (report, observed) = response.value;
+                    let FullReport { report, symptoms: observed, is_outside } = response.value;
+                    outside.extend(is_outside.then(|| machine.label().to_owned()));
                     machine.report = Some(report);
                     symptoms.insert(machine.public_key.clone(), observed);
                 }
             }
-            let cluster = ClusterState { cluster: Cluster { machines }, symptoms };
+            let cluster = ClusterState { cluster: Cluster { machines }, symptoms, outside };
             *cache = Some((Clock::now() + cache_time(&cluster), cluster.clone()));
             Ok(cluster)
         })
@@ -332,10 +350,7 @@ impl Monitor {
         max_len: usize,
     ) -> Option<Vec<u8>> {
         match Request::read(request)? {
-            Request::Report => {
-                let (report, symptoms) = self.report(state).await.ok()?;
-                wire::encode_report(&report, &symptoms, max_len)
-            }
+            Request::Report => wire::encode_report(&self.report(state).await.ok()?, max_len),
             Request::Outages(from, to) => {
                 let now = unix_time() as u64;
                 let record =
@@ -365,7 +380,7 @@ impl Monitor {
     }
 
     /// Returns the view of this machine.
-    async fn report(&self, state: &State) -> Result<(Report, Symptoms), Ended> {
+    async fn report(&self, state: &State) -> Result<FullReport, Ended> {
         let read =
             |device: &mut Device, now| (now, device.conditions(now), device.gossip_port_state());
         let (now, health, gossip_port) = self.packets.with(read).await?;
@@ -381,7 +396,8 @@ impl Monitor {
             gossip_port,
             peers: peers.collect(),
         };
-        Ok((view, report::symptoms(&health)))
+        let is_outside = [Outside::Plaintext, Outside::CutOff].into_iter().any(|it| state.has(it));
+        Ok(FullReport { report: view, symptoms: report::symptoms(&health), is_outside })
     }
 }
 

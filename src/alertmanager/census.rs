@@ -1,0 +1,53 @@
+//! Finds out which member of a cluster answers at an address, whatever address that member advertises.
+//!
+//! A member that listens on all addresses answers on the overlay before it has moved there. Its member list does not say
+//! which entry is its own, but memberlist acknowledges a ping only if that names the receiver.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::memberlist::{self, Alive, Error, Member};
+use crate::sys::parallel;
+
+/// The time for a ping and its acknowledgement. It covers one retransmitted SYN.
+const PING_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// An entry of a member list: the advertised address, and the name.
+pub(crate) type Identity = (SocketAddr, Vec<u8>);
+
+/// The response of the member at one address.
+pub(crate) struct Answer {
+    pub(crate) listed: Alive,
+    /// Its own entry; `None` if it has acknowledged no ping.
+    pub(crate) identity: Option<Identity>,
+}
+
+/// Queries the members concurrently, from the network namespace of the calling thread.
+pub(crate) fn take(
+    members: &[Member],
+    label: &str,
+    timeout: Duration,
+) -> Vec<Result<Answer, Error>> {
+    parallel::map(members, |&Member { address, .. }| {
+        let listed = memberlist::fetch_one(address, label, timeout)?;
+        Ok(Answer { identity: identify(address, &listed, label), listed })
+    })
+}
+
+/// Returns the entry of a member list that belongs to the member at an address.
+pub(crate) fn identify(address: SocketAddr, listed: &Alive, label: &str) -> Option<Identity> {
+    // A member on the overlay advertises this address, and then takes one ping.
+    let mut candidates = Vec::from_iter(listed);
+    candidates.sort_by_key(|(advertised, _)| *advertised != address);
+
+    let is_receiver = |(_, name): &&Identity| memberlist::ping(address, label, name, PING_TIMEOUT);
+    candidates.into_iter().find(is_receiver).cloned()
+}
+
+/// Returns the listed members that answer at the address that they advertise.
+pub(crate) fn live<'a>(listed: impl IntoIterator<Item = &'a Identity>, label: &str) -> Alive {
+    let answers = parallel::map(listed, |member @ (address, name)| {
+        memberlist::ping(*address, label, name, PING_TIMEOUT).then(|| member.clone())
+    });
+    answers.into_iter().flatten().collect()
+}

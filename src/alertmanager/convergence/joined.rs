@@ -1,0 +1,299 @@
+//! Decides whether this machine's member has joined, for `hushwire wait --joined` and `attach`.
+//!
+//! That holds if it is not alone, all members that answer on the overlay are one cluster, and no live member of that
+//! cluster is out of reach there. Any member can then move to the overlay by a restart, and rejoin through the tunnel.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{TLS_REFUSAL, connectivity, describe, not_loaded};
+use crate::alertmanager::census::{self, Answer, Identity};
+use crate::alertmanager::flags::Flags;
+use crate::alertmanager::memberlist::{Alive, Error, Member};
+use crate::alertmanager::observe::observed::Observed;
+use crate::config::model::Config;
+use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::health::cluster::{Cluster, GossipPort, Machine};
+use crate::health::state::DaemonState;
+use crate::health::status::{MIGRATION_PAGE, PeerStatus};
+
+/// Bounds for the time of one exchange. The upper one is what Alertmanager allows its peers.
+const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const ASK_DOCTOR: &str = "`hushwire doctor` names the fix";
+
+/// The cluster that this machine's member has joined. Machines are given by their names.
+pub(crate) struct Joined {
+    /// The other machines with a member.
+    pub(crate) others: Vec<String>,
+    /// The machines whose member has not moved to the overlay yet, which may include this one.
+    pub(crate) outside: BTreeSet<String>,
+    /// For each machine without a member, what was observed there.
+    pub(crate) absent: Vec<String>,
+}
+
+/// Why the member has not joined.
+pub(crate) enum NotJoined {
+    /// These conditions are not met at the moment.
+    Yet(Vec<String>),
+    /// Waiting cannot help.
+    Never(String),
+}
+
+/// The machines of the configuration, by whether their member can be queried.
+#[derive(Default)]
+struct Machines {
+    /// This machine comes first.
+    reachable: Vec<Member>,
+    absent: Vec<String>,
+}
+
+/// A member that has answered on the overlay.
+struct Responder {
+    machine: String,
+    identity: Identity,
+    listed: Alive,
+}
+
+/// Checks the cluster once. Must be called in the network namespace of the interface.
+///
+/// `label` overrides the cluster label of the local Alertmanager, and `left` is the time that the command has left.
+pub(crate) fn check(
+    config: &Config,
+    status: &DaemonState,
+    label: Option<&str>,
+    left: Duration,
+) -> Result<Joined, NotJoined> {
+    let Some(ip) = config.own_address().filter(|_| config.interface.has_alertmanager) else {
+        let text = format!("this machine has no Alertmanager in {}", config.path.display());
+        return Err(NotJoined::Never(text));
+    };
+    let observed = Observed::at(&[ip], config.gossip_port());
+    if observed.flags.as_ref().is_some_and(Flags::has_tls) {
+        return Err(NotJoined::Never(TLS_REFUSAL.to_owned()));
+    }
+    let interface = &status.interface.name;
+    let label = label.map(str::to_owned).or_else(|| observed.label());
+    let label = label.or_else(|| fetch_label(interface));
+
+    let own = Member {
+        name: config.interface.machine.as_deref().unwrap_or("this machine").to_owned(),
+        address: SocketAddr::new(ip, config.gossip_port()),
+    };
+    // A daemon that cannot query the other machines leaves the decision to the members' responses.
+    let reports = fetch_cluster(interface).unwrap_or_default();
+    let Machines { reachable, mut absent } = sort_machines(own, config, status, &reports)?;
+
+    let timeout = left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+    let answers = census::take(&reachable, label.as_deref().unwrap_or_default(), timeout);
+    let (mut responders, mut missing, mut is_any_closed) = (Vec::new(), Vec::new(), false);
+    for (index, (member, answer)) in reachable.iter().zip(answers).enumerate() {
+        let Member { name, address } = member;
+        match answer {
+            Ok(Answer { listed, identity: Some(identity) }) => {
+                responders.push(Responder { machine: name.clone(), identity, listed });
+            }
+            Ok(_) => missing.push(format!("{name}: {address} does not acknowledge a ping")),
+            Err(error) if is_refusal(&error) && index == 0 => missing.push(format!(
+                "{name}: nothing listens on {address}, so Alertmanager is stopped or listens elsewhere; run \
+                 `hushwire doctor`"
+            )),
+            Err(error) if is_refusal(&error) => {
+                is_any_closed = true;
+                absent.push(format!("on {name}, nothing listens on {address}"));
+            }
+            Err(error) => missing.push(describe(member, &error, label.as_deref(), timeout)),
+        }
+    }
+    if !missing.is_empty() {
+        return Err(NotJoined::Yet(missing));
+    }
+
+    // Midway, members suspect each other now and then. Unlike the gossip port, the API lists a suspect too.
+    if let (Ok(api), Some(local)) = (&observed.api, responders.first_mut()) {
+        local.listed.extend(api.members());
+    }
+
+    let out_of_reach = census::live(unanswered(&responders), &label.unwrap_or_default());
+    let mut missing: Vec<_> = out_of_reach
+        .iter()
+        .map(|(address, _)| describe_out_of_reach(*address, config, &absent))
+        .collect();
+    if out_of_reach.is_empty() || responders.len() > 1 {
+        missing.extend(splits(&responders));
+    }
+    if !missing.is_empty() {
+        let has_absent = !absent.is_empty();
+        missing.extend(absent);
+        if is_any_closed && !out_of_reach.is_empty() {
+            missing.push(format!("for a member that listens on one address, see {MIGRATION_PAGE}"));
+        } else if has_absent {
+            missing.push(ASK_DOCTOR.to_owned());
+        }
+        return Err(NotJoined::Yet(missing));
+    }
+
+    // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
+    if status.interface.gossip_port == GossipPort::Unknown {
+        let text = format!("no connection from {interface} has reached the gossip port here yet");
+        return Err(NotJoined::Yet(vec![text]));
+    }
+
+    let outside = responders.iter().filter(|it| !config.is_in_overlay(it.identity.0.ip()));
+    Ok(Joined {
+        others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
+        outside: outside.map(|it| it.machine.clone()).collect(),
+        absent,
+    })
+}
+
+/// Sorts the machines by the state of their tunnels.
+///
+/// A machine that no other one reaches may be switched off, and counts as absent. Any other broken tunnel is a failure.
+fn sort_machines(
+    own: Member,
+    config: &Config,
+    status: &DaemonState,
+    reports: &Cluster,
+) -> Result<Machines, NotJoined> {
+    let report_of = |key: &str| reports.machines.iter().find(|it| it.public_key == key);
+    let mut machines = Machines { reachable: vec![own], ..Machines::default() };
+    let mut running: Vec<&Machine> = Vec::from_iter(report_of(&status.interface.public_key));
+    let mut missing = Vec::new();
+
+    for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
+        let Some(ip) = config.address_of(peer) else { continue };
+        let name = peer.label();
+        let is_same = |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
+        let Some(tunnel) = status.peers.iter().find(is_same) else {
+            missing.push(not_loaded(&name));
+            continue;
+        };
+
+        let machine = report_of(&tunnel.public_key);
+        let report = machine.and_then(|machine| machine.report.as_ref());
+        if report.is_some_and(|report| !report.attached) {
+            // The interface of a stopped container is gone.
+            machines.absent.push(format!("the overlay interface is not up on {name}"));
+        } else if tunnel.up {
+            machines.reachable.push(Member { name, address: (ip, config.gossip_port()).into() });
+            running.extend(machine);
+        } else if report.is_some() || tunnel.is_connecting(status.time) {
+            missing.push(format!("{name} is {}", status.describe(tunnel)));
+        } else {
+            machines.absent.push(format!("the tunnel to {name} is {}", status.describe(tunnel)));
+        }
+    }
+
+    missing.extend(connectivity::pairs(&running).broken);
+    if missing.is_empty() {
+        return Ok(machines);
+    }
+    missing.push(ASK_DOCTOR.to_owned());
+    Err(NotJoined::Yet(missing))
+}
+
+fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::Connect(error) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// Returns the listed members that have not answered on the overlay.
+fn unanswered(responders: &[Responder]) -> BTreeSet<&Identity> {
+    let listed = responders.iter().flat_map(|responder| &responder.listed);
+    listed.filter(|member| responders.iter().all(|it| it.identity != **member)).collect()
+}
+
+fn describe_out_of_reach(address: SocketAddr, config: &Config, absent: &[String]) -> String {
+    if absent.is_empty() {
+        let path = config.path.display();
+        format!("the live member {address} is on no machine of {path}: add its machine, or stop it")
+    } else if address.port() != config.gossip_port() {
+        format!("the live member {address} has another gossip port than the overlay")
+    } else {
+        format!("the live member {address} does not answer on the overlay")
+    }
+}
+
+/// Returns why the responders are not one cluster of several members. The first one is the local member.
+fn splits(responders: &[Responder]) -> Vec<String> {
+    let Some((local, others)) = responders.split_first() else { return Vec::new() };
+    let alone = |member: &Responder| format!("{}'s Alertmanager runs alone", member.machine);
+    if local.listed.len() == 1 {
+        return vec![alone(local)];
+    }
+    if others.is_empty() {
+        return vec!["no other member answers on the overlay".to_owned()];
+    }
+
+    let mut splits = Vec::new();
+    for other in others {
+        if other.listed.len() == 1 {
+            splits.push(alone(other));
+        } else if !knows(local, other, responders) || !knows(other, local, responders) {
+            splits
+                .push(format!("{} and {} are in separate clusters", local.machine, other.machine));
+        }
+    }
+    splits
+}
+
+/// Returns true if one member lists another, directly or through the members that it lists.
+fn knows(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
+    let mut known = BTreeSet::from([&from.identity]);
+    // Each round finds another member, or none is left to find.
+    for _ in all {
+        for member in all {
+            if known.contains(&member.identity) {
+                known.extend(&member.listed);
+            }
+        }
+    }
+    known.contains(&to.identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(number: u8) -> Identity {
+        (([192, 0, 2, number], 9094).into(), vec![number])
+    }
+
+    /// Returns machine1, machine2 and so on, which list themselves and these others.
+    fn responders(lists: &[&[u8]]) -> Vec<Responder> {
+        let responder = |(number, others): (u8, &&[u8])| Responder {
+            machine: format!("machine{number}"),
+            identity: identity(number),
+            listed: others.iter().copied().chain([number]).map(identity).collect(),
+        };
+        (1..).zip(lists).map(responder).collect()
+    }
+
+    #[test]
+    fn suspect_that_a_third_member_lists_is_no_split() {
+        assert_eq!(splits(&responders(&[&[2], &[1, 3], &[2]])), [""; 0]);
+    }
+
+    #[test]
+    fn each_kind_of_split_is_named() {
+        let splits = |lists| splits(&responders(lists));
+        assert_eq!(splits(&[&[], &[1]]), ["machine1's Alertmanager runs alone"]);
+        assert_eq!(splits(&[&[2, 3], &[1], &[]]), ["machine3's Alertmanager runs alone"]);
+        assert_eq!(splits(&[&[9]]), ["no other member answers on the overlay"]);
+        assert_eq!(
+            splits(&[&[2, 3], &[1], &[9]]),
+            ["machine1 and machine3 are in separate clusters"]
+        );
+    }
+
+    #[test]
+    fn former_name_at_the_address_of_a_responder_has_not_answered() {
+        let mut responders = responders(&[&[2, 3], &[1]]);
+        let former = (identity(2).0, b"former".to_vec());
+        responders[0].listed.insert(former.clone());
+        assert_eq!(Vec::from_iter(unanswered(&responders)), [&former, &identity(3)]);
+    }
+}

@@ -1,0 +1,210 @@
+//! The checks around the restart of a member in a live cluster, for `wait`, `attach` and `detach --restore`.
+//!
+//! They only observe. The cluster must not split, or each part would page.
+
+use std::io;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::{Failure, enable_command, remark, running_with};
+use crate::alertmanager::census;
+use crate::alertmanager::convergence::joined::{self, Joined, NotJoined};
+use crate::alertmanager::flags::Flags;
+use crate::alertmanager::live_cluster::LiveCluster;
+use crate::alertmanager::memberlist::Member;
+use crate::alertmanager::observe::listeners;
+use crate::alertmanager::observe::observed::Observed;
+use crate::alertmanager::systemd::Service;
+use crate::config::model::Config;
+use crate::doctor::OverlayNetns;
+use crate::health::state::DaemonState;
+use crate::text::{self, shell};
+
+/// How long a tunnel that has just started gets to connect.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a restarted member gets to join. Alertmanager dials a missing peer again after 15 s at the latest.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long it may run alone meanwhile. The rollback must end before it has settled, after 10 s, and notifies on its own.
+const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a command waits before it says so.
+const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Checks once that this machine's member has joined. `config` is that of this machine.
+pub(super) fn check_joined(
+    config: &Config,
+    status: &DaemonState,
+    label: Option<&str>,
+    left: Duration,
+) -> Result<Joined, NotJoined> {
+    if !status.interface.attached {
+        let text = format!("the interface is not up: {}", status.interface.detail);
+        return Err(NotJoined::Yet(vec![text]));
+    }
+
+    let netns = OverlayNetns::of(&status.interface, Some(config));
+    let checked = netns.inside(|| joined::check(config, status, label, left));
+    checked.unwrap_or_else(|error| Err(NotJoined::Never(cannot_enter(&error))))
+}
+
+/// Returns the error for a process that may not enter the namespace of the interface.
+pub(super) fn cannot_enter(error: &io::Error) -> String {
+    format!(
+        "cannot query Alertmanager in the network namespace of the interface: {error}; run this as root"
+    )
+}
+
+/// Waits until a service's member can leave its live cluster, and rejoin it through the tunnel.
+///
+/// Returns false if it is in no such cluster. `for_all` is the configuration of all machines.
+pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
+    let name = service.name();
+    let movable = retry(TUNNEL_TIMEOUT, |left| {
+        // The other members may have stopped a moment ago, as in a switch.
+        let cluster = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all));
+        match cluster.map(|cluster| cluster.exception) {
+            None => Ok(false),
+            Some(Some(exception)) => Err(NotJoined::Never(exception.advice(&shell::quote(name)))),
+            Some(None) => check_with_running(for_all, left).map(|_| true),
+        }
+    });
+
+    movable.map_err(|cause| {
+        Failure::failed(format_args!(
+            "{name} is in a live cluster, which attaching it would split. Nothing was changed.\n{cause}"
+        ))
+    })
+}
+
+/// Waits until the restarted member has joined. The error names the cause.
+pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
+    retry(JOIN_TIMEOUT, |left| {
+        // The full check can take longer than a member may run alone.
+        if Service::load(name).is_ok_and(|service| has_other_members(&service)) {
+            return check_with_running(for_all, left);
+        }
+
+        let cause = "it runs alone".to_owned();
+        Err(match JOIN_TIMEOUT - left < ALONE_TIMEOUT {
+            true => NotJoined::Yet(vec![cause]),
+            false => NotJoined::Never(format!(
+                "{cause}, although the others answer through the tunnel. Check its IPAddressDeny= and \
+                 --cluster.peer-name, and firewall rules for its user"
+            )),
+        })
+    })
+}
+
+fn check_with_running(for_all: &Config, left: Duration) -> Result<Joined, NotJoined> {
+    let Some(status) = running_with(&for_all.path) else {
+        let text = format!("the tunnel is not running: run `{}`", enable_command(&for_all.path));
+        return Err(NotJoined::Yet(vec![text]));
+    };
+    check_joined(&for_all.for_addresses(&status.interface.address), &status, None, left)
+}
+
+/// Returns a warning if a member that is in no cluster would join Alertmanagers outside the overlay.
+pub(super) fn merge_warning(
+    service: &Service,
+    for_all: &Config,
+    status: &DaemonState,
+) -> Option<String> {
+    let config = for_all.for_addresses(&status.interface.address);
+    let process = service.alertmanager().filter(|_| !config.is_strict())?;
+    let peers = config.peers.iter().filter(|peer| config.gossips_with(peer));
+    let peers: Vec<_> = peers
+        .filter_map(|peer| {
+            let address = (config.address_of(peer)?, config.gossip_port()).into();
+            Some(Member { name: peer.label(), address })
+        })
+        .collect();
+
+    let label = process.flags().label();
+    let answers = process.in_its_netns(|| census::take(&peers, &label, QUERY_TIMEOUT))?;
+    let mut outside = Vec::new();
+    for (peer, answer) in peers.iter().zip(answers) {
+        let identity = answer.ok().and_then(|answer| answer.identity);
+        if identity.is_some_and(|(address, _)| !config.is_in_overlay(address.ip())) {
+            outside.push(&peer.name);
+        }
+    }
+
+    (!outside.is_empty()).then(|| {
+        format!(
+            "{} will join the separate Alertmanager on {}. Without strict in [filter], they gossip in plaintext \
+             until all are attached",
+            service.name(),
+            text::list(outside),
+        )
+    })
+}
+
+/// Returns true if the Alertmanager of a service lists another member.
+pub(super) fn has_other_members(service: &Service) -> bool {
+    let count = |process| {
+        let observed = Observed::of(process);
+        observed.members(&observed.label().unwrap_or_default()).map_or(0, |listed| listed.len())
+    };
+    service.alertmanager().and_then(|it| it.in_its_netns(|| count(it))) > Some(1)
+}
+
+/// Waits until a member that is back on its own flags lists other members, and reaches them. The error names the cause.
+pub(super) fn wait_until_rejoined(name: &str) -> Result<(), String> {
+    retry(JOIN_TIMEOUT, |_| {
+        let process = Service::load(name).ok().and_then(|service| service.alertmanager());
+        let checked = process.and_then(|it| it.in_its_netns(|| check_rejoined(&Observed::of(it))));
+        let checked = checked.unwrap_or_else(|| Err("it does not run".to_owned()));
+        checked.map_err(|cause| NotJoined::Yet(vec![cause]))
+    })
+}
+
+fn check_rejoined(observed: &Observed) -> Result<(), String> {
+    // Its own flags close the gossip port.
+    let Some(gossip) = observed.gossip else { return Ok(()) };
+    let label = observed.label().unwrap_or_default();
+    let has_tls = observed.flags.as_ref().is_some_and(Flags::has_tls);
+    let mut listed = match observed.members(&label) {
+        Ok(listed) if listed.len() == 1 => return Err("it runs alone".to_owned()),
+        Ok(listed) if !has_tls => listed,
+        Err(_) if !has_tls => return Err("it does not list its members".to_owned()),
+        // Only a member with a certificate could check more.
+        _ => return Ok(()),
+    };
+
+    // Members also meet through the tunnel, and list each other for a while although the old port is closed.
+    let own = census::identify(listeners::local(gossip), &listed, &label);
+    listed.retain(|member| Some(member) != own.as_ref());
+    let live = census::live(&listed, &label);
+    let silent: Vec<_> = listed.difference(&live).map(|(address, _)| address).collect();
+    match silent[..] {
+        [] => Ok(()),
+        _ => Err(format!("it cannot reach {}", text::list(silent))),
+    }
+}
+
+/// Repeats a check until it passes, and says so if that takes a while. The check gets the time that is left.
+#[expect(clippy::disallowed_methods, reason = "these commands measure their own timeouts")]
+fn retry<T>(
+    timeout: Duration,
+    mut check: impl FnMut(Duration) -> Result<T, NotJoined>,
+) -> Result<T, String> {
+    let started = Instant::now();
+    let mut is_announced = false;
+    loop {
+        let missing = match check(timeout.saturating_sub(started.elapsed())) {
+            Ok(value) => return Ok(value),
+            Err(NotJoined::Never(cause)) => return Err(cause),
+            Err(NotJoined::Yet(missing)) => missing,
+        };
+
+        if started.elapsed() >= timeout {
+            return Err(missing.join("\n"));
+        }
+        if !is_announced && started.elapsed() >= ANNOUNCE_DELAY {
+            is_announced = true;
+            remark(format_args!("still waiting: {}", missing.join("; ")));
+        }
+        sleep(POLL_INTERVAL);
+    }
+}
