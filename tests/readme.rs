@@ -23,7 +23,6 @@ use guides::{ROOT, files_below};
 
 const HUSHWIRE: &str = env!("CARGO_BIN_EXE_hushwire");
 const README: &str = include_str!("../README.md");
-const MIGRATION: &str = include_str!("../config/migration/README.md");
 const SECURITY: &str = include_str!("../config/security/README.md");
 
 /// Also for the tests that plain `cargo test` does not run.
@@ -81,11 +80,11 @@ fn diagram_is_that_of_the_demo() {
     assert!(blocks(README, "text").iter().any(is_diagram));
 }
 
-/// Types step 1 of a guide, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
-fn create_shared_file(steps: &str, directory: &Path) -> String {
+/// Types step 1 of the quick start, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
+fn create_shared_file(directory: &Path) -> String {
     const SSH: &str =
         r#"ssh() { host=${1#root@}; shift 2; "$0" "$@" --config "${host%%.*}/hushwire.toml"; }"#;
-    let script = format!("{SSH}\n{}", blocks(steps, "sh")[0]);
+    let script = format!("{SSH}\n{}", guides::block("block:quick-start-init"));
     run(Command::new("sh").args(["-ec", &script, HUSHWIRE]).current_dir(directory));
 
     let file = fs::read_to_string(directory.join("hushwire.toml")).unwrap();
@@ -96,15 +95,15 @@ fn create_shared_file(steps: &str, directory: &Path) -> String {
 }
 
 #[test]
-fn quick_start_creates_a_valid_file_with_strict() {
+fn quick_start_creates_the_shown_file() {
     let directory = TempDir::new().unwrap();
     let hushwire = |machine: &str, subcommand: &str| {
         let mut command = Command::new(HUSHWIRE);
         let config = directory.path().join(machine).join("hushwire.toml");
         run(command.args([subcommand, "--config"]).arg(config).env_remove("CREDENTIALS_DIRECTORY"))
     };
-    let file = create_shared_file(section(README, "Quick start"), directory.path());
-    assert!(file.contains("\nstrict = \"prometheus\"\n"), "{file}");
+    let file = create_shared_file(directory.path());
+    assert_eq!(without_keys(&file), without_keys(&guides::block("block:shared-file")));
 
     for machine in ["machine1", "machine2"] {
         let summary = hushwire(machine, "check");
@@ -115,13 +114,6 @@ fn quick_start_creates_a_valid_file_with_strict() {
     for peer in parse_for_all(&file, Path::new("the quick start")).unwrap().peers {
         assert_eq!((peer.udp_endpoints().count(), peer.tcp_endpoints().count()), (1, 1));
     }
-}
-
-#[test]
-fn careful_order_creates_the_shown_file() {
-    let steps = section(MIGRATION, "The careful order");
-    let file = create_shared_file(steps, TempDir::new().unwrap().path());
-    assert_eq!(without_keys(&file), without_keys(&blocks(steps, "toml")[0]));
 }
 
 #[test]

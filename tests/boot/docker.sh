@@ -39,7 +39,6 @@ docker_switch() {
 # Both machines have the same file and the same gossip, so their CPU times compare the recipe with the quick start.
 container_and_service() {
   local before after
-  is_live=false
   with_two_machines
   on_both install_package
   start_tunnel_of_hosts
@@ -299,7 +298,7 @@ reboot_member() {
 }
 
 with_project_directory() {
-  is_live=false prometheus=127.0.0.1
+  prometheus=127.0.0.1
   with_docker
   mkdir "$tree$PROJECT"
 }

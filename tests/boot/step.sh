@@ -7,7 +7,8 @@
 #   hushwire up                               hushwire.service
 #   192.0.2.1/24, outside0 ------------------ 192.0.2.2/24, eth0                         underlay
 #
-# A step may add a second booted machine, 198.51.100.2 behind outside1. This host then routes between the two.
+# A step may add more booted machines: 198.51.100.2 behind outside1, and 203.0.113.2 behind outside2. This host then routes
+# between them.
 #
 # scripts/boot.sh starts it as the first process of new PID, network and mount namespaces. So all its processes,
 # interfaces and mounts end with it. After each step, no packet with an overlay address was on the underlay.
@@ -17,7 +18,7 @@ set -Eeuo pipefail
 (($$ == 1)) || { echo 'to run one step: scripts/boot.sh STEP' >&2; exit 2; }
 
 # The underlay's subnet of each booted machine, its first process, and its systemd-nspawn.
-readonly SUBNETS=([1]=192.0.2 [2]=198.51.100)
+readonly SUBNETS=([1]=192.0.2 [2]=198.51.100 [3]=203.0.113)
 leaders=() nspawns=()
 
 main() {
@@ -27,7 +28,7 @@ main() {
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false
   . tests/guides.sh
-  for file in checks fixtures attach containers docker package service switch; do
+  for file in checks fixtures attach containers docker package rolling service switch; do
     # shellcheck source=/dev/null
     . "tests/boot/$file.sh"
   done

@@ -1,10 +1,10 @@
-# Steps that type the quick start and the container pages on two machines, while Prometheus fires a new alert each 4 s.
+# Functions for the steps that type a guide on several machines, while Prometheus fires a new alert each 4 s.
 #
 # Alertmanager has its default timers. Each alert must be paged once, the silences must stay, and no plaintext may follow.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
-readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2) PROJECT=/root/monitoring
+readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2 [3]=203.0.113.2) PROJECT=/root/monitoring
 readonly ALERT_INTERVAL=4 MAX_ALERTS=400
 # Alertmanager's own default for the storage is not that of our recipes.
 readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
@@ -12,102 +12,6 @@ readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storag
 readonly OPEN_PORT='gossip port is open outside the overlay'
 # The reader's container engine.
 engine=docker
-
-# Debian's package has started each Alertmanager, alone and on all addresses.
-quick_start() {
-  is_live=false
-  with_two_machines
-  on_both install_package
-  # Without flags, Alertmanager needs a private address.
-  on_both succeeds ip address add 172.16.0.2/24 dev eth0
-  on_both succeeds systemctl enable --now "$DEBIAN"
-  on_both counts_members 1
-  password_delay=10 take_steps . 1 2 3 4 5
-  check_cluster
-  prints_no_warning
-}
-
-service_switch() {
-  with_live_services
-  check_before_switch
-  password_delay=10 take_steps . 1 2 3 4 5
-  check_cluster
-  prints_no_warning
-  nothing_is_lost
-}
-
-careful_switch() {
-  with_live_services
-  check_before_switch
-  take_steps migration 1 2
-  take_steps migration 3 >"$work/said" || true
-  only_alertmanager_fails
-  : >"$work/transcript"
-  take_steps migration 4
-  sed -i '/^\[filter\]/a strict = "prometheus"' "$work/hushwire.toml"
-  take_steps migration 5 6
-  check_cluster
-  expected_warnings=$OPEN_PORT prints_no_warning
-  nothing_is_lost
-}
-
-# A firewall between the machines blocks port 51820, and the reader gives up. Stateful firewalls on both machines would not
-# block it: each takes the peer's datagrams for replies.
-blocked_tunnel() {
-  with_live_services
-  nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 51820 drop; }'
-  stops_safely '0 of 1 peers are up'
-  roll_back_switch
-}
-
-blocked_overlay() {
-  with_live_services
-  on_both succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done; ufw --force enable'
-  repairs_overlay 'ufw allow in on hush0'
-}
-
-# The package's zone would allow hush0, so the interface is in another one.
-blocked_by_firewalld() {
-  with_live_services
-  on_both succeeds sh -ec 'firewall-offline-cmd --add-port=9093-9094/tcp --add-port=9094/udp --add-port=51820/udp --add-port=51820/tcp
-    firewall-offline-cmd --zone=drop --change-interface=hush0; systemctl start firewalld'
-  repairs_overlay 'firewall-cmd'
-}
-
-# repairs_overlay TEXT: a firewall allows port 51820, but not hush0. The reader runs the commands that `doctor` prints, which
-# contain this text, repeats the step, and later rolls back.
-repairs_overlay() {
-  local rules
-  stops_safely 'machine2 has not joined, and is stopped'
-  until_true 60 has_finding "$1" || fail "doctor does not name the rule: $(<"$work/said")"
-  rules=$(sed -n '/allow hush0 here:$/,/see hushwire/{//!p}' "$work/said")
-  [[ $rules == *"$1"* ]] || fail "doctor prints no command: $(<"$work/said")"
-  on_both type_in "$rules"
-  take_steps . 4
-  on_both counts_members 2
-  roll_back_switch
-}
-
-# stops_safely TEXT: step 4 of the quick start ends with this text, and only machine1 runs Alertmanager.
-stops_safely() {
-  take_steps . 1 2 3
-  take_steps . 4 >"$work/said" || true
-  cat "$work/said"
-  said "$1"
-  use_machine 1 && counts_members 1
-  use_machine 2
-  refuses disabled systemctl is-enabled "$DEBIAN"
-  ! has_listener 9093 || fail 'machine2 still runs Alertmanager'
-}
-
-roll_back_switch() {
-  expects_plaintext=true
-  on_workstation "$(block migration '## Roll back the switch')"
-  sed -i '/^strict/d' "$work/hushwire.toml"
-  on_workstation "$(block migration 'Delete the line with `strict`')"
-  on_both counts_members 2
-  nothing_is_lost
-}
 
 compose_migration() {
   local step number
@@ -121,7 +25,7 @@ compose_migration() {
       migrate_project "$step"
       on_both counts_members 2
       use_machine "$number"
-      if [[ $step$number == listen1 ]]; then sleep 130; else type_in "$(block migration 'After each restart')"; fi
+      if [[ $step$number == listen1 ]]; then sleep 130; else type_in "$(guide_block block:migration-wait)"; fi
     done
   done
   : >"$work/clear"
@@ -134,7 +38,7 @@ compose_migration() {
 migrate_project() {
   local entrypoint
   [[ $1 != last ]] || { change_project docker && return; }
-  entrypoint=$(block migration "put the step's option" | sed "s/listen/$1/")
+  entrypoint=$(guide_block block:migration-entrypoint | sed "s/listen/$1/")
   project docker '[-+ ]' | sed "s#entrypoint: .*/opt/hushwire.*#$entrypoint#" >"$tree$PROJECT/docker-compose.yml"
   type_in "$(block docker '**With Compose**')"
 }
@@ -176,9 +80,10 @@ type_line_by_line() {
   while read -r command; do on_both type_in "$command"; done <<<"$1"
 }
 
+# on_both COMMAND...: runs a function for each booted machine, of which most steps have two.
 on_both() {
   local number
-  for number in 1 2; do
+  for number in "${!leaders[@]}"; do
     use_machine "$number"
     "$@"
   done
@@ -191,36 +96,19 @@ on_workstation() {
   [[ $1 ]] || fail 'there is nothing to type'
   (
     ssh() {
-      use_machine "${1//[^12]/}"
+      use_machine "${1//[^123]/}"
       on sh -c "cd /root && $(with_addresses <<<"${*:2}")" || return
       [[ $* != *'hushwire attach'* ]] || forget_plaintext
     }
-    scp() { sleep "${password_delay:-0}" && use_machine "${2//[^12]/}" && cp "$1" "$tree${2#*:}"; }
+    scp() { sleep "${password_delay:-0}" && use_machine "${2//[^123]/}" && cp "$1" "$tree${2#*:}"; }
     cd "$work" || exit
     eval "$1"
   ) 2>&1 | tee --append "$work/transcript"
 }
 
+# A container does not know the names in its machine's /etc/hosts.
 with_addresses() {
-  sed "s/machine1.example.org/${HOSTS[1]}/g; s/machine2.example.org/${HOSTS[2]}/g; s/prometheus.example.org/$prometheus/"
-}
-
-# take_steps FOLDER NUMBER...
-take_steps() {
-  local number
-  for number in "${@:2}"; do on_workstation "$(block "$1" "**$number. ")"; done
-}
-
-check_before_switch() {
-  on_workstation "$(block migration '## Before you switch')" >"$work/said"
-  said "${HOSTS[1]}:9093"
-  grep --quiet earlier "$work/silences.json" || fail 'the export lacks the silence'
-}
-
-only_alertmanager_fails() {
-  cat "$work/said"
-  said '✓ up'
-  ! sed '/^Alertmanager/,/^$\|^hushwire: /d; /no Alertmanager listens/d' "$work/said" | grep -E '^ *(✗|!) ' || fail "before the switch: $(<"$work/said")"
+  sed "s/machine1.example.org:/${HOSTS[1]}:/g; s/machine2.example.org:/${HOSTS[2]}:/g; s/prometheus.example.org/$prometheus/"
 }
 
 # change_project FOLDER: applies the changes of that page to the reader's file.
@@ -250,17 +138,25 @@ successor() {
 # The reader's cluster
 
 with_two_machines() {
+  with_machines 2
+}
+
+# with_machines COUNT: they know each other by name, and have a receiver on this host.
+with_machines() {
   local number
-  : "${is_live:=true}" "${prometheus:=127.0.0.1}"
+  : "${prometheus:=127.0.0.1}"
   rule_files=()
   echo 1 >/proc/sys/net/ipv4/ip_forward
-  add_machine 2
-  for number in 1 2; do
-    use_machine "$number"
-    mkdir "$tree$PROJECT"
-    printf '%s\n' 'route: {receiver: pager, group_by: [alertname], group_wait: 1s}' \
-      'receivers: [{name: pager, webhook_configs: [{url: "http://192.0.2.1:9099"}]}]' >"$tree/etc/prometheus/alertmanager.yml"
-  done
+  for ((number = 2; number <= $1; number++)); do add_machine "$number"; done
+  on_both prepare_machine
+}
+
+prepare_machine() {
+  local number
+  mkdir "$tree$PROJECT"
+  printf '%s\n' 'route: {receiver: pager, group_by: [alertname], group_wait: 1s}' \
+    'receivers: [{name: pager, webhook_configs: [{url: "http://192.0.2.1:9099"}]}]' >"$tree/etc/prometheus/alertmanager.yml"
+  for number in "${!HOSTS[@]}"; do echo "${HOSTS[number]} machine$number.example.org"; done >>"$tree/etc/hosts"
 }
 
 install_package() {
@@ -269,22 +165,6 @@ install_package() {
 
 old_cluster_flags() {
   echo "--cluster.advertise-address=${HOSTS[machine]}:9094 --cluster.peer=${HOSTS[3 - machine]}:9094"
-}
-
-# One Prometheus on this host sends to both services.
-with_live_services() {
-  prometheus=192.0.2.1
-  with_two_machines
-  on_both install_package
-  on_both start_service
-  prometheus_files "$work" "${HOSTS[1]}" "${HOSTS[2]}"
-  prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" >"$work/prometheus.log" 2>&1 &
-  cluster_is_live
-}
-
-start_service() {
-  echo "ARGS='$(old_cluster_flags)'" >"$tree$DEFAULTS"
-  succeeds systemctl enable --now "$DEBIAN"
 }
 
 # with_live_projects FOLDER: each machine has a Compose project, as that page's diff shows it before the change.
@@ -370,7 +250,7 @@ neighbours() {
 END
 }
 
-# prometheus_files DIRECTORY HOST HOST: Prometheus sends to both hosts, and resends at its default interval.
+# prometheus_files DIRECTORY HOST HOST...: Prometheus sends to all hosts, and resends at its default interval.
 # It discovers the host `alertmanager` through Docker.
 prometheus_files() {
   local first="{static_configs: [{targets: ['$2:9093']}]}"
@@ -379,7 +259,7 @@ prometheus_files() {
     relabel_configs: [{source_labels: [__meta_docker_port_private], regex: 9093, action: keep}]}"
   cat >"$1/prometheus.yml" <<END
 global: {evaluation_interval: 4s}
-alerting: {alertmanagers: [$first, {static_configs: [{targets: ["$3:9093"]}]}]}
+alerting: {alertmanagers: [$first, {static_configs: [{targets: [$(printf '"%s:9093",' "${@:3}")]}]}]}
 rule_files: [rules.yml]
 END
   echo 'groups: []' >"$1/rules.yml"
@@ -389,7 +269,7 @@ END
 # Waits for the plaintext cluster, adds a silence, and starts the alerts.
 cluster_is_live() {
   local number file
-  on_both counts_members 2
+  on_both counts_members "${#leaders[@]}"
   on_both until_true 60 is_settled
   succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
   on_both gets_silence earlier
@@ -455,21 +335,14 @@ forget_plaintext() {
   ((machine == 2)) || : >"$work/clear"
 }
 
-# A reader types `doctor` at once, and must see no failure.
-check_cluster() {
-  on_both type_in 'hushwire doctor'
-  on_both has_members 2
-  ! "$is_live" || curl --silent --fail "${HOSTS[1]}:9093/-/ready" || fail 'Prometheus does not reach machine1'
-  take_steps migration 7
-  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
-}
-
 keeps_ports() {
   published_api | diff "$disk/ports" - || fail "machine$machine publishes other ports"
 }
 
+# After a rolling restart, a member counts the old addresses of the others as failed for five minutes, as the guide says.
 prints_no_warning() {
-  ! grep -A 3 -E '^ *(✗|!) |[Ww]arning|WARN' "$work/transcript" >"$work/said" || fail "a warning: $(<"$work/said")"
+  sed '/! it counts .* as failed/d' "$work/transcript" >"$work/printed"
+  ! grep -A 3 -E '^ *(✗|!) |[Ww]arning|WARN' "$work/printed" >"$work/said" || fail "a warning: $(<"$work/said")"
   on_both logs_no_warning
 }
 
