@@ -104,15 +104,14 @@ make_configuration() {
   local number block_only=
   for number in 1 2 3; do
     mkdir "$work/machine$number"
-    "$hushwire" init --config "$work/machine$number/hushwire.toml" --name "machine$number" \
-      --address "10.99.0.$number" --endpoint "192.0.2.$number:51820" --endpoint "tcp:192.0.2.$number:51820" \
+    "$hushwire" init "192.0.2.$number" --name "machine$number" --address "10.99.0.$number" \
+      --config "$work/machine$number/hushwire.toml" \
       $block_only >>"$work/hushwire.toml" 2>"$work/init.log"
     # The file has only one [filter] section.
     block_only=--block-only
   done
   for number in 1 2 3; do cp "$work/hushwire.toml" "$work/machine$number/"; done
-  command_line 'hushwire init --name machine1 --address 10.99.0.1 \'
-  say "${bold}    --endpoint 192.0.2.1:51820 --endpoint tcp:192.0.2.1:51820$plain"
+  command_line 'hushwire init 192.0.2.1 --name machine1 --address 10.99.0.1'
   awk '/^\[\[peer\]\]/ { blocks++ } blocks < 2' "$work/hushwire.toml" | quote
   say 'the file has three such blocks; private keys stay on their machines'
 }
