@@ -3,6 +3,9 @@
 //! Only this file reads environment variables and starts the log. An error is one message on standard error,
 //! never a backtrace. A closed standard output (`hushwire status | head`) is not an error.
 
+#[path = "sys/journal.rs"]
+mod journal;
+
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -14,12 +17,15 @@ use hushwire::cli::{Command, CommandLine, LogLevel};
 use hushwire::doctor::Pod;
 use hushwire::process::ServiceEnvironment;
 use hushwire::sys::log;
+use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
     let environment = environment();
+    let is_in_journal = journal::is_standard_error();
     let line = match CommandLine::read(environment.device.is_given()) {
         Ok(line) => line,
         Err(error) if error.use_stderr() => {
@@ -57,11 +63,15 @@ fn main() -> ExitCode {
         // The process must exit even if nobody reads standard error.
         Some(_) => {
             let code = exit_code(result, |message| {
-                let _ = log::Writer.write_all(format!("{message}\n").as_bytes());
+                let _ = LogWriter(Level::ERROR).write_all(format!("{message}\n").as_bytes());
             });
             log::finish();
             code
         }
+        None if is_in_journal => exit_code(result, |message| {
+            let lines = format!("{message}\n");
+            let _ = io::stderr().write_all(journal::with_priority(Level::ERROR, &lines).as_bytes());
+        }),
         None => exit_code(result, commands::remark),
     }
 }
@@ -137,7 +147,7 @@ fn start_log(argument: Option<LogLevel>) {
     let lines = tracing_subscriber::fmt::layer()
         .compact()
         .with_target(false)
-        .with_writer(|| log::Writer)
+        .with_writer(LogWriter(Level::INFO))
         .with_ansi(io::stderr().is_terminal() && variable("NO_COLOR").is_none());
     // boringtun logs a line for each packet. hushwire logs the same events once per peer.
     let filter = Targets::new().with_default(level).with_target("boringtun", LevelFilter::OFF);
@@ -157,5 +167,32 @@ fn start_log(argument: Option<LogLevel>) {
             allowed = "silent, error, warn, info, debug, trace",
             "unknown level in LOG_LEVEL; the level is info"
         );
+    }
+}
+
+/// Writes complete lines of one level to the log.
+struct LogWriter(Level);
+
+impl Write for LogWriter {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(lines);
+        log::Writer.write_all(journal::with_priority(self.0, &text).as_bytes())?;
+        Ok(lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl MakeWriter<'_> for LogWriter {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        Self(self.0)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
+        Self(*event.level())
     }
 }

@@ -3,7 +3,7 @@
 //! No test starts a tunnel. Keys are compared with those of the real `wg`.
 
 use std::io::Write;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
@@ -109,6 +109,31 @@ fn help_groups_the_commands_from_the_setup_to_the_bare_device() {
         ];
         let places = order.map(|part| help.find(part).expect(part));
         assert!(places.is_sorted(), "{help}");
+    }
+}
+
+#[test]
+fn each_line_has_its_priority_only_if_standard_error_is_the_journal() {
+    let scratch = Scratch::new();
+    let config = scratch.path("hushwire.toml");
+    std::fs::write(&config, "[filter]\nalow = []\n").unwrap();
+    let said = |command: &str, is_journal: bool| {
+        let log = std::fs::File::create(scratch.path("log")).unwrap();
+        let file = log.metadata().unwrap();
+        let stream = format!("{}:{}", file.dev(), file.ino() + u64::from(!is_journal));
+        let mut hushwire = Command::new(env!("CARGO_BIN_EXE_hushwire"));
+        hushwire.args([command, "--config", &config]).stderr(log);
+        hushwire.envs([("JOURNAL_STREAM", &stream[..]), ("LOG_LEVEL", "loud")]);
+        assert_eq!(hushwire.status().unwrap().code(), Some(2));
+        std::fs::read_to_string(scratch.path("log")).unwrap()
+    };
+
+    for command in ["up", "check"] {
+        let plain = said(command, false);
+        assert_eq!(plain.contains("WARN unknown level"), command == "up", "{plain}");
+        let prefixed =
+            |line: &str| format!("<{}>{line}\n", if line.contains("WARN") { 4 } else { 3 });
+        assert_eq!(said(command, true), plain.lines().map(prefixed).collect::<String>());
     }
 }
 

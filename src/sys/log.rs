@@ -14,6 +14,9 @@ use rustix::fs::{FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use tokio::sync::Notify;
+use tracing::Level;
+
+use super::journal;
 
 /// Maximum number of buffered bytes.
 const MAX_BUFFERED: usize = 64 << 10;
@@ -28,6 +31,7 @@ static IS_WAITING: Notify = Notify::const_new();
 
 /// Opens the log, before hushwire drops the privileges that this can need. A closed standard error gets no log.
 pub fn start() {
+    journal::is_standard_error();
     let stderr = io::stderr().as_fd().try_clone_to_owned();
     *LOG.lock().unwrap_or_else(PoisonError::into_inner) = stderr.ok().map(Log::new);
 }
@@ -118,7 +122,8 @@ impl Log {
                 0 => return,
                 lost => {
                     let line = "log lines were dropped because the log was not being read";
-                    self.waiting = format!("{lost} {line}\n").into();
+                    let line = format!("{lost} {line}\n");
+                    self.waiting = journal::with_priority(Level::WARN, &line).as_bytes().into();
                 }
             }
         }

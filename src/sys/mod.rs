@@ -19,6 +19,7 @@ pub mod file;
 pub(crate) mod http;
 pub(crate) mod impersonate;
 pub mod inherit;
+pub(crate) mod journal;
 pub(crate) mod kernel_structs;
 pub mod locked;
 pub mod log;

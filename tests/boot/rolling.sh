@@ -13,6 +13,9 @@ rolling_restart() {
   use_machine 1
   refuses 'still in plaintext: machine1 and machine2' hushwire doctor
   said "hushwire attach $DEBIAN.service"
+  succeeds journalctl --unit hushwire --priority warning --output cat
+  said "WARN Alertmanager's $OPEN_PORT"
+  ! grep INFO "$work/said" || fail 'the journal lists other lines among the warnings'
   move_members
   shows block:quick-start-attached
   type_block block:quick-start-doctor

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::log::log;
+use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
 use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
@@ -198,7 +198,7 @@ impl Launcher {
         let message =
             format!("Alertmanager {outcome} despite --migrate {}, because {cause}", step.name());
         let fix = format!("{fix}. Then restart Alertmanager");
-        log(&format!("{message}: {fix}"));
+        warn(&format!("{message}: {fix}"));
         command.env(REFUSAL_VARIABLE, format!("{message}\n{fix}"));
     }
 
@@ -233,7 +233,7 @@ impl Launcher {
         match leave_opt_out::turn_off(membership.own) {
             Ok(socket) => Some(socket),
             Err(error) => {
-                log(&format!("cannot turn the leave message off: {error}"));
+                warn(&format!("cannot turn the leave message off: {error}"));
                 None
             }
         }
@@ -344,7 +344,8 @@ impl Launcher {
         if !removed.is_empty() {
             line += &format!("; removed {}", shell_line(&removed));
         }
-        log(&line);
+        let is_protected = mode == "overlay" && self.invocation.wrapper.is_none();
+        if is_protected { log(&line) } else { warn(&line) }
     }
 }
 

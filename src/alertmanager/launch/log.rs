@@ -2,8 +2,22 @@
 
 use std::io::{self, Write};
 
-/// Writes one line to Alertmanager's log. A closed log must not prevent the start.
+use tracing::Level;
+
+use crate::sys::journal;
+
+/// Writes one line to Alertmanager's log.
 pub(super) fn log(line: &str) {
-    let line = line.replace(char::is_control, " ");
-    let _ = io::stderr().write_all(format!("hushwire: {line}\n").as_bytes());
+    write(Level::INFO, line);
+}
+
+/// Writes a line that the journal lists among the warnings.
+pub(super) fn warn(line: &str) {
+    write(Level::WARN, line);
+}
+
+/// A closed log must not prevent the start.
+fn write(level: Level, line: &str) {
+    let line = format!("hushwire: {}\n", line.replace(char::is_control, " "));
+    let _ = io::stderr().write_all(journal::with_priority(level, &line).as_bytes());
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::log::log;
+use super::log::{log, warn};
 use super::rehearsal;
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::observe::discover::Process;
@@ -94,7 +94,7 @@ impl Supervisor<'_> {
         };
 
         if self.failed_rehearsal.as_ref().is_none_or(|(_, logged)| *logged != error) {
-            log(&format!(
+            warn(&format!(
                 "the overlay is up, but Alertmanager is not restarted until it would start again: {error}"
             ));
         }

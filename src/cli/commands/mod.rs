@@ -29,6 +29,7 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use tracing::Level;
 
 use crate::cli::{DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
@@ -37,6 +38,7 @@ use crate::doctor::Pod;
 use crate::health::state::DaemonState;
 use crate::process::unit::Unit;
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
+use crate::sys::journal;
 use crate::text::{shell, wrap};
 
 pub use device::{DeviceEnvironment, run as run_device};
@@ -175,13 +177,13 @@ impl From<io::Error> for Failure {
 
 /// Prints lines on standard error. A closed standard error does not fail the command.
 ///
-/// They are wrapped for a terminal. A script gets each message on one line.
+/// They are wrapped for a terminal. A script gets each message on one line, and the journal gets it as a warning.
 pub fn remark(text: impl std::fmt::Display) {
     let text = match io::stderr().is_terminal() {
         true => wrap::lines(&text.to_string()),
         false => format!("{text}\n"),
     };
-    let _ = io::stderr().write_all(text.as_bytes());
+    let _ = io::stderr().write_all(journal::with_priority(Level::WARN, &text).as_bytes());
 }
 
 /// Returns the command that starts hushwire with a configuration file: its systemd service, if there is one.
