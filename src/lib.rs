@@ -106,7 +106,7 @@
 //!
 //! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next two steps
 //! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
-//! 3. `alertmanager/convergence/joined.rs`, `check`: decides whether they are one cluster, with all its live members
+//! 3. `alertmanager/convergence/joined.rs`, `poll`: decides whether they are one cluster, with all its live members
 //! 4. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless that check passes again
 //!
 //! # A reload

@@ -47,7 +47,9 @@ pub(crate) fn identify(address: SocketAddr, listed: &Alive, label: &str) -> Opti
 /// Returns the listed members that answer at the address that they advertise.
 pub(crate) fn live<'a>(listed: impl IntoIterator<Item = &'a Identity>, label: &str) -> Alive {
     let answers = parallel::map(listed, |member @ (address, name)| {
-        memberlist::ping(*address, label, name, PING_TIMEOUT).then(|| member.clone())
+        // One lost ping must not make a member count as gone.
+        let ping = || memberlist::ping(*address, label, name, PING_TIMEOUT);
+        (ping() || ping()).then(|| member.clone())
     });
     answers.into_iter().flatten().collect()
 }

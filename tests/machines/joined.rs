@@ -2,6 +2,8 @@
 //!
 //! `attach` needs systemd, so tests/boot/rolling.sh tests it, and counts the notifications.
 
+use nix::sys::signal::Signal;
+
 use crate::doctor::{assert_says, filter};
 use crate::migration::tls_flag;
 use crate::strict::labels;
@@ -47,12 +49,7 @@ fn check_passes_before_and_after_each_move_and_the_rest_is_named() {
 #[test]
 fn machine_without_a_member_and_listed_member_that_is_gone_block_nothing() {
     let lab = Lab::new(3);
-    // With this interval, the others go on listing a killed member.
-    let start = |number| {
-        let slow = vec!["--cluster.probe-interval=1h".to_owned()];
-        Alertmanager::start(lab.machine(number), &[old_flags(number), slow].concat())
-    };
-    let mut members = [1, 2, 3].map(start);
+    let mut members = with_slow_probes(&lab);
     let mut tunnels = start_tunnels(&lab, 3);
     assert_says(&joined(&tunnels[0]), "joined: machine2 and machine3");
 
@@ -66,10 +63,21 @@ fn machine_without_a_member_and_listed_member_that_is_gone_block_nothing() {
 #[test]
 fn live_member_that_the_tunnel_does_not_reach_fails_the_check() {
     let lab = Lab::new(3);
-    let mut members =
-        [1, 2, 3].map(|number| Alertmanager::start(lab.machine(number), &old_flags(number)));
+    let mut members = with_slow_probes(&lab);
     let mut tunnels = start_tunnels(&lab, 2);
     wait_for_refusal(&tunnels[0], "the live member 192.0.2.3:9094 is on no machine of");
+    // It stalls while the command waits, and is still listed.
+    std::thread::scope(|scope| {
+        let wait = scope.spawn(|| tunnels[0].hushwire("wait", &["--joined", "--timeout", "12"]));
+        let pings = |member: &mut Alertmanager<'_>| {
+            member.process().log().matches("Stream connection").count()
+        };
+        let before = pings(&mut members[2]);
+        wait_for("two pings", seconds(30), || (pings(&mut members[2]) >= before + 2).then_some(()));
+        members[2].process().signal(Signal::SIGSTOP);
+        assert_eq!(wait.join().expect("no panic").status.code(), Some(1));
+        members[2].process().signal(Signal::SIGCONT);
+    });
     members[2].process().terminate(seconds(20));
     joined(&tunnels[0]);
 
@@ -133,6 +141,14 @@ fn old_flags(number: usize) -> Vec<String> {
         .into_iter()
         .chain(peers)
         .collect()
+}
+
+/// Starts three members that go on listing one that no longer answers.
+fn with_slow_probes(lab: &Lab) -> [Alertmanager<'_>; 3] {
+    [1, 2, 3].map(|number| {
+        let slow = vec!["--cluster.probe-interval=1h".to_owned()];
+        Alertmanager::start(lab.machine(number), &[old_flags(number), slow].concat())
+    })
 }
 
 fn start_tunnels(lab: &Lab, count: usize) -> Vec<Tunnel<'_>> {

@@ -43,6 +43,16 @@ pub(crate) enum NotJoined {
     Never(String),
 }
 
+/// The state of the check, across polls.
+#[derive(Default)]
+pub(crate) struct JoinCheck {
+    /// The cluster label, if the user has given one.
+    label: Option<String>,
+    /// The members that have answered only outside the overlay. They count as live while they are listed, or one stall
+    /// among many polls would pass the check.
+    out_of_reach: Alive,
+}
+
 /// The machines of the configuration, by whether their member can be queried.
 #[derive(Default)]
 struct Machines {
@@ -58,96 +68,108 @@ struct Responder {
     listed: Alive,
 }
 
-/// Checks the cluster once. Must be called in the network namespace of the interface.
-///
-/// `label` overrides the cluster label of the local Alertmanager, and `left` is the time that the command has left.
-pub(crate) fn check(
-    config: &Config,
-    status: &DaemonState,
-    label: Option<&str>,
-    left: Duration,
-) -> Result<Joined, NotJoined> {
-    let Some(ip) = config.own_address().filter(|_| config.interface.has_alertmanager) else {
-        let text = format!("this machine has no Alertmanager in {}", config.path.display());
-        return Err(NotJoined::Never(text));
-    };
-    let observed = Observed::at(&[ip], config.gossip_port());
-    if observed.flags.as_ref().is_some_and(Flags::has_tls) {
-        return Err(NotJoined::Never(TLS_REFUSAL.to_owned()));
+impl JoinCheck {
+    pub(crate) fn with_label(label: Option<String>) -> Self {
+        Self { label, ..Self::default() }
     }
-    let interface = &status.interface.name;
-    let label = label.map(str::to_owned).or_else(|| observed.label());
-    let label = label.or_else(|| fetch_label(interface));
 
-    let own = Member {
-        name: config.interface.machine.as_deref().unwrap_or("this machine").to_owned(),
-        address: SocketAddr::new(ip, config.gossip_port()),
-    };
-    // A daemon that cannot query the other machines leaves the decision to the members' responses.
-    let reports = fetch_cluster(interface).unwrap_or_default();
-    let Machines { reachable, mut absent } = sort_machines(own, config, status, &reports)?;
-
-    let timeout = left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
-    let answers = census::take(&reachable, label.as_deref().unwrap_or_default(), timeout);
-    let (mut responders, mut missing, mut is_any_closed) = (Vec::new(), Vec::new(), false);
-    for (index, (member, answer)) in reachable.iter().zip(answers).enumerate() {
-        let Member { name, address } = member;
-        match answer {
-            Ok(Answer { listed, identity: Some(identity) }) => {
-                responders.push(Responder { machine: name.clone(), identity, listed });
-            }
-            Ok(_) => missing.push(format!("{name}: {address} does not acknowledge a ping")),
-            Err(error) if is_refusal(&error) && index == 0 => missing.push(format!(
-                "{name}: nothing listens on {address}, so Alertmanager is stopped or listens elsewhere; run \
-                 `hushwire doctor`"
-            )),
-            Err(error) if is_refusal(&error) => {
-                is_any_closed = true;
-                absent.push(format!("on {name}, nothing listens on {address}"));
-            }
-            Err(error) => missing.push(describe(member, &error, label.as_deref(), timeout)),
+    /// Checks the cluster once. Must be called in the network namespace of the interface.
+    ///
+    /// `left` is the time that the command has left.
+    pub(crate) fn poll(
+        &mut self,
+        config: &Config,
+        status: &DaemonState,
+        left: Duration,
+    ) -> Result<Joined, NotJoined> {
+        let Some(ip) = config.own_address().filter(|_| config.interface.has_alertmanager) else {
+            let text = format!("this machine has no Alertmanager in {}", config.path.display());
+            return Err(NotJoined::Never(text));
+        };
+        let observed = Observed::at(&[ip], config.gossip_port());
+        if observed.flags.as_ref().is_some_and(Flags::has_tls) {
+            return Err(NotJoined::Never(TLS_REFUSAL.to_owned()));
         }
-    }
-    if !missing.is_empty() {
-        return Err(NotJoined::Yet(missing));
-    }
+        let interface = &status.interface.name;
+        let label = self.label.clone().or_else(|| observed.label());
+        let label = label.or_else(|| fetch_label(interface));
 
-    // Midway, members suspect each other now and then. Unlike the gossip port, the API lists a suspect too.
-    if let (Ok(api), Some(local)) = (&observed.api, responders.first_mut()) {
-        local.listed.extend(api.members());
-    }
+        let own = Member {
+            name: config.interface.machine.as_deref().unwrap_or("this machine").to_owned(),
+            address: SocketAddr::new(ip, config.gossip_port()),
+        };
+        // A daemon that cannot query the other machines leaves the decision to the members' responses.
+        let reports = fetch_cluster(interface).unwrap_or_default();
+        let Machines { reachable, mut absent } = sort_machines(own, config, status, &reports)?;
 
-    let out_of_reach = census::live(unanswered(&responders), &label.unwrap_or_default());
-    let mut missing: Vec<_> = out_of_reach
-        .iter()
-        .map(|(address, _)| describe_out_of_reach(*address, config, &absent))
-        .collect();
-    if out_of_reach.is_empty() || responders.len() > 1 {
-        missing.extend(splits(&responders));
-    }
-    if !missing.is_empty() {
-        let has_absent = !absent.is_empty();
-        missing.extend(absent);
-        if is_any_closed && !out_of_reach.is_empty() {
-            missing.push(format!("for a member that listens on one address, see {MIGRATION_PAGE}"));
-        } else if has_absent {
-            missing.push(ASK_DOCTOR.to_owned());
+        let timeout = left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+        let answers = census::take(&reachable, label.as_deref().unwrap_or_default(), timeout);
+        let (mut responders, mut missing, mut is_any_closed) = (Vec::new(), Vec::new(), false);
+        for (index, (member, answer)) in reachable.iter().zip(answers).enumerate() {
+            let Member { name, address } = member;
+            match answer {
+                Ok(Answer { listed, identity: Some(identity) }) => {
+                    responders.push(Responder { machine: name.clone(), identity, listed });
+                }
+                Ok(_) => missing.push(format!("{name}: {address} does not acknowledge a ping")),
+                Err(error) if is_refusal(&error) && index == 0 => missing.push(format!(
+                    "{name}: nothing listens on {address}, so Alertmanager is stopped or listens elsewhere; run \
+                     `hushwire doctor`"
+                )),
+                Err(error) if is_refusal(&error) => {
+                    is_any_closed = true;
+                    absent.push(format!("on {name}, nothing listens on {address}"));
+                }
+                Err(error) => missing.push(describe(member, &error, label.as_deref(), timeout)),
+            }
         }
-        return Err(NotJoined::Yet(missing));
-    }
+        if !missing.is_empty() {
+            return Err(NotJoined::Yet(missing));
+        }
 
-    // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
-    if status.interface.gossip_port == GossipPort::Unknown {
-        let text = format!("no connection from {interface} has reached the gossip port here yet");
-        return Err(NotJoined::Yet(vec![text]));
-    }
+        // Midway, members suspect each other now and then. Unlike the gossip port, the API lists a suspect too.
+        if let (Ok(api), Some(local)) = (&observed.api, responders.first_mut()) {
+            local.listed.extend(api.members());
+        }
 
-    let outside = responders.iter().filter(|it| !config.is_in_overlay(it.identity.0.ip()));
-    Ok(Joined {
-        others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
-        outside: outside.map(|it| it.machine.clone()).collect(),
-        absent,
-    })
+        let unanswered = unanswered(&responders);
+        self.out_of_reach.retain(|member| unanswered.contains(member));
+        self.out_of_reach.extend(census::live(unanswered, &label.unwrap_or_default()));
+        let out_of_reach = &self.out_of_reach;
+        let mut missing: Vec<_> = out_of_reach
+            .iter()
+            .map(|(address, _)| describe_out_of_reach(*address, config, &absent))
+            .collect();
+        if out_of_reach.is_empty() || responders.len() > 1 {
+            missing.extend(splits(&responders));
+        }
+        if !missing.is_empty() {
+            let has_absent = !absent.is_empty();
+            missing.extend(absent);
+            if is_any_closed && !out_of_reach.is_empty() {
+                missing.push(format!(
+                    "for a member that listens on one address, see {MIGRATION_PAGE}"
+                ));
+            } else if has_absent {
+                missing.push(ASK_DOCTOR.to_owned());
+            }
+            return Err(NotJoined::Yet(missing));
+        }
+
+        // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
+        if status.interface.gossip_port == GossipPort::Unknown {
+            let text =
+                format!("no connection from {interface} has reached the gossip port here yet");
+            return Err(NotJoined::Yet(vec![text]));
+        }
+
+        let outside = responders.iter().filter(|it| !config.is_in_overlay(it.identity.0.ip()));
+        Ok(Joined {
+            others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
+            outside: outside.map(|it| it.machine.clone()).collect(),
+            absent,
+        })
+    }
 }
 
 /// Sorts the machines by the state of their tunnels.

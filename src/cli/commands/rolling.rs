@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::{Failure, enable_command, remark, running_with};
 use crate::alertmanager::census;
-use crate::alertmanager::convergence::joined::{self, Joined, NotJoined};
+use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::live_cluster::LiveCluster;
 use crate::alertmanager::memberlist::Member;
@@ -33,9 +33,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks once that this machine's member has joined. `config` is that of this machine.
 pub(super) fn check_joined(
+    check: &mut JoinCheck,
     config: &Config,
     status: &DaemonState,
-    label: Option<&str>,
     left: Duration,
 ) -> Result<Joined, NotJoined> {
     if !status.interface.attached {
@@ -44,7 +44,7 @@ pub(super) fn check_joined(
     }
 
     let netns = OverlayNetns::of(&status.interface, Some(config));
-    let checked = netns.inside(|| joined::check(config, status, label, left));
+    let checked = netns.inside(|| check.poll(config, status, left));
     checked.unwrap_or_else(|error| Err(NotJoined::Never(cannot_enter(&error))))
 }
 
@@ -60,13 +60,14 @@ pub(super) fn cannot_enter(error: &io::Error) -> String {
 /// Returns false if it is in no such cluster. `for_all` is the configuration of all machines.
 pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
     let name = service.name();
+    let mut check = JoinCheck::default();
     let movable = retry(TUNNEL_TIMEOUT, |left| {
         // The other members may have stopped a moment ago, as in a switch.
         let cluster = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all));
         match cluster.map(|cluster| cluster.exception) {
             None => Ok(false),
             Some(Some(exception)) => Err(NotJoined::Never(exception.advice(&shell::quote(name)))),
-            Some(None) => check_with_running(for_all, left).map(|_| true),
+            Some(None) => check_with_running(&mut check, for_all, left).map(|_| true),
         }
     });
 
@@ -79,10 +80,13 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
 
 /// Waits until the restarted member has joined. The error names the cause.
 pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
+    let (mut check, mut has_met_member) = (JoinCheck::default(), false);
     retry(JOIN_TIMEOUT, |left| {
-        // The full check can take longer than a member may run alone.
-        if Service::load(name).is_ok_and(|service| has_other_members(&service)) {
-            return check_with_running(for_all, left);
+        // The full check can take longer than a member may run alone. Later, it may only suspect the others for a moment.
+        has_met_member =
+            has_met_member || Service::load(name).is_ok_and(|it| has_other_members(&it));
+        if has_met_member {
+            return check_with_running(&mut check, for_all, left);
         }
 
         let cause = "it runs alone".to_owned();
@@ -96,12 +100,16 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
     })
 }
 
-fn check_with_running(for_all: &Config, left: Duration) -> Result<Joined, NotJoined> {
+fn check_with_running(
+    check: &mut JoinCheck,
+    for_all: &Config,
+    left: Duration,
+) -> Result<Joined, NotJoined> {
     let Some(status) = running_with(&for_all.path) else {
         let text = format!("the tunnel is not running: run `{}`", enable_command(&for_all.path));
         return Err(NotJoined::Yet(vec![text]));
     };
-    check_joined(&for_all.for_addresses(&status.interface.address), &status, None, left)
+    check_joined(check, &for_all.for_addresses(&status.interface.address), &status, left)
 }
 
 /// Returns a warning if a member that is in no cluster would join Alertmanagers outside the overlay.

@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 
 use super::rolling::{cannot_enter, check_joined};
 use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
-use crate::alertmanager::convergence::joined::{Joined, NotJoined};
+use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::{Running, seconds};
 use crate::config::loader;
@@ -93,6 +93,7 @@ pub(super) fn run(
     let resend = arguments.alert_resend.unwrap_or_default();
     let started = Instant::now();
     let (mut config, mut cluster) = (None, None);
+    let mut join_check = JoinCheck::with_label(arguments.label.clone());
     let mut progress = Progress::default();
 
     loop {
@@ -121,7 +122,7 @@ pub(super) fn run(
                 Some(config) => config,
                 none => none.insert(running_config(&status, "--joined", environment)?),
             };
-            match check_joined(config, &status, arguments.label.as_deref(), left()) {
+            match check_joined(&mut join_check, config, &status, left()) {
                 Ok(cluster) => joined = Some(cluster),
                 Err(NotJoined::Yet(unmet)) => (missing, pause) = (unmet, JOINED_INTERVAL),
                 Err(NotJoined::Never(cause)) => return Err(Failure::failed(cause)),
