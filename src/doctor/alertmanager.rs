@@ -11,7 +11,7 @@ use super::finding::{Check, THIS_MACHINE};
 use super::missing_members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
-use super::stray::{self, Stray};
+use super::stray::{self, LocalView, Stray};
 use super::{latency, paging, parallel, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
@@ -123,9 +123,12 @@ impl<'a> LocalAlertmanager<'a> {
         }))
     }
 
-    /// Returns the members that it lists.
-    pub(super) fn members(&self) -> Alive {
-        self.listed.as_ref().cloned().unwrap_or_default()
+    pub(super) fn view(&self) -> LocalView {
+        LocalView {
+            listed: self.listed.as_ref().cloned().unwrap_or_default(),
+            advertised: self.advertised(),
+            label: self.observed.label(),
+        }
     }
 
     /// Returns all checks. The members of the `healthy` peers must be in the cluster.
@@ -347,7 +350,7 @@ impl<'a> LocalAlertmanager<'a> {
     }
 
     /// Returns the gossip address that it advertises to the other members.
-    pub(super) fn advertised(&self) -> Option<SocketAddr> {
+    fn advertised(&self) -> Option<SocketAddr> {
         self.observed.api.as_ref().ok()?.advertised()
     }
 

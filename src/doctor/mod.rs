@@ -102,10 +102,8 @@ pub(crate) fn run_checks(
     thread::scope(|scope| {
         let alertmanager = scope.spawn(|| {
             let local = LocalAlertmanager::inspect(facts, status, &netns);
-            let member = local.iter().flatten().next();
-            let listed = member.map(LocalAlertmanager::members).unwrap_or_default();
-            let own = member.and_then(LocalAlertmanager::advertised);
-            (local, stray::find(facts, status, &netns, &listed, own))
+            let view = local.iter().flatten().next().map(LocalAlertmanager::view);
+            (local, stray::find(facts, status, &netns, view.unwrap_or_default()))
         });
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);

@@ -54,17 +54,24 @@ impl Stray {
     }
 }
 
-/// Returns the members outside the overlay. `listed` are the members of the local Alertmanager, which advertises `own`.
+/// What the Alertmanager of this machine shows of its cluster.
+#[derive(Default)]
+pub(super) struct LocalView {
+    pub(super) listed: Alive,
+    pub(super) advertised: Option<SocketAddr>,
+    pub(super) label: Option<String>,
+}
+
+/// Returns the members outside the overlay.
 pub(super) fn find(
     facts: &Facts,
     status: &Status,
     netns: &OverlayNetns,
-    listed: &Alive,
-    own: Option<SocketAddr>,
+    local: LocalView,
 ) -> Vec<Stray> {
     let Some(config) = &facts.config else { return Vec::new() };
     // A member that is alone sends nothing to anybody.
-    let listed = Some(listed).filter(|listed| listed.len() > 1);
+    let listed = Some(&local.listed).filter(|listed| listed.len() > 1);
     let is_listed = |address| listed.into_iter().flatten().any(|(it, _)| *it == address);
     // A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
     let reachable = status.peers.iter().filter(|peer| peer.up && peer.trouble.is_none());
@@ -77,7 +84,8 @@ pub(super) fn find(
             .then(|| Member { name: peer.label().to_owned(), address })
     });
     let unlisted: Vec<_> = unlisted.collect();
-    let label = fetch_label(&facts.interface).unwrap_or_default();
+    // The daemon learns the label from gossip in the tunnel, of which there is none before the first move.
+    let label = local.label.or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
     // Another check reports that the namespace cannot be entered.
     let answers = netns.inside(|| census::take(&unlisted, &label, TIMEOUT)).unwrap_or_default();
     let answers: Vec<_> =
@@ -96,7 +104,7 @@ pub(super) fn find(
             let state = if answer.listed.len() == 1 { State::Alone } else { State::Live };
             return Stray { address, machine: Some(member.name.clone()), state };
         }
-        if Some(address) == own {
+        if Some(address) == local.advertised {
             return Stray {
                 address,
                 machine: config.interface.machine.clone(),

@@ -21,9 +21,10 @@ fn check_passes_before_and_after_each_move_and_the_rest_is_named() {
     let mut members =
         [1, 2, 3].map(|number| Alertmanager::start(lab.machine(number), &flags(number)));
     let mut tunnels = start_tunnels(&lab, 3);
-    assert_says(&joined(&tunnels[0]), "still to move: machine1, machine2 and machine3");
+    // `doctor` comes first, because the check would show the label to the daemon.
     let doctor = doctor_says(&tunnels[0], "still in plaintext: machine1, machine2 and machine3");
     assert_says(&doctor, "Here, run `hushwire attach");
+    assert_says(&joined(&tunnels[0]), "still to move: machine1, machine2 and machine3");
 
     members[0].restart_through(&tunnels[0].launcher(&[]), &flags(1));
     for tunnel in &tunnels {
