@@ -454,7 +454,7 @@ causes! {
     }
     StrayMember = "stray_member", Identified, "Member outside the overlay", RemoteLauncher {
         message: "member {detail} is outside the overlay",
-        fix: "on {machine}, run `hushwire attach UNIT` for a service, or deploy its container with the launcher",
+        fix: "on {machine}, run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container",
     }
     UnconfinedUser = "unconfined_user", Identified, "Member outside the overlay", Configuration {
         message: "it runs as {detail}, which strict does not name",

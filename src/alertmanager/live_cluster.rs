@@ -110,7 +110,8 @@ impl Exception {
             ),
             Self::OneAddress(ip) => format!(
                 "It listens only on {ip}, where the tunnel does not reach it. First run \
-                 `hushwire attach {unit} --migrate listen` on each machine"
+                 `hushwire attach {unit} --migrate listen` on each machine, or give a container's launcher that \
+                 option"
             ),
         };
         format!("{first_step}; see {MIGRATION_PAGE}")
@@ -142,7 +143,8 @@ pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice
                 Advice::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT")))
             }
             (_, None) => Advice::Member(format!(
-                "Alertmanager {finding}. Move its members one after the other. Here, {}",
+                "Alertmanager {finding}. Move its members one after the other, each when `hushwire wait --joined` \
+                 passes. Here, {}",
                 fix()
             )),
         })

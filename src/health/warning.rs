@@ -13,7 +13,7 @@ use crate::config::model::Config;
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
 /// How a member moves to the overlay, for the daemon, which does not know what runs it.
 pub(crate) const HOW_TO_MOVE: &str =
-    "run `hushwire attach UNIT` for a service, or deploy its container with the launcher";
+    "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
 /// The advice for a live cluster that meets `strict`.
 pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \"Quick start\" in \
     /usr/share/doc/hushwire/README.md";
