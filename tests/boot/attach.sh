@@ -190,6 +190,10 @@ false_success() {
   # As with IPAddressDeny=any, which needs BPF, this machine cannot reach it either.
   succeeds nft add rule inet sandbox in ip daddr 10.99.0.2 tcp dport 9094 drop
   refuses IPAddressAllow= hushwire attach seen
+  # The rollback restores the flags that were running, and not those of the next start.
+  succeeds hushwire attach seen --no-restart
+  refuses 'It was rolled back' hushwire attach seen
+  listens ''
   succeeds nft delete table inet sandbox
   forget seen
   # The generator does not read the drop-ins for a prefix of the name.
@@ -349,6 +353,14 @@ former_cluster() {
   said migration/README.md
   listens 192.0.2.2:9094
   succeeds hushwire attach own --migrate listen
+  listens '*:9094'
+  succeeds hushwire detach own --no-restart
+  enable_strict
+  refuses 'rolled back' hushwire attach own --migrate listen --force
+  succeeds grep --line-regexp migrate=listen /etc/systemd/hushwire/own.service
+  sed -i '/^strict/d' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  restart own
   listens '*:9094'
   refuses 'it runs with --migrate listen' hushwire doctor
   # The launcher refuses this step, whatever `attach` was told.

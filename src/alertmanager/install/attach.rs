@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
+use clap::ValueEnum;
+
 use super::debian;
 use super::verify::{Peers, Started};
 use crate::alertmanager::flags::{self, LISTEN};
@@ -72,7 +74,7 @@ pub(crate) fn apply(
 
     let was_applied = is_applied(service, mode);
     let before = record::read(name);
-    let running = record_of_running_flags(service)?;
+    let running = record_of_running_flags(service, mode)?;
     service.set_mode(mode).map_err(|error| cannot_write(name, mode, &error))?;
 
     let unchanged = |error| match restore(service, before.as_deref()) {
@@ -126,20 +128,35 @@ pub(crate) fn own_flags_mode(service: &Service) -> Option<Mode<'static>> {
 
 /// Returns the record with which a service restarts with the cluster flags that it has now.
 ///
-/// That is its present one, unless its next start would move it: by Debian's drop-in, or after `attach --no-restart`.
-fn record_of_running_flags(service: &Service) -> io::Result<Option<String>> {
-    let name = service.name();
-    let (present, is_automatic) = (record::read(name), debian::is_automatic(service));
-    let has_own_flags = service.alertmanager().is_some_and(|process| {
-        let has_drop_in_flags = is_automatic && process.flags().value(LISTEN).is_some();
-        !has_drop_in_flags && process.launch_mode().is_none_or(|mode| mode == "unchanged")
-    });
+/// That is its present one, unless its next start would differ: by Debian's drop-in, or after `--no-restart`. `wanted` is the
+/// new mode, which has the other settings of an attached service.
+fn record_of_running_flags(
+    service: &Service,
+    wanted: Option<Mode<'_>>,
+) -> io::Result<Option<String>> {
+    let (present, recorded) = (record::read(service.name()), record::launch_mode(service.name()));
+    let Some(process) = service.alertmanager() else { return Ok(present) };
+    let (running, is_automatic) = (process.launch_mode(), debian::is_automatic(service));
+    if running.is_some() && running == recorded {
+        return Ok(present);
+    }
 
-    let would_move = record::is_attached(name) || is_automatic && present.is_none();
-    if has_own_flags && would_move {
-        service.record_for(own_flags_mode(service))
-    } else {
-        Ok(present)
+    match (running.as_deref(), wanted) {
+        // Debian's drop-in has moved it already.
+        (None, _) if is_automatic && process.flags().value(LISTEN).is_some() => Ok(present),
+        (None | Some("unchanged"), _)
+            if recorded.is_some() || is_automatic && present.is_none() =>
+        {
+            service.record_for(own_flags_mode(service))
+        }
+        (
+            Some(step @ ("overlay" | "listen" | "advertise")),
+            Some(Mode::Overlay { config, adds_timers, published, .. }),
+        ) if recorded.is_some() => {
+            let migration = flags::Migration::from_str(step, false).ok();
+            service.record_for(Some(Mode::Overlay { config, migration, adds_timers, published }))
+        }
+        _ => Ok(present),
     }
 }
 

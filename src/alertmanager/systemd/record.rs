@@ -75,6 +75,14 @@ pub(crate) fn is_attached(unit: &str) -> bool {
     read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
 }
 
+/// Returns the launch mode that a unit's record asks for; `None` without a record, or if that depends on the unit's flags.
+pub(crate) fn launch_mode(unit: &str) -> Option<String> {
+    let text = read(unit)?;
+    let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
+    let mode = value("migrate=").filter(|step| !step.is_empty()).or(value("mode="))?;
+    (mode != "closed-by-default").then(|| mode.to_owned())
+}
+
 /// Returns true if any unit is attached.
 pub(crate) fn is_any_attached() -> bool {
     units().iter().any(|unit| is_attached(unit))

@@ -150,7 +150,14 @@ pub(super) fn attach(
         }
         Ok(())
     });
-    let applied = applied.map_err(Failure::failed)?;
+    let applied = applied.map_err(|error| {
+        // The old addresses of the members that have moved are closed, so a rollback may leave it alone.
+        let split = is_moving.then(|| rolling::rejoin_warning(service.name())).flatten();
+        Failure::failed(format_args!(
+            "{error}{}",
+            split.map(|it| format!("\n{it}")).unwrap_or_default()
+        ))
+    })?;
     print(&describe_attached(&service, applied, joined, arguments.migrate, &config), out)?;
 
     // A migration keeps the old transport for now.
@@ -239,24 +246,17 @@ pub(super) fn detach(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), 
         false => (Some(Mode::Alone), "detached, with its gossip port closed"),
         true => (attach::own_flags_mode(&service), "back on its own cluster flags"),
     };
-    let must_rejoin = arguments.restore && rolling::has_other_members(&service);
+    // It comes before the restart, so that the operator can interrupt a loop over the machines.
     let strict = arguments.restore.then(|| strict_warning(name)).flatten();
+    let must_rejoin = arguments.restore && strict.is_none() && rolling::has_other_members(&service);
+    warn(strict);
 
     let restart = if arguments.unit.no_restart { Restart::No } else { Restart::Yes };
     let applied = attach::apply(&service, mode, restart, || Ok(())).map_err(Failure::failed)?;
     print(&describe(&service, &applied, state), out)?;
 
-    let is_restarted = matches!(applied, Applied::Restarted { .. });
-    if strict.is_some() {
-        warn(strict);
-    } else if must_rejoin
-        && is_restarted
-        && let Err(cause) = rolling::wait_until_rejoined(name)
-    {
-        warn(Some(format!(
-            "{name} has not rejoined its cluster: {cause}. Expect duplicate notifications. Check its own \
-             --cluster.peer flags, and that the old gossip port is open on all machines"
-        )));
+    if must_rejoin && matches!(applied, Applied::Restarted { .. }) {
+        warn(rolling::rejoin_warning(name));
     }
     Ok(())
 }

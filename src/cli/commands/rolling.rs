@@ -157,13 +157,20 @@ pub(super) fn has_other_members(service: &Service) -> bool {
     service.alertmanager().and_then(|it| it.in_its_netns(|| count(it))) > Some(1)
 }
 
-/// Waits until a member that is back on its own flags lists other members, and reaches them. The error names the cause.
-pub(super) fn wait_until_rejoined(name: &str) -> Result<(), String> {
-    retry(JOIN_TIMEOUT, |_| {
+/// Waits until a member that is back on its old flags lists other members, and reaches them. Returns a warning otherwise.
+pub(super) fn rejoin_warning(name: &str) -> Option<String> {
+    let rejoined = retry(JOIN_TIMEOUT, |_| {
         let process = Service::load(name).ok().and_then(|service| service.alertmanager());
         let checked = process.and_then(|it| it.in_its_netns(|| check_rejoined(&Observed::of(it))));
         let checked = checked.unwrap_or_else(|| Err("it does not run".to_owned()));
         checked.map_err(|cause| NotJoined::Yet(vec![cause]))
+    });
+
+    rejoined.err().map(|cause| {
+        format!(
+            "{name} has not rejoined its cluster: {cause}. Expect duplicate notifications. Check its own \
+             --cluster.peer flags, and that the old gossip port is open on all machines"
+        )
     })
 }
 
