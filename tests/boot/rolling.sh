@@ -163,8 +163,14 @@ separate_members() {
   use_machine 1
   refuses '(machine2) is outside the overlay: it runs alone' hushwire doctor
   said '! it runs alone'
+  succeeds systemctl stop "$DEBIAN"
+  succeeds hushwire attach "$DEBIAN"
+  said 'will join the Alertmanager on machine2, outside the overlay. Without strict'
+  succeeds hushwire detach "$DEBIAN" --restore
+  succeeds systemctl start "$DEBIAN"
+  counts_members 1
   move_members
-  said 'will join the separate Alertmanager on machine2. Without strict'
+  said 'will join the Alertmanager on machine2'
 
   # The old port stays closed on the way back.
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 9094 drop; }'

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::command::binary_in_line;
-use super::flags::address_flag_in;
+use super::flags::{Flags, address_flag_in};
 use super::launch::rehearsal;
 use super::observe::discover::{self, Process};
 use super::words;
@@ -285,6 +285,14 @@ impl Service {
     /// Returns the process that runs Alertmanager's binary, which may be a child of the launcher.
     pub(crate) fn alertmanager(&self) -> Option<Process> {
         self.process()?.find_alertmanager()
+    }
+
+    /// Returns the cluster label of its Alertmanager, running or not. It is empty if there is none, or a wrapper hides it.
+    pub(crate) fn cluster_label(&self) -> String {
+        match self.alertmanager() {
+            Some(process) => process.flags().label(),
+            None => Flags::parse(&self.next_arguments().unwrap_or_default()).label(),
+        }
     }
 
     /// Returns Alertmanager's own error if it runs now, and would not start again with or without a cluster.

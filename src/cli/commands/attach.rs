@@ -198,9 +198,12 @@ fn describe_move(joined: &Joined) -> String {
     for observed in &joined.absent {
         lines += &format!("\nno member: {observed}");
     }
-    match joined.outside.is_empty() {
-        true => lines + "\nall members have moved; next, run `hushwire doctor`",
-        false => format!("{lines}\nstill to move: {}", text::list(&joined.outside)),
+    if !joined.outside.is_empty() {
+        format!("{lines}\nstill to move: {}", text::list(&joined.outside))
+    } else if joined.absent.is_empty() {
+        lines + "\nall members have moved; next, run `hushwire doctor`"
+    } else {
+        lines + "\nall running members have moved; attach the others before they start"
     }
 }
 

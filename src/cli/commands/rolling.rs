@@ -112,14 +112,16 @@ fn check_with_running(
     check_joined(check, &for_all.for_addresses(&status.interface.address), &status, left)
 }
 
-/// Returns a warning if a member that is in no cluster would join Alertmanagers outside the overlay.
+/// Returns a warning if a member would join Alertmanagers outside the overlay, without `strict` and without the check.
 pub(super) fn merge_warning(
     service: &Service,
     for_all: &Config,
     status: &DaemonState,
 ) -> Option<String> {
     let config = for_all.for_addresses(&status.interface.address);
-    let process = service.alertmanager().filter(|_| !config.is_strict())?;
+    if config.is_strict() {
+        return None;
+    }
     let peers = config.peers.iter().filter(|peer| config.gossips_with(peer));
     let peers: Vec<_> = peers
         .filter_map(|peer| {
@@ -128,8 +130,9 @@ pub(super) fn merge_warning(
         })
         .collect();
 
-    let label = process.flags().label();
-    let answers = process.in_its_netns(|| census::take(&peers, &label, QUERY_TIMEOUT))?;
+    let label = service.cluster_label();
+    let netns = OverlayNetns::of(&status.interface, Some(&config));
+    let answers = netns.inside(|| census::take(&peers, &label, QUERY_TIMEOUT)).ok()?;
     let mut outside = Vec::new();
     for (peer, answer) in peers.iter().zip(answers) {
         let identity = answer.ok().and_then(|answer| answer.identity);
@@ -140,8 +143,8 @@ pub(super) fn merge_warning(
 
     (!outside.is_empty()).then(|| {
         format!(
-            "{} will join the separate Alertmanager on {}. Without strict in [filter], they gossip in plaintext \
-             until all are attached",
+            "{} will join the Alertmanager on {}, outside the overlay. Without strict in [filter], they gossip in \
+             plaintext until all are attached",
             service.name(),
             text::list(outside),
         )
