@@ -20,6 +20,8 @@ rolling_restart() {
   shows block:quick-start-attached
   type_block block:quick-start-doctor
   shows block:quick-start-checked
+  # strict would hide a leak. Alertmanager repeats its state exchange and its joins within this time.
+  sleep 30
   add_offered_strict
   expected_warnings="$OPEN_PORT|$MIDWAY" prints_no_warning
   stays_encrypted
@@ -42,6 +44,7 @@ quick_start() {
 }
 
 three_members() {
+  local number
   with_live_services 3 default_flags
   start_tunnels
   refuses_to_move "the live member ${HOSTS[3]}:9094 is on no machine of /etc/hushwire/hushwire.toml"
@@ -58,9 +61,12 @@ three_members() {
   said 'on machine3, run `hushwire attach UNIT`'
   ! grep 'strict =' "$work/said" || fail 'doctor offers strict midway'
   until_true 30 has_logged 'still in plaintext: machine2 and machine3' || fail 'the log does not name the other machines'
-  power_off
-  boot
-  succeeds hushwire wait --joined --timeout 60
+  for number in 1 3; do
+    use_machine "$number"
+    power_off
+    boot
+    succeeds hushwire wait --joined --timeout 60
+  done
 
   machines='machine1 machine2 machine3'
   move_members
@@ -210,13 +216,38 @@ other_port() {
 }
 
 tls_switch() {
-  local files='cert_file: /etc/prometheus/cert, key_file: /etc/prometheus/key'
-  mkdir "$work/tls"
-  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout "$work/tls/key" -out "$work/tls/cert" \
-    -addext "subjectAltName=IP:${HOSTS[1]},IP:${HOSTS[2]}" 2>/dev/null
-  echo "{tls_server_config: {$files}, tls_client_config: {$files, ca_file: /etc/prometheus/cert}}" >"$work/tls/tls.yml"
+  create_certificate "IP:${HOSTS[1]},IP:${HOSTS[2]}"
   with_live_services 2 tls_flags
   switch_and_back 'It gossips over TLS' 'write_flags default_flags' 'write_flags tls_flags'
+}
+
+tls_three_steps() {
+  local number
+  expects_plaintext=true
+  create_certificate "IP:${HOSTS[1]},IP:${HOSTS[2]},IP:10.99.0.1,IP:10.99.0.2"
+  with_live_services 2 tls_flags
+  start_tunnels
+  for number in 1 2 3; do on_both restart_with "$(migration_step "$number")"; done
+  on_both listens_on_overlay
+  for number in 2 1; do on_both restart_with "$(migration_step "$number")"; done
+  on_both restart_with "hushwire detach $DEBIAN --restore"
+  nothing_is_lost
+}
+
+# migration_step NUMBER: prints the command in that row of the guide's table.
+migration_step() {
+  grep "^| $1 | \`" config/migration/README.md | cut -d '`' -f 2 | sed "s/UNIT/$DEBIAN/" | grep . || fail "the guide has no step $1"
+}
+
+restart_with() {
+  type_in "$1"
+  counts_members 2
+  until_true 60 is_settled || fail "machine$machine does not settle"
+}
+
+listens_on_overlay() {
+  succeeds ss -Hltn 'sport = 9094'
+  said "10.99.0.$machine:9094"
 }
 
 proxy_switch() {
@@ -285,7 +316,7 @@ refuses_to_move() {
   local before
   before=$(on_both main_pid "$DEBIAN")
   type_block block:quick-start-attach
-  said 'Nothing was changed'
+  (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "step 3 does not end at a refusal: $(<"$work/said")"
   said "$1"
   [[ $(on_both main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
   on_both succeeds test ! -e "/etc/systemd/hushwire/$DEBIAN.service"
@@ -410,6 +441,15 @@ one_address_flags() {
 other_port_flags() {
   echo "--cluster.listen-address=0.0.0.0:9095 --cluster.advertise-address=${HOSTS[machine]}:9095"
   peer_flags 9095
+}
+
+# create_certificate NAMES
+create_certificate() {
+  local files='cert_file: /etc/prometheus/cert, key_file: /etc/prometheus/key'
+  mkdir "$work/tls"
+  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout "$work/tls/key" -out "$work/tls/cert" \
+    -addext "subjectAltName=$1" 2>/dev/null
+  echo "{tls_server_config: {$files}, tls_client_config: {$files, ca_file: /etc/prometheus/cert}}" >"$work/tls/tls.yml"
 }
 
 tls_flags() {

@@ -97,8 +97,7 @@ on_workstation() {
   (
     ssh() {
       use_machine "${1//[^123]/}"
-      on sh -c "cd /root && $(with_addresses <<<"${*:2}")" || return
-      [[ $* != *'hushwire attach'* ]] || forget_plaintext
+      on sh -c "cd /root && $(with_addresses <<<"${*:2}")"
     }
     scp() { sleep "${password_delay:-0}" && use_machine "${2//[^123]/}" && cp "$1" "$tree${2#*:}"; }
     cd "$work" || exit
