@@ -70,12 +70,15 @@ pub(crate) fn is_connecting(down_for: Option<f64>, trouble: Option<Trouble>) -> 
 impl Cluster {
     /// Returns true unless a tunnel is changing its state: it is connecting, or only one end finds it up.
     pub(crate) fn is_settled(&self) -> bool {
-        let machines = || self.machines.iter();
-        machines().flat_map(|one| machines().map(move |other| (one, other))).all(|(one, other)| {
-            let is_up = |view: &PeerReport| view.down_for.is_none();
-            let ends = one.view_of(other).zip(other.view_of(one));
-            !one.is_connecting_to(other) && ends.is_none_or(|(a, b)| is_up(a) == is_up(b))
-        })
+        let is_up = |view: &PeerReport| view.down_for.is_none();
+        let is_changing = |one: &Machine, other: &Machine| {
+            let views = one.view_of(other).zip(other.view_of(one));
+            one.is_connecting_to(other)
+                || views.is_some_and(|(here, there)| is_up(here) != is_up(there))
+        };
+
+        let machines = &self.machines;
+        !machines.iter().any(|one| machines.iter().any(|other| is_changing(one, other)))
     }
 }
 
@@ -93,6 +96,7 @@ impl Machine {
         if self.lacks(sender) {
             return Some(false);
         }
+
         let view = sender.view_of(self)?;
         match view.trouble {
             _ if view.down_for.is_none() => Some(true),

@@ -76,6 +76,7 @@ pub fn diagnose(cluster: &Cluster) -> Vec<Diagnosis> {
 pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
     let machines = &cluster.machines;
     let mut all = Vec::new();
+
     for (index, machine) in machines.iter().enumerate() {
         let Some(report) = &machine.report else { continue };
         let cause = match report.gossip_port {
@@ -86,14 +87,16 @@ pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
         };
         merge(&mut all, Diagnosis::new(cause, &[index]));
     }
+
     for one in 0..machines.len() {
         for other in one + 1..machines.len() {
-            let identified = || identify(cluster, one, other);
-            if let Some(diagnosis) = identified().or_else(|| locate_silence(cluster, one, other)) {
+            let identified = identify(cluster, one, other);
+            if let Some(diagnosis) = identified.or_else(|| locate_silence(cluster, one, other)) {
                 merge(&mut all, diagnosis);
             }
         }
     }
+
     for cause in [Cause::DifferentFile, Cause::PresharedKey] {
         attribute_to_outlier(machines.len(), &mut all, cause);
     }
@@ -103,8 +106,10 @@ pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
 /// Adds a diagnosis, or extends an equal one.
 pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
     let Some(same) = all.iter_mut().find(|it| it.kind == new.kind && it.at == new.at) else {
-        return all.push(new);
+        all.push(new);
+        return;
     };
+
     if same.others.is_empty() || new.others.is_empty() {
         same.others.clear();
     } else {
@@ -120,23 +125,24 @@ pub(crate) fn witness<'a>(
     except: usize,
 ) -> Option<&'a Machine> {
     let machines = &cluster.machines;
-    let receives = |it: &Machine| {
+    let receives = |receiver: &Machine| {
         let mut senders = senders.iter().filter_map(|index| machines.get(*index));
-        senders.all(|sender| it.hears(sender) == Some(true))
+        senders.all(|sender| receiver.hears(sender) == Some(true))
     };
-    let mut others = machines.iter().enumerate();
-    others
-        .find(|(index, it)| !senders.contains(index) && *index != except && receives(it))
-        .map(|(_, it)| it)
+
+    let candidates = (0..machines.len()).filter(|at| !senders.contains(at) && *at != except);
+    candidates.filter_map(|at| machines.get(at)).find(|machine| receives(machine))
 }
 
 /// Returns the cause of the highest rank that either end of a tunnel has observed, other than silence.
 fn identify(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosis> {
     let both = [observed(cluster, other, one), observed(cluster, one, other)];
-    both.into_iter().flatten().max_by_key(|it| it.kind.rank()).or_else(|| {
-        let (first, second) = (cluster.machines.get(one)?, cluster.machines.get(other)?);
-        (first.lacks(second) || second.lacks(first)).then(|| different_file(cluster, one, other))
-    })
+    if let Some(highest) = both.into_iter().flatten().max_by_key(|found| found.kind.rank()) {
+        return Some(highest);
+    }
+
+    let (first, second) = (cluster.machines.get(one)?, cluster.machines.get(other)?);
+    (first.lacks(second) || second.lacks(first)).then(|| different_file(cluster, one, other))
 }
 
 /// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the peer refutes it.
@@ -149,6 +155,7 @@ fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diag
         Side::Peer => (peer, observer),
     };
     let hashes = config_hash(cluster, at).zip(config_hash(cluster, other));
+
     Some(match cause {
         _ if cause.is_silence() => return None,
         Cause::ConnectionsUnanswered if accepts_connections(cluster, there, here) => return None,
@@ -186,6 +193,7 @@ fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnos
         // Silence during the first handshake is no evidence of a blocked path.
         return None;
     }
+
     let third = |senders: &[usize], except| witness(cluster, senders, except).map(Machine::label);
     let one_direction =
         |from, to| Diagnosis::new(Cause::OneDirection, &[from, to]).with_detail(third(&[from], to));
@@ -198,6 +206,7 @@ fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnos
             .affecting(to)
             .with_detail(Some("no machine reports anything from it")),
     };
+
     Some(match (first.hears(second), second.hears(first)) {
         (Some(false), Some(false)) => Diagnosis::new(Cause::BothDirections, &[one, other])
             .with_detail(third(&[one, other], one)),
@@ -223,14 +232,15 @@ fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diag
     let machine = cluster.machines.get(owner);
     let is_listed = machine.is_some_and(|machine| machine.public_key == key);
     let knows_key = |third: &Machine| {
-        third.report.is_some() && machine.and_then(|it| third.view_of(it)).is_some() == is_listed
+        let lists_owner = machine.and_then(|owner| third.view_of(owner)).is_some();
+        third.report.is_some() && lists_owner == is_listed
     };
+
     let mut machines = cluster.machines.iter().enumerate();
-    match machines.any(|(index, third)| ![owner, other].contains(&index) && knows_key(third)) {
-        true => Diagnosis::new(Cause::DifferentFile, &[other]).affecting(owner),
-        false => {
-            Diagnosis::new(Cause::UnknownKey, &[owner]).affecting(other).with_detail(Some(key))
-        }
+    if machines.any(|(index, third)| ![owner, other].contains(&index) && knows_key(third)) {
+        Diagnosis::new(Cause::DifferentFile, &[other]).affecting(owner)
+    } else {
+        Diagnosis::new(Cause::UnknownKey, &[owner]).affecting(other).with_detail(Some(key))
     }
 }
 
@@ -239,6 +249,7 @@ fn different_file(cluster: &Cluster, one: usize, other: usize) -> Diagnosis {
     let hash = |index| config_hash(cluster, index);
     let count = |index| (0..cluster.machines.len()).filter(|it| hash(*it) == hash(index)).count();
     let wrong = |at, other| Diagnosis::new(Cause::DifferentFile, &[at]).affecting(other);
+
     match count(one).cmp(&count(other)) {
         std::cmp::Ordering::Less => wrong(one, other),
         std::cmp::Ordering::Greater => wrong(other, one),
@@ -254,10 +265,12 @@ fn config_hash(cluster: &Cluster, index: usize) -> Option<u64> {
 fn attribute_to_outlier(machines: usize, all: &mut Vec<Diagnosis>, cause: Cause) {
     let involves =
         |it: &Diagnosis, index| it.kind == cause && it.at.len() == 2 && it.at.contains(&index);
+
     loop {
         let count = |index: &usize| all.iter().filter(|it| involves(it, *index)).count();
         let outlier = (0..machines).rev().max_by_key(count).filter(|it| count(it) > 1);
         let Some(outlier) = outlier else { return };
+
         let pairs = all.extract_if(.., |it| involves(it, outlier));
         let others = pairs.flat_map(|it| it.at).filter(|it| *it != outlier).collect();
         merge(all, Diagnosis { others, ..Diagnosis::new(cause, &[outlier]) });

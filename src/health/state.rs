@@ -84,7 +84,10 @@ impl Fallback {
     ///
     /// Our own TCP endpoints do not count: a peer with another WireGuard never connects to them.
     pub(crate) fn of(peer: &PeerStatus, unconnected_for: Option<Duration>) -> Option<Self> {
-        peer.configured_endpoints.iter().find(|endpoint| endpoint.starts_with("tcp:"))?;
+        if !peer.configured_endpoints.iter().any(|endpoint| endpoint.starts_with("tcp:")) {
+            return None;
+        }
+
         Some(match unconnected_for {
             None if peer.up => Self::Up,
             Some(time) if peer.up && time < FALLBACK_TIMEOUT => Self::Connecting,

@@ -67,10 +67,27 @@ struct WireReport {
     gossip_port: Option<GossipPort>,
     /// The peers that are up and have no trouble.
     up: Vec<String>,
-    /// Other peers, with the seconds since which they are down, and their trouble.
-    others: Vec<(String, Option<f64>, Value)>,
+    others: Vec<TroubledPeer>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     outside: bool,
+}
+
+/// A peer that is down or in trouble: the prefix of its key, the seconds since which it is down, and its symptom.
+#[derive(Serialize, Deserialize)]
+struct TroubledPeer(String, Option<f64>, Value);
+
+impl WireReport {
+    /// Returns true if the version and the times are fit to be shown on a terminal.
+    fn is_valid(&self) -> bool {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
+        let has_valid_time = |TroubledPeer(_, down_for, _): &TroubledPeer| {
+            down_for.is_none_or(|seconds| (0.0..=1e10).contains(&seconds))
+        };
+
+        self.version.len() <= MAX_VERSION_LEN
+            && self.version.chars().all(is_plain)
+            && self.others.iter().all(has_valid_time)
+    }
 }
 
 /// Returns the bytes that the report of one of these machines needs.
@@ -88,24 +105,28 @@ pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
 /// Like [`write_report`], with symptoms in place of the troubles.
 pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>> {
     let FullReport { report, symptoms, is_outside } = full;
-    let symptom = |peer: &PeerReport| symptoms.get(&peer.public_key);
-    let short = |peer: &PeerReport| peer.public_key.chars().take(SHORT).collect::<String>();
-    let is_healthy = |peer: &&PeerReport| peer.down_for.is_none() && symptom(peer).is_none();
-    let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
-    let (up, others): (Vec<_>, Vec<_>) = report.peers.iter().partition(is_healthy);
-    let others = others.into_iter().map(|peer| {
-        let symptom = serde_json::to_value(symptom(peer)).unwrap_or_default();
-        (short(peer), peer.down_for.map(tenths), symptom)
-    });
     let mut wire = WireReport {
         version: report.version.clone(),
         configuration: report.configuration,
         attached: report.attached,
         gossip_port: Some(report.gossip_port),
-        up: up.into_iter().map(short).collect(),
-        others: others.collect(),
+        up: Vec::new(),
+        others: Vec::new(),
         outside: *is_outside,
     };
+
+    for peer in &report.peers {
+        let prefix = peer.public_key.chars().take(SHORT).collect();
+        let symptom = symptoms.get(&peer.public_key);
+        if peer.down_for.is_none() && symptom.is_none() {
+            wire.up.push(prefix);
+        } else {
+            let down_for = peer.down_for.map(|seconds| (seconds * 10.0).round() / 10.0);
+            let symptom = serde_json::to_value(symptom).unwrap_or_default();
+            wire.others.push(TroubledPeer(prefix, down_for, symptom));
+        }
+    }
+
     loop {
         let text = serde_json::to_vec(&wire).ok()?;
         if text.len() <= max_len {
@@ -125,33 +146,32 @@ pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
 /// Like [`read_report`], with the symptoms. It leaves out those that a later version has added.
 pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<FullReport> {
     let wire: WireReport = serde_json::from_slice(text).ok()?;
-    // The text is shown on a terminal.
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
-    let is_time = |(_, seconds, _): &(String, Option<f64>, Value)| {
-        seconds.is_none_or(|seconds| (0.0..=1e10).contains(&seconds))
-    };
-    if wire.version.len() > MAX_VERSION_LEN
-        || !wire.version.chars().all(is_plain)
-        || !wire.others.iter().all(is_time)
-    {
+    if !wire.is_valid() {
         return None;
     }
+
+    let mut peers = Vec::new();
     let mut symptoms = Symptoms::new();
-    let peer = |key: &String| {
-        let is_it = |short: &String| Some(short.as_str()) == key.get(..SHORT);
-        let (down_for, symptom) = match wire.others.iter().find(|(short, ..)| is_it(short)) {
-            Some((_, down_for, symptom)) => (*down_for, Symptom::deserialize(symptom).ok()),
-            None => (None, wire.up.iter().any(is_it).then_some(None)?),
+    for key in machines {
+        let Some(prefix) = key.get(..SHORT) else { continue };
+        let troubled = wire.others.iter().find(|TroubledPeer(other, ..)| other == prefix);
+        let (down_for, symptom) = match troubled {
+            Some(TroubledPeer(_, down_for, symptom)) => {
+                (*down_for, Symptom::deserialize(symptom).ok())
+            }
+            None if wire.up.iter().any(|up| up == prefix) => (None, None),
+            None => continue,
         };
-        symptoms.extend(symptom.map(|symptom| (key.clone(), symptom)));
-        Some(PeerReport {
-            public_key: key.clone(),
-            down_for,
-            trouble: symptom.and_then(Trouble::of),
-        })
-    };
+
+        if let Some(symptom) = symptom {
+            symptoms.insert(key.clone(), symptom);
+        }
+        let trouble = symptom.and_then(Trouble::of);
+        peers.push(PeerReport { public_key: key.clone(), down_for, trouble });
+    }
+
     let report = Report {
-        peers: machines.iter().filter_map(peer).collect(),
+        peers,
         gossip_port: wire.gossip_port.unwrap_or_default(),
         version: wire.version,
         configuration: wire.configuration,

@@ -8,6 +8,8 @@
 //! The words after the name give the exact times of several outages, in seconds from the end of the previous one.
 //! Version 0.3 neither reads nor writes them. Without them, only the first start and the last end are known.
 
+use std::str::FromStr;
+
 use super::log_file::{FIRST_ENTRY_SLOT, MAX_TEXT_LEN, SLOTS};
 use super::record::Outage;
 
@@ -35,7 +37,10 @@ impl Entry {
         if outages.len() == 1 {
             return Some(Self { number, summary: first.clone(), details: String::new() });
         }
-        let (mut details, mut end, mut reason) = (String::new(), first.from, &first.reason);
+
+        let mut details = String::new();
+        let mut end = first.from;
+        let mut reason = &first.reason;
         for outage in outages {
             let from = outage.from.max(end);
             details += &format!(" {}+", from - end);
@@ -48,18 +53,24 @@ impl Entry {
                 details += &format!(":{reason}");
             }
         }
-        let (to, times) = (last.to.map(|_| end), outages.len().try_into().ok()?);
+
+        let to = last.to.map(|_| end);
+        let times = outages.len().try_into().ok()?;
         Some(Self { number, summary: Outage { to, times, ..first.clone() }, details })
     }
 
     /// Returns the entry with one more outage; `None` if that does not fit, or the entry has no exact times.
     pub(super) fn with(&self, outage: &Outage) -> Option<Self> {
         let mut outages = self.outages();
-        if !outages.iter().all(|it| it.times == 1 && it.to.is_some_and(|to| to <= outage.from)) {
+        let is_exact_and_earlier =
+            |other: &Outage| other.times == 1 && other.to.is_some_and(|to| to <= outage.from);
+        if !outages.iter().all(is_exact_and_earlier) {
             return None;
         }
+
         outages.push(outage.clone());
-        Self::pack(self.number, &outages).filter(|it| it.text().len() + RESERVE <= MAX_TEXT_LEN)
+        let entry = Self::pack(self.number, &outages)?;
+        (entry.text().len() + RESERVE <= MAX_TEXT_LEN).then_some(entry)
     }
 
     /// Returns the single outages, or the summary if their times are unknown.
@@ -67,9 +78,11 @@ impl Entry {
         self.unpack().unwrap_or_else(|| vec![self.summary.clone()])
     }
 
+    /// Parses the details; `None` if there are none, or they contradict the summary.
     fn unpack(&self) -> Option<Vec<Outage>> {
         let mut outages = Vec::new();
-        let (mut end, mut reason) = (Some(self.summary.from), self.summary.reason.as_str());
+        let mut end = Some(self.summary.from);
+        let mut reason = self.summary.reason.as_str();
         for word in self.details.split_whitespace() {
             let times;
             (times, reason) = word.split_once(':').unwrap_or((word, reason));
@@ -82,6 +95,7 @@ impl Entry {
             let reason = reason.to_owned();
             outages.push(Outage { from, to: end, times: 1, reason, ..self.summary.clone() });
         }
+
         let is_complete = outages.len() == self.summary.times as usize && end == self.summary.to;
         (is_complete && !outages.is_empty()).then_some(outages)
     }
@@ -97,21 +111,29 @@ impl Entry {
         let to = or_dash(to.map(|to| to.to_string()));
         let peer = or_dash(peer.map(|key| key.to_string()));
         let name = or_dash(name.as_ref().map(|name| name.chars().take(MAX_NAME_LEN).collect()));
+
         format!("{number} {from} {to} {times} {reason} {peer} {name}{details}")
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut words = text.splitn(8, ' ');
-        let mut next = || words.next();
-        let number = next()?.parse().ok()?;
-        let from = next()?.parse().ok()?;
-        let to = Some(next()?).filter(|to| *to != "-").map(str::parse).transpose().ok()?;
-        let (times, reason) = (next()?.parse().ok()?, next()?.to_owned());
-        let peer = Some(next()?).filter(|peer| *peer != "-").map(str::parse).transpose().ok()?;
-        let name = Some(next()?).filter(|name| *name != "-").map(str::to_owned);
-        let details = next().map(|details| format!(" {details}")).unwrap_or_default();
-        Some(Self { number, summary: Outage { peer, name, from, to, times, reason }, details })
+        let number = words.next()?.parse().ok()?;
+        let summary = Outage {
+            from: words.next()?.parse().ok()?,
+            to: parse_or_dash(words.next()?).ok()?,
+            times: words.next()?.parse().ok()?,
+            reason: words.next()?.to_owned(),
+            peer: parse_or_dash(words.next()?).ok()?,
+            name: parse_or_dash(words.next()?).ok()?,
+        };
+        let details = words.next().map(|details| format!(" {details}")).unwrap_or_default();
+        Some(Self { number, summary, details })
     }
+}
+
+/// Parses a word in which a dash stands for no value.
+fn parse_or_dash<T: FromStr>(word: &str) -> Result<Option<T>, T::Err> {
+    if word == "-" { Ok(None) } else { word.parse().map(Some) }
 }
 
 #[cfg(test)]

@@ -65,21 +65,27 @@ impl OutageLog {
         let (wake_writer, wakeups) = sync_channel(1);
         let entries = Arc::new(Mutex::new(None));
         let shared = entries.clone();
+
         thread::Builder::new().name("outages".to_owned()).spawn(move || {
             let loaded = Entries::load(log_file::read(&file), now);
             *lock(&shared) = Some(loaded);
             flush(&shared, &file);
-            wakeups.iter().for_each(|()| flush(&shared, &file));
+            for () in wakeups {
+                flush(&shared, &file);
+            }
         })?;
+
         Ok(Self { entries, wake_writer })
     }
 
     /// Starts and ends outages. Must be called at least every [`HEARTBEAT_INTERVAL`].
     pub(crate) fn record(&self, sample: &Sample) {
-        let is_dirty = lock(&self.entries).as_mut().is_some_and(|entries| {
-            entries.record(sample);
-            !entries.dirty.is_empty()
-        });
+        let mut guard = lock(&self.entries);
+        let Some(entries) = guard.as_mut() else { return };
+        entries.record(sample);
+        let is_dirty = !entries.dirty.is_empty();
+        drop(guard);
+
         if is_dirty {
             // The lock is free for the writer now. If the channel is full, it wakes up anyway.
             let _ = self.wake_writer.try_send(());
@@ -102,7 +108,9 @@ fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
     for (slot, text) in changes {
         if let Err(error) = log_file::write(file, slot, &text) {
             debug!(%error, "cannot write the outage log");
-            lock(entries).iter_mut().for_each(|entries| entries.failed.push(slot));
+            if let Some(entries) = lock(entries).as_mut() {
+                entries.failed.push(slot);
+            }
         }
     }
 }
@@ -119,8 +127,7 @@ struct Entries {
     /// The last heartbeat of the previous worker, until the clock allows comparing with it.
     previous: Option<Heartbeat>,
     heartbeat: u64,
-    /// The Unix time and the uptime of the last sample.
-    last_sample: (u64, u64),
+    last_sample: SampleTime,
     /// The time since which the clock has run without a step.
     steady_since: u64,
     /// Slots that differ from the file.
@@ -129,8 +136,16 @@ struct Entries {
     failed: Vec<usize>,
 }
 
+/// The time of a [`Sample`] on both clocks. They diverge when the wall clock is set.
+#[derive(Clone, Copy, Default)]
+struct SampleTime {
+    now: u64,
+    uptime: u64,
+}
+
 impl Entries {
     fn load(slots: Vec<(usize, String)>, now: u64) -> Self {
+        // A slot that cannot be parsed counts as damaged.
         let (mut since, mut previous, mut entries) = (None, None, Vec::new());
         for (slot, text) in slots {
             match slot {
@@ -140,16 +155,25 @@ impl Entries {
             }
         }
         entries.sort_by_key(|entry| entry.number);
-        let mut since = since.or(entries.first().map(|it| it.summary.from)).unwrap_or(now);
+
+        let first_start = entries.first().map(|entry| entry.summary.from);
+        let mut since = since.or(first_start).unwrap_or(now);
         // A missing number is an entry that was evicted, damaged or never written.
         let mut expected = 0;
         for entry in &entries {
-            if std::mem::replace(&mut expected, entry.number.saturating_add(1)) != entry.number {
+            if entry.number != expected {
                 since = since.max(entry.summary.from);
             }
+            expected = entry.number.saturating_add(1);
         }
-        let (entries, dirty) = (entries.into(), [SINCE_SLOT].into());
-        let mut log = Self { since, entries, previous, dirty, ..Self::default() };
+
+        let mut log = Self {
+            since,
+            entries: entries.into(),
+            previous,
+            dirty: [SINCE_SLOT].into(),
+            ..Self::default()
+        };
         log.find_ongoing();
         if previous.is_none_or(|previous| previous.at <= now) {
             log.resume(now, 0);
@@ -162,34 +186,46 @@ impl Entries {
         let open = self.entries.iter().filter(|entry| entry.summary.to.is_none());
         let open: Vec<_> = open.map(|entry| (entry.number, entry.summary.peer)).collect();
         for (number, peer) in open {
-            let ended = peer.map_or(Some(number), |peer| self.ongoing.insert(peer, number));
-            // Its end was never written, so only its start is known.
-            ended.into_iter().for_each(|number| self.end(number, 0));
+            // Only the last outage with a peer can be ongoing.
+            let ended = match peer {
+                Some(peer) => self.ongoing.insert(peer, number),
+                None => Some(number),
+            };
+            if let Some(ended) = ended {
+                // Its end was never written, so only its start is known.
+                self.end(ended, 0);
+            }
         }
     }
 
     /// Records the time between the previous worker and this one.
     fn resume(&mut self, now: u64, uptime: u64) {
         let start = now.saturating_sub(uptime);
-        (self.last_sample, self.steady_since) = ((now, uptime), now);
+        self.last_sample = SampleTime { now, uptime };
+        self.steady_since = now;
+
         match self.previous.take() {
             None => self.end_all(0),
-            Some(Heartbeat { at, .. }) if at > now => self.step_back(now, at - start),
-            Some(Heartbeat { state, at }) => {
-                let (min_gap, reason) = match state {
-                    RunState::Stopped => (MIN_OUTAGE, STOPPED),
-                    RunState::Running => (MIN_OUTAGE, KILLED),
-                    RunState::Replaced => (PAUSE_THRESHOLD, KILLED),
-                };
-                // An entry can be newer than the heartbeat, and proves as well that hushwire ran.
-                let times = self.entries.iter().map(|it| it.summary.to.unwrap_or(it.summary.from));
-                let at = times.filter(|time| *time <= start).fold(at, u64::max);
-                if start >= at.saturating_add(min_gap) {
-                    self.add_downtime(at, start, reason);
-                }
-            }
+            Some(previous) if previous.at > now => self.step_back(now, previous.at - start),
+            Some(previous) => self.record_gap(previous, start),
         }
         self.beat(now);
+    }
+
+    /// Records the time from the previous worker's last sign of life to `start`, unless that is short.
+    fn record_gap(&mut self, previous: Heartbeat, start: u64) {
+        let (min_gap, reason) = match previous.state {
+            RunState::Stopped => (MIN_OUTAGE, STOPPED),
+            RunState::Running => (MIN_OUTAGE, KILLED),
+            RunState::Replaced => (PAUSE_THRESHOLD, KILLED),
+        };
+
+        // An entry can be newer than the heartbeat, and proves as well that hushwire ran.
+        let times = self.entries.iter().map(|entry| entry.summary.to.unwrap_or(entry.summary.from));
+        let last_alive = times.filter(|time| *time <= start).fold(previous.at, u64::max);
+        if start >= last_alive.saturating_add(min_gap) {
+            self.add_downtime(last_alive, start, reason);
+        }
     }
 
     fn record(&mut self, sample: &Sample) {
@@ -201,20 +237,32 @@ impl Entries {
             }
             self.resume(now, uptime);
         }
-        let (last, last_uptime) = std::mem::replace(&mut self.last_sample, (now, uptime));
-        if now > last + PAUSE_THRESHOLD {
-            self.add_downtime(last, now, PAUSED);
-            self.steady_since = now;
-        } else if now + 1 < last {
-            self.step_back(now, last - now + uptime.saturating_sub(last_uptime));
+        self.follow_clock(now, uptime);
+
+        let has_recovered = |peer: &PublicKey| faults.iter().all(|fault| fault.peer != *peer);
+        let recovered: Vec<_> = self.ongoing.keys().copied().filter(has_recovered).collect();
+        for peer in recovered {
+            if let Some(number) = self.ongoing.remove(&peer) {
+                self.end(number, now);
+            }
         }
-        let ended = self.ongoing.keys().filter(|peer| faults.iter().all(|it| it.peer != **peer));
-        for peer in ended.copied().collect::<Vec<_>>() {
-            self.ongoing.remove(&peer).into_iter().for_each(|number| self.end(number, now));
+        for fault in faults {
+            self.record_fault(fault, now);
         }
-        faults.iter().for_each(|fault| self.record_fault(fault, now));
+
         if now.abs_diff(self.heartbeat) >= HEARTBEAT_INTERVAL {
             self.beat(now);
+        }
+    }
+
+    /// Records a pause of the machine since the last sample, or corrects the log after the clock was set back.
+    fn follow_clock(&mut self, now: u64, uptime: u64) {
+        let last = std::mem::replace(&mut self.last_sample, SampleTime { now, uptime });
+        if now > last.now + PAUSE_THRESHOLD {
+            self.add_downtime(last.now, now, PAUSED);
+            self.steady_since = now;
+        } else if now + 1 < last.now {
+            self.step_back(now, last.now - now + uptime.saturating_sub(last.uptime));
         }
     }
 
@@ -223,6 +271,7 @@ impl Entries {
         if fault.since.is_some_and(|since| now < since + MIN_OUTAGE) {
             return;
         }
+
         let mut from = fault.since.unwrap_or(now);
         if let Some(&number) = self.ongoing.get(&fault.peer)
             && let Some(ongoing) = self.entry(number).and_then(|entry| entry.outages().pop())
@@ -230,22 +279,33 @@ impl Entries {
             if ongoing.reason == fault.reason && ongoing.times == 1 {
                 return;
             }
+
             // The same silence, whose cause has been identified meanwhile.
             if ongoing.reason == Trouble::Silent.label()
                 && fault.since.is_some_and(|since| since <= ongoing.from + 1)
                 && now <= ongoing.from + DIAGNOSIS_DELAY
             {
-                return self.edit_last(number, |it| fault.reason.clone_into(&mut it.reason));
+                self.edit_last(number, |outage| fault.reason.clone_into(&mut outage.reason));
+                return;
             }
+
             if from <= ongoing.from {
                 from = now;
             }
             self.end(number, from);
         }
-        let (peer, name, reason) = (Some(fault.peer), fault.name.clone(), fault.reason.to_owned());
+
+        let peer = Some(fault.peer);
         let earlier = self.entries.iter().rfind(|entry| entry.summary.peer == peer);
-        let from = from.max(earlier.and_then(|it| it.summary.to).unwrap_or_default()).min(now);
-        let number = self.add(Outage { peer, name, from, to: None, times: 1, reason });
+        let earlier_end = earlier.and_then(|entry| entry.summary.to).unwrap_or_default();
+        let number = self.add(Outage {
+            peer,
+            name: fault.name.clone(),
+            from: from.max(earlier_end).min(now),
+            to: None,
+            times: 1,
+            reason: fault.reason.to_owned(),
+        });
         self.ongoing.insert(fault.peer, number);
     }
 
@@ -260,6 +320,7 @@ impl Entries {
     fn step_back(&mut self, now: u64, step: u64) {
         let wrong_from = self.steady_since.min(now + 1);
         let correct = |time: u64| if time >= wrong_from { time.saturating_sub(step) } else { time };
+
         for number in self.entries.iter().map(|entry| entry.number).collect::<Vec<_>>() {
             self.edit(number, |outages| {
                 for outage in outages {
@@ -268,32 +329,40 @@ impl Entries {
                 }
             });
         }
-        (self.since, self.steady_since) = (correct(self.since), now);
+
+        self.since = correct(self.since);
+        self.steady_since = now;
         self.dirty.insert(SINCE_SLOT);
     }
 
     /// Adds an outage, and returns the number of its entry.
     fn add(&mut self, outage: Outage) -> u64 {
-        let same_peer = self.entries.iter().rev().filter(|it| it.summary.peer == outage.peer);
-        let recent = same_peer.take_while(|it| outage.from < it.summary.from + FLAP_WINDOW);
-        let recent: Vec<_> = recent.take(FLAP_THRESHOLD).collect();
-        let flapping = recent.first().filter(|_| recent.len() == FLAP_THRESHOLD);
-        if let Some(entry) = flapping.and_then(|last| last.with(&outage)) {
+        if let Some(entry) = self.flapping_entry(&outage).and_then(|last| last.with(&outage)) {
             let number = entry.number;
             self.replace(entry);
             return number;
         }
+
         self.make_room();
         self.push(&[outage])
+    }
+
+    /// Returns the last entry of the peer of a new outage, if that peer is flapping.
+    fn flapping_entry(&self, outage: &Outage) -> Option<&Entry> {
+        let of_peer = self.entries.iter().rev().filter(|entry| entry.summary.peer == outage.peer);
+        let mut recent = of_peer.take_while(|entry| outage.from < entry.summary.from + FLAP_WINDOW);
+        let is_flapping = recent.clone().take(FLAP_THRESHOLD).count() == FLAP_THRESHOLD;
+        if is_flapping { recent.next() } else { None }
     }
 
     /// Evicts the oldest entry of a full log. Ongoing outages move to the end instead.
     fn make_room(&mut self) {
         for _ in 0..MAX_ENTRIES {
-            let next = self.entries.back().map_or(0, |entry| entry.number + 1);
+            let next = self.next_number();
             let is_due = |oldest: &&Entry| oldest.number + MAX_ENTRIES as u64 <= next;
             let Some(oldest) = self.entries.front().filter(is_due).cloned() else { return };
             self.entries.pop_front();
+
             match (oldest.summary.to, oldest.summary.peer) {
                 (None, Some(peer)) => {
                     let number = self.push(&oldest.outages());
@@ -308,7 +377,7 @@ impl Entries {
     }
 
     fn push(&mut self, outages: &[Outage]) -> u64 {
-        let number = self.entries.back().map_or(0, |entry| entry.number + 1);
+        let number = self.next_number();
         if let Some(entry) = Entry::pack(number, outages) {
             self.dirty.insert(entry.slot());
             self.entries.push_back(entry);
@@ -316,8 +385,14 @@ impl Entries {
         number
     }
 
+    fn next_number(&self) -> u64 {
+        self.entries.back().map_or(0, |entry| entry.number + 1)
+    }
+
     fn end_all(&mut self, to: u64) {
-        std::mem::take(&mut self.ongoing).into_values().for_each(|number| self.end(number, to));
+        for number in std::mem::take(&mut self.ongoing).into_values() {
+            self.end(number, to);
+        }
     }
 
     /// Ends the last outage of an entry. It lasted for a second at least.
@@ -326,26 +401,37 @@ impl Entries {
     }
 
     fn edit_last(&mut self, number: u64, edit: impl FnOnce(&mut Outage)) {
-        self.edit(number, |outages| outages.last_mut().map_or((), edit));
+        self.edit(number, |outages| {
+            if let Some(last) = outages.last_mut() {
+                edit(last);
+            }
+        });
     }
 
     fn edit(&mut self, number: u64, edit: impl FnOnce(&mut [Outage])) {
         let mut outages = self.entry(number).map(Entry::outages).unwrap_or_default();
         edit(&mut outages);
-        Entry::pack(number, &outages).into_iter().for_each(|entry| self.replace(entry));
+        if let Some(entry) = Entry::pack(number, &outages) {
+            self.replace(entry);
+        }
     }
 
     fn replace(&mut self, entry: Entry) {
-        let index = self.entries.binary_search_by_key(&entry.number, |it| it.number);
-        let stored = index.ok().and_then(|index| self.entries.get_mut(index));
-        if let Some(stored) = stored.filter(|stored| **stored != entry) {
+        if let Some(index) = self.index_of(entry.number)
+            && let Some(stored) = self.entries.get_mut(index)
+            && *stored != entry
+        {
             self.dirty.insert(entry.slot());
             *stored = entry;
         }
     }
 
     fn entry(&self, number: u64) -> Option<&Entry> {
-        self.entries.get(self.entries.binary_search_by_key(&number, |it| it.number).ok()?)
+        self.entries.get(self.index_of(number)?)
+    }
+
+    fn index_of(&self, number: u64) -> Option<usize> {
+        self.entries.binary_search_by_key(&number, |entry| entry.number).ok()
     }
 
     fn beat(&mut self, now: u64) {
@@ -356,17 +442,26 @@ impl Entries {
     /// Returns the new text of each changed slot.
     fn take_changes(&mut self) -> Vec<(usize, String)> {
         let dirty = std::mem::take(&mut self.dirty);
-        let entries = self.entries.iter().filter(|entry| dirty.contains(&entry.slot()));
-        let heartbeat = Heartbeat { state: RunState::Running, at: self.heartbeat };
-        let header = [(SINCE_SLOT, self.since.to_string()), (HEARTBEAT_SLOT, heartbeat.text())];
-        let header = header.into_iter().filter(|(slot, _)| dirty.contains(slot));
-        header.chain(entries.map(|entry| (entry.slot(), entry.text()))).collect()
+        let mut changes = Vec::new();
+
+        if dirty.contains(&SINCE_SLOT) {
+            changes.push((SINCE_SLOT, self.since.to_string()));
+        }
+        if dirty.contains(&HEARTBEAT_SLOT) {
+            let heartbeat = Heartbeat { state: RunState::Running, at: self.heartbeat };
+            changes.push((HEARTBEAT_SLOT, heartbeat.text()));
+        }
+        for entry in self.entries.iter().filter(|entry| dirty.contains(&entry.slot())) {
+            changes.push((entry.slot(), entry.text()));
+        }
+        changes
     }
 
     fn between(&self, from: u64, to: u64) -> Option<Record> {
         if self.previous.is_some() {
             return None;
         }
+
         let entries = self.entries.iter().filter(|entry| entry.summary.overlaps(from, to));
         // A step of the clock can leave an empty one.
         let is_wanted = |it: &Outage| it.overlaps(from, to) && it.to != Some(it.from);

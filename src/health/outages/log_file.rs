@@ -73,11 +73,13 @@ pub(super) fn write(file: &File, slot: usize, text: &str) -> io::Result<()> {
 pub(super) fn read(file: &File) -> Vec<(usize, String)> {
     let mut bytes = vec![0; SLOT_LEN * SLOTS];
     let mut length = 0;
+    // After an error, the remaining slots stay zero, and so count as damaged.
     while let Some(rest) = bytes.get_mut(length..).filter(|rest| !rest.is_empty())
         && let Ok(count @ 1..) = file.read_at(rest, length as u64)
     {
         length += count;
     }
+
     let slots = bytes.chunks(SLOT_LEN).enumerate();
     slots.filter_map(|(slot, bytes)| Some((slot, text(bytes)?.to_owned()))).collect()
 }

@@ -82,9 +82,47 @@ struct WireRecord {
     /// The times of the request.
     asked: (u64, u64),
     since: u64,
-    /// For each outage the prefix of the peer's key, its times, their number and the reason.
-    outages: Vec<(String, u64, Option<u64>, u32, String)>,
+    outages: Vec<WireOutage>,
     more: usize,
+}
+
+/// An [`Outage`] on the wire: the prefix of the peer's key, the start, the end, the number of outages and the reason.
+#[derive(Serialize, Deserialize)]
+struct WireOutage(String, u64, Option<u64>, u32, String);
+
+impl WireOutage {
+    fn new(outage: &Outage, now: u64) -> Self {
+        let ago = |time: u64| now.saturating_sub(time);
+        let prefix = match outage.peer {
+            Some(key) => key.to_string().chars().take(SHORT).collect(),
+            None => String::new(),
+        };
+        Self(prefix, ago(outage.from), outage.to.map(ago), outage.times, outage.reason.clone())
+    }
+
+    /// Returns the outage; `None` if it is invalid, or its peer is not among `machines`.
+    fn into_outage(self, machines: &[PublicKey], now: u64) -> Option<Outage> {
+        let Self(prefix, started_ago, ended_ago, times, reason) = self;
+
+        // The reason is shown on a terminal.
+        let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
+        if reason.len() > MAX_REASON_LEN
+            || !reason.bytes().all(is_plain)
+            || ended_ago.is_some_and(|ended_ago| ended_ago > started_ago)
+        {
+            return None;
+        }
+
+        let has_prefix = |key: &PublicKey| key.to_string().get(..SHORT) == Some(&prefix);
+        let peer = machines.iter().copied().find(has_prefix);
+        if peer.is_none() && !prefix.is_empty() {
+            return None;
+        }
+
+        let at = |ago| now.saturating_sub(ago);
+        let (from, to) = (at(started_ago), ended_ago.map(at));
+        Some(Outage { peer, name: None, from, to, times, reason })
+    }
 }
 
 /// Returns a record of at most `max_len` bytes. The last outages that do not fit are only counted.
@@ -94,15 +132,12 @@ pub fn write_record(
     now: u64,
     max_len: usize,
 ) -> Option<Vec<u8>> {
-    let ago = |time: u64| now.saturating_sub(time);
-    let outages = record.outages.iter().map(|it| {
-        let peer = it.peer.map(|key| key.to_string().chars().take(SHORT).collect());
-        (peer.unwrap_or_default(), ago(it.from), it.to.map(ago), it.times, it.reason.clone())
-    });
-    let (outages, since) = (outages.collect(), ago(record.since));
-    let mut wire = WireRecord { asked, since, outages, more: 0 };
     // Each attempt is linear in the number of outages, and a peer can request thousands.
-    wire.more = wire.outages.drain(wire.outages.len().min(max_len / MIN_OUTAGE_LEN)..).count();
+    let candidates = record.outages.iter().take(max_len / MIN_OUTAGE_LEN);
+    let outages: Vec<_> = candidates.map(|outage| WireOutage::new(outage, now)).collect();
+    let more = record.outages.len() - outages.len();
+    let mut wire = WireRecord { asked, since: now.saturating_sub(record.since), outages, more };
+
     loop {
         let text = serde_json::to_vec(&wire).ok()?;
         if text.len() <= max_len {
@@ -116,20 +151,9 @@ pub fn write_record(
 /// Parses the record of a peer, and the requested time range. Outages with peers that are not in `machines` are omitted.
 pub fn read_record(text: &[u8], machines: &[PublicKey], now: u64) -> Option<((u64, u64), Record)> {
     let wire: WireRecord = serde_json::from_slice(text).ok()?;
-    let at = |ago| now.saturating_sub(ago);
-    let outage = |(short, from, to, times, reason): (String, u64, Option<u64>, u32, String)| {
-        let is_it = |key: &&PublicKey| key.to_string().get(..SHORT) == Some(&short);
-        let peer = machines.iter().find(is_it).copied();
-        // The text is shown on a terminal.
-        let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
-        let is_valid = reason.len() <= MAX_REASON_LEN && reason.bytes().all(is_plain);
-        let is_valid = is_valid && to.is_none_or(|to| to <= from);
-        let (from, to) = (at(from), to.map(at));
-        let outage = Outage { peer, name: None, from, to, times, reason };
-        (is_valid && (peer.is_some() || short.is_empty())).then_some(outage)
-    };
-    let outages = wire.outages.into_iter().filter_map(outage).collect();
-    Some((wire.asked, Record { since: at(wire.since), outages, more: wire.more }))
+    let outages = wire.outages.into_iter().filter_map(|outage| outage.into_outage(machines, now));
+    let since = now.saturating_sub(wire.since);
+    Some((wire.asked, Record { since, outages: outages.collect(), more: wire.more }))
 }
 
 #[cfg(test)]

@@ -79,20 +79,14 @@ impl OutageReport {
         // An outage just outside the window can explain one inside.
         let range = window.from.saturating_sub(MAX_SKEW)..window.to + MAX_SKEW;
         let logs = fetch(range.start, range.end)?;
-        // The peers know when a machine crashed, which can be far outside the window.
-        let crashes = logs.iter().flat_map(outages).filter(|it| it.reason == KILLED);
-        let wider = crashes.fold(range.clone(), |range, crash| {
-            let latest = span(crash).end.min(crash.from + MAX_HEARTBEAT_AGE);
-            range.start.min(crash.from)..range.end.max(latest)
-        });
-        let complete = |logs: &[MachineRecord]| {
-            logs.iter().filter(|it| it.record.as_ref().is_some_and(|it| it.more == 0)).count()
-        };
+
+        let wider = widen_to_crashes(range.clone(), &logs);
+        // The first logs still answer the question if this request fails, or its longer responses are cut off.
         if wider != range
-            && let Ok(more_logs) = fetch(wider.start, wider.end)
-            && complete(&more_logs) >= complete(&logs)
+            && let Ok(wider_logs) = fetch(wider.start, wider.end)
+            && count_complete(&wider_logs) >= count_complete(&logs)
         {
-            return Ok(Self::join(&more_logs, wider, window));
+            return Ok(Self::join(&wider_logs, wider, window));
         }
         Ok(Self::join(&logs, range, window))
     }
@@ -103,28 +97,57 @@ impl OutageReport {
         let machine_outages = logs.machine_outages();
         let mut claims = logs.tunnel_outages(&machine_outages);
         claims.extend(machine_outages);
-        claims.retain(|it| it.span.start <= window.to && it.span.end >= window.from);
-        let (mut outages, undated): (Vec<_>, Vec<_>) = logs.series(window).partition(|it| {
-            let has_ended = it.to.map_or(window.is_current, |to| to <= window.to);
-            it.from >= window.from || has_ended
-        });
+        claims.retain(|claim| claim.span.start <= window.to && claim.span.end >= window.from);
+
+        let (mut outages, undated): (Vec<_>, Vec<_>) =
+            logs.series(window).into_iter().partition(|series| {
+                let has_ended = series.to.map_or(window.is_current, |to| to <= window.to);
+                series.from >= window.from || has_ended
+            });
         outages.extend(claims.into_iter().map(Claim::into_outage));
         outages.sort_by(|one, other| (one.from, &one.machines).cmp(&(other.from, &other.machines)));
+
         let covered_from = logs.covered_from().filter(|from| *from <= window.to);
-        let answered = || logs.logs.iter().filter_map(|it| Some((label(it), it.record.as_ref()?)));
-        let more = answered().map(|(name, record)| (name, record.more));
-        let begins = answered().map(|(name, record)| (name, record.since));
-        Self {
+        let mut report = Self {
             from: covered_from.unwrap_or_default().max(window.from),
             to: window.to,
             is_healthy: outages.is_empty() && covered_from.is_some_and(|from| from <= window.at),
             outages,
             undated,
-            missing: logs.logs.iter().filter(|it| it.record.is_none()).map(label).collect(),
-            more: more.filter(|(_, more)| *more > 0).collect(),
-            begins: begins.filter(|(_, since)| *since > window.from).collect(),
+            missing: Vec::new(),
+            more: BTreeMap::new(),
+            begins: BTreeMap::new(),
+        };
+
+        for log in logs.logs {
+            let Some(record) = &log.record else {
+                report.missing.push(label(log));
+                continue;
+            };
+            if record.more > 0 {
+                report.more.insert(label(log), record.more);
+            }
+            if record.since > window.from {
+                report.begins.insert(label(log), record.since);
+            }
         }
+        report
     }
+}
+
+/// Extends a range to the times at which the crashes in it can have happened. The peers know the exact ones.
+fn widen_to_crashes(mut range: Range<u64>, logs: &[MachineRecord]) -> Range<u64> {
+    for crash in logs.iter().flat_map(outages).filter(|outage| outage.reason == KILLED) {
+        let latest = span(crash).end.min(crash.from + MAX_HEARTBEAT_AGE);
+        range.start = range.start.min(crash.from);
+        range.end = range.end.max(latest);
+    }
+    range
+}
+
+/// Returns the number of machines that have responded with all their outages.
+fn count_complete(logs: &[MachineRecord]) -> usize {
+    logs.iter().flat_map(|log| &log.record).filter(|record| record.more == 0).count()
 }
 
 /// What one log says about a span of time.
@@ -143,11 +166,13 @@ impl Claim {
     /// Returns what `observer` has recorded about `peer`, or about itself.
     fn new(observer: &str, peer: Option<&str>, outage: &Outage) -> Self {
         let observation = Observation::from_label(&outage.reason);
-        let cause = observation.as_ref().map(|it| it.cause);
+        let cause = observation.as_ref().map(|observation| observation.cause);
+
         // The log has a missing interface once for each peer.
         let peer = peer.filter(|_| cause != Some(Cause::NoInterface));
         let mut machines: Vec<_> = peer.into_iter().chain([observer]).map(str::to_owned).collect();
         machines.sort();
+
         let message = match observation {
             Some(observation) => observation.message(observer, peer.unwrap_or_default()),
             None => format!("{observer} reports \"{}\"", outage.reason.replace('_', " ")),
@@ -172,6 +197,14 @@ impl Claim {
     }
 }
 
+/// What a peer has recorded about a machine, for a gap in that machine's own log.
+struct Testimony {
+    /// The end of the last time within the gap in which the peer received from the machine.
+    last_heard: Option<u64>,
+    /// The starts of the peer's outages with the machine.
+    lost_at: Vec<u64>,
+}
+
 /// The logs of all machines. A machine is identified by its name, which survives a key rotation.
 struct Logs<'a> {
     logs: &'a [MachineRecord],
@@ -181,12 +214,21 @@ struct Logs<'a> {
 impl Logs<'_> {
     /// Returns the times in which a machine had no interface, or did not run hushwire.
     fn machine_outages(&self) -> Vec<Claim> {
-        let claims = self.claims().filter(|(_, _, claim)| claim.machines.len() == 1);
-        let claims = claims.filter_map(|(log, outage, claim)| {
+        let mut claims = Vec::new();
+        for (log, outage) in self.exact_outages() {
+            let claim = self.claim(log, outage);
+            if claim.machines.len() != 1 {
+                continue;
+            }
+
             let is_inferred = outage.peer.is_none() && outage.reason != STOPPED;
-            if is_inferred { self.corroborate(log, claim) } else { Some(claim) }
-        });
-        coalesce(claims.collect())
+            if is_inferred {
+                claims.extend(self.corroborate(log, claim));
+            } else {
+                claims.push(claim);
+            }
+        }
+        coalesce(claims)
     }
 
     /// Shortens a gap in a machine's log to the time in which no peer received from it; `None` if nothing is left.
@@ -194,74 +236,103 @@ impl Logs<'_> {
     /// The gap of a crash starts at the last heartbeat on disk, and a step of the clock leaves one too.
     fn corroborate(&self, log: &MachineRecord, mut gap: Claim) -> Option<Claim> {
         let name = label(log);
-        let (mut last_heard, mut lost_at) = (None, Vec::new());
-        for witness in self.logs.iter().filter(|it| it.public_key != log.public_key) {
-            let Some(record) = exact_record(witness) else { continue };
-            let start = gap.span.start.max(record.since).max(self.fetched.start);
-            let watched = start..gap.span.end.min(self.fetched.end);
-            let mut unheard = Vec::new();
-            for outage in &record.outages {
-                let rank = Observation::from_label(&outage.reason).map(|it| it.cause.rank());
-                let is_tunnel_up = matches!(rank, Some(Rank::Symptom | Rank::Located));
-                match outage.peer {
-                    Some(peer) if is_tunnel_up || self.name(&peer) != name => continue,
-                    Some(_) => lost_at.push(outage.from),
-                    None => {}
-                }
-                unheard.push(span(outage));
-            }
-            // A log has no outage that is shorter than this.
-            let heard = subtract(watched, &unheard).into_iter();
-            let heard = heard.filter(|it| it.start == gap.span.start || length(it) > MIN_OUTAGE);
-            last_heard = heard.map(|it| it.end).chain(last_heard).max();
+        let peers = self.logs.iter().filter(|peer| peer.public_key != log.public_key);
+        let testimonies: Vec<_> = peers
+            .filter_map(exact_record)
+            .map(|record| self.testimony(record, &name, &gap.span))
+            .collect();
+
+        if let Some(last_heard) = testimonies.iter().filter_map(|peer| peer.last_heard).max() {
+            gap.span.start = last_heard;
         }
-        gap.span.start = last_heard.unwrap_or(gap.span.start);
-        let is_witnessed = lost_at.iter().any(|at| at.abs_diff(gap.span.start) <= MIN_OUTAGE);
+
+        let mut losses = testimonies.iter().flat_map(|peer| &peer.lost_at);
+        let is_witnessed = losses.any(|at| at.abs_diff(gap.span.start) <= MIN_OUTAGE);
         gap.may_start_later = gap.cause == Some(Cause::Killed) && !is_witnessed;
+
         (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched.end).then_some(gap)
+    }
+
+    /// Returns what the record of a peer says about a machine that has a gap in its log.
+    fn testimony(&self, record: &Record, machine: &str, gap: &Range<u64>) -> Testimony {
+        let mut lost_at = Vec::new();
+        let mut unheard = Vec::new();
+        for outage in &record.outages {
+            let rank = Observation::from_label(&outage.reason).map(|seen| seen.cause.rank());
+            let is_tunnel_up = matches!(rank, Some(Rank::Symptom | Rank::Located));
+            match outage.peer {
+                // The peer did not run itself.
+                None => unheard.push(span(outage)),
+                Some(key) if !is_tunnel_up && self.name(&key) == machine => {
+                    lost_at.push(outage.from);
+                    unheard.push(span(outage));
+                }
+                Some(_) => {}
+            }
+        }
+
+        let start = gap.start.max(record.since).max(self.fetched.start);
+        let watched = start..gap.end.min(self.fetched.end);
+        // A short time without an outage proves nothing, because a log has none that is shorter than this.
+        let is_proof = |heard: &Range<u64>| heard.start == gap.start || length(heard) > MIN_OUTAGE;
+        let heard = subtract(watched, &unheard).into_iter().filter(is_proof);
+
+        Testimony { last_heard: heard.map(|heard| heard.end).max(), lost_at }
     }
 
     /// Returns the outages of each tunnel that no outage of a whole machine explains.
     fn tunnel_outages(&self, machine_outages: &[Claim]) -> Vec<Claim> {
         let mut tunnels: BTreeMap<Vec<String>, Vec<Claim>> = BTreeMap::new();
-        for (_, _, claim) in self.claims().filter(|(_, _, claim)| claim.machines.len() == 2) {
-            tunnels.entry(claim.machines.clone()).or_default().push(claim);
+        for (log, outage) in self.exact_outages() {
+            let claim = self.claim(log, outage);
+            if claim.machines.len() == 2 {
+                tunnels.entry(claim.machines.clone()).or_default().push(claim);
+            }
         }
-        let resolved = tunnels.into_iter().flat_map(|(ends, claims)| {
-            let of_an_end = |it: &&Claim| it.machines.iter().all(|name| ends.contains(name));
-            let explained = machine_outages.iter().filter(of_an_end).map(|it| it.span.clone());
-            resolve(coalesce(claims), &explained.collect::<Vec<_>>())
-        });
-        resolved.collect()
+
+        let mut resolved = Vec::new();
+        for (ends, claims) in tunnels {
+            let explained: Vec<_> = machine_outages
+                .iter()
+                .filter(|outage| outage.machines.iter().all(|name| ends.contains(name)))
+                .map(|outage| outage.span.clone())
+                .collect();
+            resolved.extend(resolve(coalesce(claims), &explained));
+        }
+        resolved
     }
 
     /// Returns each outage with exact times, with its log.
-    fn claims(&self) -> impl Iterator<Item = (&MachineRecord, &Outage, Claim)> {
+    fn exact_outages(&self) -> impl Iterator<Item = (&MachineRecord, &Outage)> {
         let all = self.logs.iter().flat_map(|log| outages(log).map(move |outage| (log, outage)));
-        all.filter(|(_, outage)| outage.times <= 1).map(|(log, outage)| {
-            let peer = outage.peer.map(|key| self.name(&key));
-            (log, outage, Claim::new(&label(log), peer.as_deref(), outage))
-        })
+        all.filter(|(_, outage)| outage.times <= 1)
+    }
+
+    fn claim(&self, log: &MachineRecord, outage: &Outage) -> Claim {
+        let peer = outage.peer.map(|key| self.name(&key));
+        Claim::new(&label(log), peer.as_deref(), outage)
     }
 
     /// Returns the series in the window that version 0.3 has recorded as one entry, with only one of their reasons.
-    fn series(&self, window: Window) -> impl Iterator<Item = ReportedOutage> {
+    fn series(&self, window: Window) -> Vec<ReportedOutage> {
         let mut found: Vec<ReportedOutage> = Vec::new();
         for log in self.logs {
-            for outage in outages(log).filter(|it| it.times > 1) {
-                let peer = outage.peer.map(|key| self.name(&key));
-                let claim = Claim::new(&label(log), peer.as_deref(), outage);
-                let is_same = |it: &ReportedOutage| {
-                    it.machines == claim.machines && it.from.abs_diff(outage.from) <= MAX_SKEW
+            for outage in outages(log).filter(|outage| outage.times > 1) {
+                let claim = self.claim(log, outage);
+                let is_same = |other: &ReportedOutage| {
+                    other.machines == claim.machines && other.from.abs_diff(outage.from) <= MAX_SKEW
                 };
                 if outage.overlaps(window.from, window.to) && !found.iter().any(is_same) {
-                    let (times, cause) = (outage.times, None);
-                    let reason = "their exact times and causes were not recorded".to_owned();
-                    found.push(ReportedOutage { times, cause, reason, ..claim.into_outage() });
+                    found.push(ReportedOutage {
+                        times: outage.times,
+                        cause: None,
+                        reason: "their exact times and causes were not recorded".to_owned(),
+                        ..claim.into_outage()
+                    });
                 }
             }
         }
-        found.into_iter()
+        found
     }
 
     /// Returns the time from which each tunnel is in the log of at least one of its ends.
@@ -275,11 +346,13 @@ impl Logs<'_> {
 
     /// Returns the name of a machine, which may have been removed since, or else its key.
     fn name(&self, key: &PublicKey) -> String {
-        let present = self.logs.iter().find(|it| it.public_key == *key).map(label);
-        let mut recorded = self.logs.iter().flat_map(outages).filter(|it| it.peer == Some(*key));
-        present
-            .or_else(|| recorded.find_map(|it| it.name.clone()))
-            .unwrap_or_else(|| key.to_string())
+        if let Some(log) = self.logs.iter().find(|log| log.public_key == *key) {
+            return label(log);
+        }
+
+        let recorded = self.logs.iter().flat_map(outages);
+        let mut with_peer = recorded.filter(|outage| outage.peer == Some(*key));
+        with_peer.find_map(|outage| outage.name.clone()).unwrap_or_else(|| key.to_string())
     }
 }
 
@@ -287,23 +360,25 @@ impl Logs<'_> {
 fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
     claims.extend(mutual_silences(&claims));
     // The order does not depend on the querying machine.
-    claims.sort_by_key(|it| (Reverse(it.rank()), it.span.start, it.message.clone()));
+    claims.sort_by_key(|claim| (Reverse(claim.rank()), claim.span.start, claim.message.clone()));
+
     let mut outages: Vec<Claim> = Vec::new();
     for claim in claims {
-        let taken = explained.iter().chain(outages.iter().map(|it| &it.span));
+        let taken = explained.iter().chain(outages.iter().map(|outage| &outage.span));
         let taken: Vec<_> = taken.cloned().collect();
         for rest in subtract(claim.span.clone(), &taken) {
             // A peer notices a stopped machine at once, but may take a while to reconnect.
-            let precedes_downtime = explained.iter().any(|it| it.start == rest.end);
+            let precedes_downtime = explained.iter().any(|downtime| downtime.start == rest.end);
             let skew = if precedes_downtime { MIN_OUTAGE } else { MAX_SKEW };
             if rest == claim.span || length(&rest) > skew {
                 outages.push(Claim { span: rest, ..claim.clone() });
                 continue;
             }
+
             // One end noticed the same outage a little earlier, or longer.
-            let is_same = |it: &&mut Claim| {
-                let touches = it.span.start == rest.end || it.span.end == rest.start;
-                touches && !intersect(&it.span, &claim.span).is_empty()
+            let is_same = |outage: &&mut Claim| {
+                let touches = outage.span.start == rest.end || outage.span.end == rest.start;
+                touches && !intersect(&outage.span, &claim.span).is_empty()
             };
             if let Some(same) = outages.iter_mut().find(is_same) {
                 same.span = same.span.start.min(rest.start)..same.span.end.max(rest.end);
@@ -315,30 +390,41 @@ fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
 
 /// Returns the times in which each end of a tunnel found the other silent.
 fn mutual_silences(claims: &[Claim]) -> Vec<Claim> {
-    let silences = || claims.iter().filter(|it| it.cause == Some(Cause::Silent));
-    let pairs = silences().flat_map(|one| silences().map(move |other| (one, other)));
-    let mutual =
-        pairs.filter(|(one, other)| one.message < other.message).filter_map(|(one, other)| {
-            let [first, second] = &one.machines[..] else { return None };
-            let span = Some(intersect(&one.span, &other.span)).filter(|span| !span.is_empty())?;
-            let message = Cause::BothDirections.message(Context::between(first, second));
-            Some(Claim { span, cause: Some(Cause::BothDirections), message, ..one.clone() })
-        });
-    mutual.collect()
+    let silences = || claims.iter().filter(|claim| claim.cause == Some(Cause::Silent));
+
+    let mut mutual = Vec::new();
+    for one in silences() {
+        let [first, second] = &one.machines[..] else { continue };
+        // The two ends have different messages, so their order takes each pair once.
+        for other in silences().filter(|other| one.message < other.message) {
+            let span = intersect(&one.span, &other.span);
+            if !span.is_empty() {
+                let cause = Cause::BothDirections;
+                let message = cause.message(Context::between(first, second));
+                mutual.push(Claim { span, cause: Some(cause), message, ..one.clone() });
+            }
+        }
+    }
+    mutual
 }
 
 /// Merges equal claims that overlap or touch.
 fn coalesce(mut claims: Vec<Claim>) -> Vec<Claim> {
-    claims.sort_by_key(|it| (it.machines.clone(), it.message.clone(), it.span.start));
-    claims.dedup_by(|next, claim| {
-        let is_same = (&next.machines, &next.message) == (&claim.machines, &claim.message)
-            && next.span.start <= claim.span.end;
-        if is_same {
-            claim.span.end = claim.span.end.max(next.span.end);
+    claims.sort_by_key(|claim| (claim.machines.clone(), claim.message.clone(), claim.span.start));
+
+    let mut merged: Vec<Claim> = Vec::new();
+    for claim in claims {
+        if let Some(last) = merged.last_mut()
+            && last.machines == claim.machines
+            && last.message == claim.message
+            && claim.span.start <= last.span.end
+        {
+            last.span.end = last.span.end.max(claim.span.end);
+        } else {
+            merged.push(claim);
         }
-        is_same
-    });
-    claims
+    }
+    merged
 }
 
 /// Returns the parts of a span that are in none of the others.
@@ -368,7 +454,8 @@ fn span(outage: &Outage) -> Range<u64> {
 
 /// Returns the record of a machine if it has the times of all its outages.
 fn exact_record(log: &MachineRecord) -> Option<&Record> {
-    log.record.as_ref().filter(|it| it.more == 0 && it.outages.iter().all(|it| it.times <= 1))
+    let record = log.record.as_ref()?;
+    (record.more == 0 && record.outages.iter().all(|outage| outage.times <= 1)).then_some(record)
 }
 
 fn outages(log: &MachineRecord) -> impl Iterator<Item = &Outage> {
