@@ -46,10 +46,13 @@ impl Handover {
         let mut stored = vec![0; length as usize];
         // After a failed read, decryption fails too.
         let _ = self.file.read_exact_at(&mut stored, start);
+
         let mut rest = &stored[..];
-        let opened =
-            std::iter::from_fn(|| take_field(&mut rest)).find_map(|it| sealed_box::open(key, it));
-        let (now, mut bytes) = (monotonic(), opened.as_deref().unwrap_or_default());
+        let mut boxes = std::iter::from_fn(|| take_field(&mut rest));
+        let opened = boxes.find_map(|sealed| sealed_box::open(key, sealed));
+
+        let now = monotonic();
+        let mut bytes = opened.as_deref().unwrap_or_default();
         std::iter::from_fn(|| decode(&mut bytes, now)).collect()
     }
 
@@ -74,10 +77,14 @@ impl Handover {
             [] => self.clear(),
             _ => self.write(gossip, recipients),
         };
-        if let (Err(error), false) = (&result, self.has_failed) {
+
+        if let Err(error) = &result
+            && !self.has_failed
+        {
             warn!(%error, "cannot hand buffered gossip to the next worker");
         }
-        (self.is_empty, self.has_failed) = (gossip.is_empty() && result.is_ok(), result.is_err());
+        self.has_failed = result.is_err();
+        self.is_empty = gossip.is_empty() && result.is_ok();
     }
 
     /// Removes the gossip, and the gap between it and the endpoints.
@@ -87,14 +94,23 @@ impl Handover {
     }
 
     fn write(&self, gossip: &[PendingGossip], recipients: BTreeSet<PublicKey>) -> io::Result<()> {
-        let (now, mut plaintext, mut stored) = (monotonic(), Vec::new(), MARKER.to_vec());
-        gossip.iter().for_each(|gossip| encode(gossip, now, &mut plaintext));
+        let now = monotonic();
+        let mut plaintext = Vec::new();
+        for pending in gossip {
+            encode(pending, now, &mut plaintext);
+        }
+
+        let mut stored = MARKER.to_vec();
         for recipient in recipients {
             let mut random = [0; KEY_LEN];
             getrandom::fill(&mut random).map_err(io::Error::other)?;
-            let sealed = sealed_box::seal(&PrivateKey::from_random(random), &recipient, &plaintext);
-            sealed.iter().for_each(|sealed| put_field(sealed, &mut stored));
+            let ephemeral = PrivateKey::from_random(random);
+            // Sealing fails only for a key of low order, which no worker has.
+            if let Some(sealed) = sealed_box::seal(&ephemeral, &recipient, &plaintext) {
+                put_field(&sealed, &mut stored);
+            }
         }
+
         self.file.write_all_at(&stored, ENDPOINTS_LEN as u64)?;
         self.file.set_len((ENDPOINTS_LEN + stored.len()) as u64)
     }

@@ -62,8 +62,9 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// [`Error`] if it cannot start or continue.
 pub fn run(environment: &Environment) -> Result<(), Error> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Error::Sandbox)?;
-    // The binary is /proc/self/exe, so `ps` and `ss` would show the name `exe`.
+    // The binary is /proc/self/exe, so `ps` and `ss` would show the name `exe`. Nothing depends on the name.
     let _ = rustix::thread::set_name(c"hushwire");
+
     block_on(async {
         // Ignore signals: a terminal sends them to both processes, and the parent handles them.
         let _signals = Signals::listen()?;
@@ -78,6 +79,16 @@ pub fn run(environment: &Environment) -> Result<(), Error> {
 
 /// The events of the packet loop.
 type Notices = mpsc::UnboundedReceiver<Notice>;
+
+/// The descriptors that the parent hands to a new worker, each with its purpose.
+struct Descriptors(Vec<(Socket, OwnedFd)>);
+
+impl Descriptors {
+    fn take(&mut self, purpose: Socket) -> Option<OwnedFd> {
+        let index = self.0.iter().position(|(socket, _)| *socket == purpose)?;
+        Some(self.0.swap_remove(index).1)
+    }
+}
 
 struct Worker {
     parent: Arc<Link>,
@@ -111,6 +122,7 @@ impl Worker {
         else {
             return Ok(None);
         };
+
         let text = read_config(text)?;
         let (mut config, mut keys) = match loader::parse(&text, &path, environment) {
             Ok(read) => read,
@@ -120,10 +132,12 @@ impl Worker {
             }
         };
         config.revoke(&revoked, Some(&mut keys));
+
         let clock = Clock::start();
         let landlock = sandbox::confine(&Files::default()).map_err(Error::Sandbox)?;
         let seccomp = sandbox::refuse_calls().map_err(Error::Sandbox)?;
         let rights = Rights::read(landlock, seccomp);
+
         let public_key = keys.private.public_key();
         link.send(&FromWorker::PublicKey(public_key), &[]).map_err(lost)?;
         link.send(&FromWorker::Machine(config.interface.block), &[]).map_err(lost)?;
@@ -136,21 +150,20 @@ impl Worker {
         let Some((ToWorker::State(state), _)) = link.receive().await.map_err(lost)? else {
             return Ok(None);
         };
-        let mut sockets: Vec<_> = sockets.into_iter().zip(fds).collect();
-        let mut take_socket = |kind| {
-            let index = sockets.iter().position(|(socket, _)| *socket == kind)?;
-            Some(sockets.swap_remove(index).1)
-        };
-        let tun = take_socket(Socket::Tun).and_then(|tun| Tun::from_fd(tun).ok());
+
+        let mut sockets = Descriptors(sockets.into_iter().zip(fds).collect());
+        // If the interface has already been deleted, the parent sends another one.
+        let tun = sockets.take(Socket::Tun).and_then(|tun| Tun::from_fd(tun).ok());
         let port = config.interface.listen_port;
-        let udp = Udp::from_sockets(port, take_socket(Socket::Udp4), take_socket(Socket::Udp6));
+        let udp = Udp::from_sockets(port, sockets.take(Socket::Udp4), sockets.take(Socket::Udp6));
         let udp = Arc::new(udp);
-        let paths = [take_socket(Socket::Path), take_socket(Socket::Path)];
+        let paths = [sockets.take(Socket::Path), sockets.take(Socket::Path)];
         let paths = Paths::from_sockets(paths.into_iter().flatten().collect());
-        let Some(watchdog) = take_socket(Socket::Watchdog) else { return Ok(None) };
-        let outage_log = take_socket(Socket::Record)
-            .map(|file| OutageLog::start(file.into(), unix_time() as u64));
-        let outage_log = outage_log.transpose().map_err(lost)?;
+        let Some(watchdog) = sockets.take(Socket::Watchdog) else { return Ok(None) };
+        let outage_log = match sockets.take(Socket::Record) {
+            Some(file) => Some(OutageLog::start(file.into(), unix_time() as u64).map_err(lost)?),
+            None => None,
+        };
 
         let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into(), public_key);
         let endpoints = EndpointCache::new(endpoints.into());
@@ -158,12 +171,14 @@ impl Worker {
         for gossip in handover.load(&keys.private) {
             device.restore_gossip(Clock::now(), handover::readdress(gossip, &config));
         }
+
         let (notify, notices) = mpsc::unbounded_channel();
         let packets = packets::start(device, Some(udp.clone()), tun, notify)
             .map_err(|error| Error::Start("the packet loop", error))?;
         if let Some(error) = locked::refusal() {
             warn!(%error, "keys may be swapped out: raise the limit on locked memory (ulimit -l)");
         }
+
         let (parent, packets) = (Arc::new(link), Arc::new(packets));
         let mut worker = Self {
             underlay: Underlay::start(
@@ -188,7 +203,8 @@ impl Worker {
             rights,
             clock,
         };
-        for (purpose, socket) in sockets {
+
+        for (purpose, socket) in sockets.0 {
             worker.listen(purpose, socket).map_err(lost)?;
         }
         Ok(Some((worker, notices)))
@@ -196,16 +212,19 @@ impl Worker {
 
     async fn run(mut self, mut notices: Notices) -> Result<(), Error> {
         let mut netns = NetnsWatcher::watch();
+
         // The changes of `wg set` that an earlier worker has accepted.
         for change in self.settings.changes() {
             // `set` logs the reason, such as a port that is now in use.
             let _ = self.set(vec![change]).await;
         }
         self.underlay.update_mtu(&self.config).await;
+
         let wanted = self.heartbeat.unwrap_or(Duration::MAX);
         let period = wanted.clamp(MIN_HEARTBEAT_INTERVAL, packets::COMMAND_INTERVAL);
         let heartbeat = Timer::periodic(period)?;
         let probe = Timer::periodic(egress_probe::INTERVAL)?;
+
         let mut reported = String::new();
         loop {
             let line =
@@ -214,6 +233,7 @@ impl Worker {
                 self.parent.notify(&FromWorker::Ready(line.clone()));
                 reported = line;
             }
+
             tokio::select! {
                 message = self.parent.receive() => match message {
                     Ok(Some((message, fds))) => self.handle_message(message, fds).await,
@@ -252,6 +272,7 @@ impl Worker {
                 },
             }
         }
+
         if let Ok(gossip) = self.packets.finish(Device::pending_gossip).await {
             self.handover.save(&gossip);
         }
@@ -294,6 +315,8 @@ impl Worker {
     }
 
     /// Handles a message from the parent.
+    ///
+    /// It ignores that the packet loop has stopped: [`Self::run`] notices that next, and exits with the error.
     async fn handle_message(&mut self, message: ToWorker, mut fds: Vec<OwnedFd>) {
         match message {
             ToWorker::State(state) => {
@@ -319,6 +342,7 @@ impl Worker {
             }
             ToWorker::Counted(refused, strays) => {
                 if let Some(client) = self.servers.take_status_client() {
+                    // The client may have closed its connection.
                     let _ = client.send(self.status(refused, strays).await);
                 }
             }
@@ -329,14 +353,19 @@ impl Worker {
             },
             ToWorker::Tcp(dialer) => self.underlay.receive_tcp_socket(dialer, fds.pop()),
             ToWorker::Listen(purpose) => {
-                if let Some(Err(error)) = fds.pop().map(|socket| self.listen(purpose, socket)) {
+                if let Some(socket) = fds.pop()
+                    && let Err(error) = self.listen(purpose, socket)
+                {
                     warn!(%error, ?purpose, "cannot serve a new socket");
                 }
             }
             ToWorker::Port { port, sockets } => {
                 let (mut v4, mut v6) = (None, None);
                 for (socket, fd) in sockets.into_iter().zip(fds) {
-                    *(if socket == Socket::Udp4 { &mut v4 } else { &mut v6 }) = Some(fd);
+                    match socket {
+                        Socket::Udp4 => v4 = Some(fd),
+                        _ => v6 = Some(fd),
+                    }
                 }
                 self.underlay.set_source_port(Arc::new(Udp::from_sockets(port, v4, v6))).await;
             }
@@ -437,6 +466,7 @@ impl Worker {
         let device = self.packets.snapshot().await.map_err(|_| Errno::Io)?;
         let port = self.underlay.port();
         let mut changes = self.settings.validate(request, &self.config, port, device)?;
+
         // Apply the only change that can fail first.
         for change in &mut changes {
             if let Change::ListenPort(port) = change {
@@ -447,6 +477,7 @@ impl Worker {
                 self.config.interface.listen_port = *port;
             }
         }
+
         for change in &changes {
             match change {
                 Change::RemovePeer(key) => {
@@ -461,11 +492,15 @@ impl Worker {
                 _ => {}
             }
         }
+
         let applied = changes.clone();
         let apply = |device: &mut Device, now| {
-            applied.into_iter().for_each(|change| change.apply(device, now));
+            for change in applied {
+                change.apply(device, now);
+            }
         };
         self.packets.with(apply).await.map_err(|_| Errno::Io)?;
+
         if !changes.is_empty() {
             info!("changed by `wg set`, until the next reload or restart");
             self.settings.add(changes);
@@ -482,6 +517,7 @@ fn reply_later<T: 'static>(
 ) {
     tokio::spawn(async move {
         let result = async { query?.await }.await;
+        // The client may have closed its connection.
         let _ = client.send(result.map_or(Reply::Refused(Errno::Io).into(), reply));
     });
 }
@@ -505,6 +541,7 @@ fn configure_device(
     if config.interface.is_key_changing {
         device.set_key_changing();
     }
+
     let own = config.own_address();
     for (peer, preshared_key) in config.peers.iter().zip(&keys.preshared) {
         let key = &peer.public_key;
@@ -512,16 +549,23 @@ fn configure_device(
         if let Some(second) = keys.standby.get(key) {
             device.add_preshared_key(now, key, second.clone());
         }
-        peer.other_key.into_iter().for_each(|other| device.add_key(now, key, other));
-        peer.allowed_ips.iter().for_each(|prefix| device.add_allowed_ip(key, *prefix));
+        if let Some(other) = peer.other_key {
+            device.add_key(now, key, other);
+        }
+        for prefix in &peer.allowed_ips {
+            device.add_allowed_ip(key, *prefix);
+        }
+
         let last = last.iter().filter(|(peer, _)| peer == key).map(|(_, at)| *at);
-        let literal = peer.udp_endpoints().filter_map(PeerEndpoint::address);
         let learned = last.map(|address| Candidate { address, origin: Origin::Learned });
+        let literal = peer.udp_endpoints().filter_map(PeerEndpoint::address);
         let literal = literal.map(|address| Candidate { address, origin: Origin::Configured });
         device.set_candidates(now, key, literal.chain(learned).collect());
+
         if config.interface.is_unreachable() && peer.endpoints.is_empty() {
             device.set_no_endpoint(key);
         }
+
         if !config.gossips_with(peer) {
             device.ignore_connections(key);
         } else if let (Some(address), Some(own)) = (config.address_of(peer), own)

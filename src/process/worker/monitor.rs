@@ -13,6 +13,7 @@ use tracing::{info, warn};
 use super::query::{Query, QueryRunner, RELAY_PAUSE};
 use super::report;
 use crate::cause::{Cause, Side};
+use crate::config::Peer;
 use crate::config::model::Config;
 use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::outages::log::{Fault, OutageLog, Sample};
@@ -48,8 +49,29 @@ pub(super) struct Monitor {
     /// `None` if there is no file for it.
     outage_log: Option<OutageLog>,
     queries: QueryRunner,
-    /// The last view of the cluster, and when it expires. `status` and `doctor` often run one after the other.
-    cluster: Arc<Mutex<Option<(Instant, ClusterState)>>>,
+    /// `status` and `doctor` often run one after the other.
+    cluster: Arc<Mutex<Option<CachedCluster>>>,
+}
+
+/// The last view of the cluster.
+struct CachedCluster {
+    cluster: ClusterState,
+    expires: Instant,
+}
+
+/// One reason why gossip with a peer fails.
+struct Evidence {
+    cause: Cause,
+    /// The reason in the outage log.
+    label: &'static str,
+    /// `None` if its start is unknown.
+    since: Option<Instant>,
+}
+
+impl Evidence {
+    fn new(cause: Cause, since: Option<Instant>) -> Self {
+        Self { cause, label: cause.label(), since }
+    }
 }
 
 impl Monitor {
@@ -140,44 +162,73 @@ impl Monitor {
     pub(super) fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
         let (now, wall) = (Clock::now(), clock.wall());
         let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+
         let is_missing = |own| state.missing.iter().any(|missing| missing.addr() == own);
-        let has_interface = state.attached && !config.own_address().is_some_and(is_missing);
-        let since = self.interface_down_since.unwrap_or(now);
-        self.interface_down_since = (!has_interface).then_some(since);
-        let faults = config.peers.iter().filter_map(|peer| {
-            let Condition { down_since, symptom } = *self.health.get(&peer.public_key)?;
-            let is_misrouted = !state.misrouted.is_empty()
-                && config.address_of(peer).is_some_and(|it| state.misrouted.contains(&it));
-            let of_tunnel = match symptom {
-                _ if down_since.is_some() => {
-                    symptom.or(Some(Symptom::new(Cause::Silent, Side::Peer)))
-                }
-                // With a copied key, gossip still passes while the tunnel is up.
-                _ => symptom.filter(|it| it.cause != Cause::CopiedKey),
-            };
-            let here = |cause: Cause, since| (cause, cause.label(), since);
-            let observed = [
-                of_tunnel.map(|it| (it.cause, it.label(), down_since)),
-                (!has_interface).then(|| here(Cause::NoInterface, self.interface_down_since)),
-                // A route in the overlay cannot explain why the tunnel itself is down.
-                (is_misrouted && down_since.is_none()).then(|| here(Cause::Misrouted, None)),
-            ];
-            let (_, reason, since) =
-                observed.into_iter().flatten().max_by_key(|(cause, ..)| cause.precedence())?;
-            let (peer, name) = (peer.public_key, peer.name.clone());
-            Some(Fault { peer, name, since: since.map(unix), reason })
-        });
-        let uptime = (now - clock.started).as_secs();
-        let sample = Sample { now: unix(now), uptime, faults: faults.collect() };
-        self.outage_log.iter().for_each(|log| log.record(&sample));
+        if state.attached && !config.own_address().is_some_and(is_missing) {
+            self.interface_down_since = None;
+        } else {
+            self.interface_down_since.get_or_insert(now);
+        }
+
+        let mut faults = Vec::new();
+        for peer in &config.peers {
+            if let Some(evidence) = self.strongest_evidence(config, state, peer) {
+                faults.push(Fault {
+                    peer: peer.public_key,
+                    name: peer.name.clone(),
+                    since: evidence.since.map(unix),
+                    reason: evidence.label,
+                });
+            }
+        }
+
+        if let Some(log) = &self.outage_log {
+            let uptime = (now - clock.started).as_secs();
+            log.record(&Sample { now: unix(now), uptime, faults });
+        }
+    }
+
+    /// Returns the reason of the highest precedence why gossip with a peer fails; `None` if it passes.
+    fn strongest_evidence(&self, config: &Config, state: &State, peer: &Peer) -> Option<Evidence> {
+        let Condition { down_since, symptom } = *self.health.get(&peer.public_key)?;
+        let mut found = Vec::new();
+
+        let symptom = if down_since.is_some() {
+            symptom.or(Some(Symptom::new(Cause::Silent, Side::Peer)))
+        } else {
+            // With a copied key, gossip still passes while the tunnel is up.
+            symptom.filter(|symptom| symptom.cause != Cause::CopiedKey)
+        };
+        if let Some(symptom) = symptom {
+            found.push(Evidence {
+                cause: symptom.cause,
+                label: symptom.label(),
+                since: down_since,
+            });
+        }
+
+        if self.interface_down_since.is_some() {
+            found.push(Evidence::new(Cause::NoInterface, self.interface_down_since));
+        }
+
+        let is_misrouted = !state.misrouted.is_empty()
+            && config.address_of(peer).is_some_and(|address| state.misrouted.contains(&address));
+        // A route in the overlay cannot explain why the tunnel itself is down.
+        if is_misrouted && down_since.is_none() {
+            found.push(Evidence::new(Cause::Misrouted, None));
+        }
+
+        found.into_iter().max_by_key(|evidence| evidence.cause.precedence())
     }
 
     /// Tests whether a firewall on this machine lets gossip into the tunnel.
     pub(super) async fn probe_egress(&self, config: &Config) -> Result<(), Ended> {
-        let members = config.peers.iter().filter(|peer| config.gossips_with(peer));
-        let address = |peer| Some((config.address_of(peer)?, config.gossip_port()).into());
-        let members = members.filter_map(|peer| Some((peer.public_key, address(peer)?)));
-        let members: Vec<_> = members.collect();
+        let mut members = Vec::new();
+        for peer in config.peers.iter().filter(|peer| config.gossips_with(peer)) {
+            if let Some(address) = config.address_of(peer) {
+                members.push((peer.public_key, SocketAddr::new(address, config.gossip_port())));
+            }
+        }
         egress_probe::send(&self.packets, &config.interface.name, &members).await
     }
 
@@ -241,6 +292,7 @@ impl Monitor {
         };
         let peers = config.peers.iter().map(|peer| machine(&peer.name, peer.public_key, None));
         let mut machines: Vec<_> = peers.collect();
+
         let mut symptoms = BTreeMap::new();
         if let Some(key) = self.own_key(config).await? {
             let FullReport { report, symptoms: observed, .. } = self.report(state).await?;
@@ -248,6 +300,7 @@ impl Monitor {
             let own = machine(&config.interface.machine, key, Some(report));
             machines.insert(config.interface.block.unwrap_or_default().min(machines.len()), own);
         }
+
         let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
         let query = Query {
             request: Request::Report,
@@ -258,28 +311,34 @@ impl Monitor {
                 report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
             },
         };
+
         let (queries, cache) = (self.queries.clone(), self.cluster.clone());
         let asked = Clock::now();
         Ok(async move {
             // Holding the lock makes concurrent clients share one query.
             let mut cache = cache.lock().await;
-            if let Some((_, cluster)) = cache.as_ref().filter(|(until, _)| asked < *until) {
-                return Ok(cluster.clone());
+            if let Some(cached) = cache.as_ref().filter(|cached| asked < cached.expires) {
+                return Ok(cached.cluster.clone());
             }
+
             let mut responses = queries.run(query).await?;
             let mut outside = Vec::new();
             for machine in &mut machines {
-                let key = machine.public_key.parse().ok();
-                if let Some(response) = key.and_then(|key| responses.remove(&key)) {
-                    machine.through = response.relay.map(|relay| relay.to_string());
-                    let FullReport { report, symptoms: observed, is_outside } = response.value;
-                    outside.extend(is_outside.then(|| machine.label().to_owned()));
-                    machine.report = Some(report);
-                    symptoms.insert(machine.public_key.clone(), observed);
+                let Ok(key) = machine.public_key.parse() else { continue };
+                let Some(response) = responses.remove(&key) else { continue };
+                let FullReport { report, symptoms: observed, is_outside } = response.value;
+
+                machine.through = response.relay.map(|relay| relay.to_string());
+                machine.report = Some(report);
+                symptoms.insert(machine.public_key.clone(), observed);
+                if is_outside {
+                    outside.push(machine.label().to_owned());
                 }
             }
+
             let cluster = ClusterState { cluster: Cluster { machines }, symptoms, outside };
-            *cache = Some((Clock::now() + cache_time(&cluster), cluster.clone()));
+            let expires = Clock::now() + cache_time(&cluster);
+            *cache = Some(CachedCluster { cluster: cluster.clone(), expires });
             Ok(cluster)
         })
     }
@@ -302,10 +361,12 @@ impl Monitor {
             record: None,
         });
         let mut machines: Vec<_> = own.into_iter().chain(peers).collect();
+
         // The log of this machine can name machines that were removed since.
         let logged = machines.iter().flat_map(|it| &it.record).flat_map(|it| &it.outages);
         let keys = machines.iter().map(|machine| machine.public_key);
         let keys: Vec<_> = keys.chain(logged.filter_map(|outage| outage.peer)).collect();
+
         let now = unix_time() as u64;
         let range = (now.saturating_sub(from), now.saturating_sub(to));
         let query = Query {
@@ -319,6 +380,7 @@ impl Monitor {
                 !record.outages.iter().any(|it| it.peer == Some(*key) && it.to.is_none())
             },
         };
+
         let queries = self.queries.clone();
         Ok(async move {
             let mut responses = queries.run(query).await?;
@@ -365,8 +427,9 @@ impl Monitor {
         let mut record = self.outage_log.as_ref()?.between(from, to)?;
         // Other machines no longer know a key that was rotated since.
         for outage in record.outages.iter_mut().filter(|outage| outage.name.is_some()) {
-            let peer = config.peers.iter().find(|peer| peer.name == outage.name);
-            outage.peer = peer.map(|peer| peer.public_key).or(outage.peer);
+            if let Some(peer) = config.peers.iter().find(|peer| peer.name == outage.name) {
+                outage.peer = Some(peer.public_key);
+            }
         }
         Some(record)
     }
@@ -384,6 +447,7 @@ impl Monitor {
         let read =
             |device: &mut Device, now| (now, device.conditions(now), device.gossip_port_state());
         let (now, health, gossip_port) = self.packets.with(read).await?;
+
         let peers = health.iter().map(|(key, health)| PeerReport {
             public_key: key.to_string(),
             down_for: health.down_since.map(|since| (now - since).as_secs_f64()),
@@ -396,6 +460,7 @@ impl Monitor {
             gossip_port,
             peers: peers.collect(),
         };
+
         let is_outside = [Outside::Plaintext, Outside::CutOff].into_iter().any(|it| state.has(it));
         Ok(FullReport { report: view, symptoms: report::symptoms(&health), is_outside })
     }

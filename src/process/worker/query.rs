@@ -65,6 +65,7 @@ impl QueryRunner {
     /// Passes a response to the running query. `origin` is its author, if the peer has only relayed it.
     pub(super) fn receive(&self, peer: PublicKey, origin: Option<PublicKey>, value: Vec<u8>) {
         let response = Response { value, relay: origin.map(|_| peer) };
+        // The queue fills only with responses that no query waits for.
         let _ = self.received.try_send((origin.unwrap_or(peer), response));
     }
 
@@ -74,6 +75,7 @@ impl QueryRunner {
         let Ok(mut fanout) = timeout_at(latest_start, self.fanout.lock()).await else {
             return Ok(Responses::new());
         };
+
         sleep_until(fanout.next_start.min(latest_start)).await;
         let responses = fanout.collect(&query).await;
         let pause = if std::mem::take(&mut fanout.has_relayed) { RELAY_PAUSE } else { PAUSE };
@@ -94,6 +96,7 @@ impl Fanout {
     async fn collect<T>(&mut self, query: &Query<T>) -> Result<Responses<T>, Ended> {
         // Discard late responses to earlier queries.
         while self.received.try_recv().is_ok() {}
+
         let (mut pending, mut needs_relay) = (BTreeSet::new(), BTreeSet::new());
         for (peer, health) in self.packets.with(|device, now| device.health(now)).await? {
             if health.down_since.is_some() {
@@ -103,6 +106,7 @@ impl Fanout {
                 pending.insert(peer);
             }
         }
+
         let mut responses = Responses::new();
         for _round in 0..2 {
             let deadline = Instant::now() + ROUND_TIMEOUT;
@@ -113,9 +117,11 @@ impl Fanout {
                     needs_relay.remove(&machine);
                     pending.insert(machine);
                 }
+
                 if pending.is_empty() {
                     return Ok(responses);
                 }
+
                 let received = timeout_at(deadline, self.received.recv()).await;
                 let Ok(Some((machine, Response { value, relay }))) = received else { break };
                 if let Some(value) = (query.decode)(&value)

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use crate::config::Rule;
 use crate::config::model::Config;
-use crate::config::{self, Rule};
 use crate::health::state::{DaemonState, Fallback, Symptoms};
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, PeerStatus, Refused, Status};
 use crate::overlay::InterfaceState;
@@ -63,24 +63,17 @@ pub(in crate::process) fn status(
         detail: state.detail.clone(),
         ..of_device(device, config.interface.listen_port)
     };
+
     let mut status = assemble(interface, rights, device, clock);
+    let mut fallbacks = BTreeMap::new();
     for peer in &mut status.peers {
-        let is_same =
-            |it: &&config::Peer| peer.public_key.parse().is_ok_and(|key| it.has_key(&key));
-        if let Some(configured) = config.peers.iter().find(is_same) {
-            peer.name.clone_from(&configured.name);
-            let first = configured.udp_endpoints().chain(&configured.endpoints).next();
-            peer.configured_endpoint = first.map(ToString::to_string);
-            peer.configured_endpoints =
-                configured.endpoints.iter().map(ToString::to_string).collect();
-            peer.allow = configured.allow.as_deref().map(texts);
+        add_configuration(peer, config);
+        let unconnected_for = reading.unconnected.get(&peer.public_key).copied();
+        if let Some(fallback) = Fallback::of(peer, unconnected_for) {
+            fallbacks.insert(peer.public_key.clone(), fallback);
         }
     }
-    let fallback = |peer: &PeerStatus| {
-        let unconnected_for = reading.unconnected.get(&peer.public_key).copied();
-        Some((peer.public_key.clone(), Fallback::of(peer, unconnected_for)?))
-    };
-    let fallbacks = status.peers.iter().filter_map(fallback).collect();
+
     let status = Status {
         pid: state.parent.pid,
         configuration: Some(ConfigurationStatus {
@@ -98,6 +91,18 @@ pub(in crate::process) fn status(
         fallbacks,
         members: Some(config.member_count()),
     }
+}
+
+/// Fills in the fields of a peer that come from its `[[peer]]` block.
+fn add_configuration(peer: &mut PeerStatus, config: &Config) {
+    let Ok(key) = peer.public_key.parse() else { return };
+    let Some(block) = config.peers.iter().find(|block| block.has_key(&key)) else { return };
+
+    peer.name.clone_from(&block.name);
+    let first = block.udp_endpoints().chain(&block.endpoints).next();
+    peer.configured_endpoint = first.map(ToString::to_string);
+    peer.configured_endpoints = block.endpoints.iter().map(ToString::to_string).collect();
+    peer.allow = block.allow.as_deref().map(texts);
 }
 
 fn texts(rules: &[Rule]) -> Vec<String> {
@@ -119,6 +124,7 @@ pub(in crate::process) fn bare(
         Some(_) => "it is down; `ip link set` brings it up",
         None => "it is in a network namespace that hushwire may not enter",
     };
+
     let interface = InterfaceStatus {
         name: state.map_or(name, |state| &state.name).to_owned(),
         address: state.map_or_else(Vec::new, |state| state.addresses.clone()),
@@ -127,6 +133,7 @@ pub(in crate::process) fn bare(
         detail: detail.to_owned(),
         ..of_device(&device, listen_port)
     };
+
     let status = assemble(interface, rights, &device, clock);
     DaemonState {
         status,

@@ -37,8 +37,14 @@ pub(super) struct Servers {
     docker_server: Option<oneshot::Sender<()>>,
     driver: Driver,
     pending: Option<Pending>,
-    /// Clients that wait for the outcome of a reload, each with the signal that it was sent.
-    reloads: Vec<(oneshot::Sender<TypedReply>, oneshot::Receiver<()>)>,
+    reloads: Vec<ReloadClient>,
+}
+
+/// A client that waits for the outcome of a reload.
+struct ReloadClient {
+    reply: oneshot::Sender<TypedReply>,
+    /// Completes when the reply is on its socket.
+    sent: oneshot::Receiver<()>,
 }
 
 /// The request of a client.
@@ -122,7 +128,8 @@ impl Servers {
     ///
     /// Those that Docker has already sent are still handled: it would retry them without their body.
     pub(super) fn shut_down(&mut self) {
-        (self.docker_server, self.docker_sender) = (None, None);
+        self.docker_server = None;
+        self.docker_sender = None;
     }
 
     /// Asks the parent for the counters that a client's status needs.
@@ -144,18 +151,22 @@ impl Servers {
         client: oneshot::Sender<TypedReply>,
         sent: oneshot::Receiver<()>,
     ) {
-        self.reloads.push((client, sent));
+        self.reloads.push(ReloadClient { reply: client, sent });
         self.parent.notify(&FromWorker::Reload);
     }
 
     /// Sends the outcome of a reload to the clients that have requested it.
     pub(super) async fn finish_reloads(&mut self, outcome: &ReloadOutcome) {
-        let sent = self.reloads.drain(..).filter_map(|(client, sent)| {
-            client.send(Reply::Reload(outcome.clone()).into()).is_ok().then_some(sent)
-        });
-        let sent: Vec<_> = sent.collect();
+        let mut in_flight = Vec::new();
+        for ReloadClient { reply, sent } in self.reloads.drain(..) {
+            if reply.send(Reply::Reload(outcome.clone()).into()).is_ok() {
+                in_flight.push(sent);
+            }
+        }
+
+        // The worker may exit next. A client that has left, or does not read, must not delay that.
         let all_sent = async {
-            for sent in sent {
+            for sent in in_flight {
                 let _ = sent.await;
             }
         };
@@ -172,8 +183,8 @@ impl Servers {
         let (container, response) = match self.driver.respond(request, config, attached) {
             Ok(Step::Attach(container, response)) => (Some(container), response),
             Ok(Step::Detach(response)) => (None, response),
-            Ok(Step::Answer(response)) => return drop(reply.send(Ok(response))),
-            Err(error) => return drop(reply.send(Err(error))),
+            Ok(Step::Answer(response)) => return answer_docker(reply, Ok(response)),
+            Err(error) => return answer_docker(reply, Err(error)),
         };
         self.ask_parent(&FromWorker::Docker(container), Pending::Docker(reply, response));
     }
@@ -181,7 +192,7 @@ impl Servers {
     /// Responds to Docker after the parent has moved the interface, or failed to.
     pub(super) fn finish_docker(&mut self, result: Result<(), String>) {
         if let Some(Pending::Docker(reply, response)) = self.pending.take() {
-            let _ = reply.send(result.map(|()| response));
+            answer_docker(reply, result.map(|()| response));
         }
     }
 
@@ -193,4 +204,9 @@ impl Servers {
             _ => self.pending = Some(request),
         }
     }
+}
+
+fn answer_docker(reply: oneshot::Sender<Result<Value, String>>, response: Result<Value, String>) {
+    // Docker may have closed its connection.
+    let _ = reply.send(response);
 }

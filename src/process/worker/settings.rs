@@ -37,7 +37,8 @@ impl Settings {
     pub(super) fn new(file: File) -> Self {
         let mut settings = Self { file, changes: Vec::new(), removed: Vec::new() };
         let mut bytes = Zeroizing::new(vec![0; settings.length()]);
-        // The file offset is shared between processes, so leave it unchanged.
+        // The file offset is shared between processes, so leave it unchanged. Before the first change, the file is
+        // empty and does not parse.
         if settings.file.read_exact_at(&mut bytes, 0).is_ok()
             && let Ok(text) = str::from_utf8(&bytes)
             && let Ok(Request::Set(changes)) = parse_request(text, |_| None)
@@ -67,21 +68,26 @@ impl Settings {
         });
         // During a key rotation, the device knows a peer by the first of its two keys.
         for key in device.peers.iter_mut().map(|peer| &mut peer.public_key).chain(requested) {
-            let peer = config.peers.iter().find(|peer| peer.has_key(key));
-            *key = peer.map_or(*key, |peer| peer.public_key);
-        }
-        plan(request, port, config.interface.fwmark, &device, &self.removed).map_err(|instead| {
-            let file = config.path.display();
-            match instead {
-                Instead::Write(lines) => warn!(
-                    "`wg set` was refused: write this into {file}, then `hushwire reload`:\n{lines}"
-                ),
-                Instead::Reload => warn!(
-                    "`wg set` was refused: {file} has this peer, and `hushwire reload` brings it back"
-                ),
+            if let Some(peer) = config.peers.iter().find(|peer| peer.has_key(key)) {
+                *key = peer.public_key;
             }
-            Errno::NotPermitted
-        })
+        }
+
+        let instead = match plan(request, port, config.interface.fwmark, &device, &self.removed) {
+            Ok(changes) => return Ok(changes),
+            Err(instead) => instead,
+        };
+
+        let file = config.path.display();
+        match instead {
+            Instead::Write(lines) => warn!(
+                "`wg set` was refused: write this into {file}, then `hushwire reload`:\n{lines}"
+            ),
+            Instead::Reload => warn!(
+                "`wg set` was refused: {file} has this peer, and `hushwire reload` brings it back"
+            ),
+        }
+        Err(Errno::NotPermitted)
     }
 
     /// Removes a peer from the configuration in use, and remembers that the file has it.
@@ -91,7 +97,10 @@ impl Settings {
 
     /// Stores more changes.
     pub(super) fn add(&mut self, changes: Vec<Change>) {
-        changes.into_iter().for_each(|change| merge(&mut self.changes, change));
+        for change in changes {
+            merge(&mut self.changes, change);
+        }
+
         let text = render_set(&self.changes);
         // The request ends with an empty line. Pad with more of them to overwrite the rest of a longer request.
         let rest = vec![b'\n'; self.length().saturating_sub(text.len())];
@@ -124,6 +133,9 @@ fn merge(changes: &mut Vec<Change>, mut new: Change) {
     changes.push(new);
 }
 
+/// The allowed IPs of each peer.
+type AllowedIps = BTreeMap<PublicKey, BTreeSet<IpNet>>;
+
 /// The alternative to a change that only the parent could make.
 enum Instead {
     /// Add these lines to the configuration.
@@ -144,8 +156,11 @@ fn plan(
     removed: &[Peer],
 ) -> Result<Vec<Change>, Instead> {
     let nets = |peer: &PeerSnapshot| (peer.public_key, peer.allowed_ips.iter().copied().collect());
-    let present: BTreeMap<PublicKey, BTreeSet<IpNet>> = device.peers.iter().map(nets).collect();
-    let (mut wanted, mut changes, mut is_replaced) = (present.clone(), Vec::new(), false);
+    let present: AllowedIps = device.peers.iter().map(nets).collect();
+    let mut wanted = present.clone();
+    let mut changes = Vec::new();
+    let mut is_replaced = false;
+
     for change in request {
         match change {
             Change::PrivateKey(key) if key == device.private_key => {}
@@ -167,14 +182,18 @@ fn plan(
                 wanted.clear();
                 is_replaced = true;
             }
-            Change::RemovePeer(key) => drop(wanted.remove(&key)),
+            Change::RemovePeer(key) => {
+                wanted.remove(&key);
+            }
             Change::Peer(mut peer) => {
                 if peer.update_only && !wanted.contains_key(&peer.public_key) {
                     continue;
                 }
                 change_nets(&mut wanted, &peer);
+
                 peer.allowed_ips.clear();
-                (peer.update_only, peer.replace_allowed_ips) = (true, false);
+                peer.update_only = true;
+                peer.replace_allowed_ips = false;
                 if is_replaced {
                     peer.preshared_key.get_or_insert_default();
                 }
@@ -182,42 +201,58 @@ fn plan(
             }
         }
     }
-    let is_refused = |(key, nets): &(&PublicKey, &BTreeSet<IpNet>)| present.get(key) != Some(nets);
-    let is_in_file = |(key, nets): &(&PublicKey, &BTreeSet<IpNet>)| {
-        let mut same = removed.iter().filter(|peer| peer.public_key == **key);
-        same.any(|peer| peer.allowed_ips.iter().copied().collect::<BTreeSet<_>>() == **nets)
-    };
-    let refused: Vec<_> = wanted.iter().filter(is_refused).collect();
-    if !refused.is_empty() && refused.iter().all(is_in_file) {
+
+    let mut needs_reload = false;
+    for (key, nets) in &wanted {
+        if present.get(key) == Some(nets) {
+            continue;
+        }
+
+        let is_block = |peer: &Peer| {
+            peer.public_key == *key
+                && peer.allowed_ips.iter().copied().collect::<BTreeSet<_>>() == *nets
+        };
+        if !removed.iter().any(is_block) {
+            let lines = peer_block(key, nets, present.contains_key(key), &changes);
+            return Err(Instead::Write(lines));
+        }
+        needs_reload = true;
+    }
+    if needs_reload {
         return Err(Instead::Reload);
     }
-    if let Some((key, nets)) = refused.into_iter().find(|it| !is_in_file(it)) {
-        let nets: Vec<_> = nets.iter().map(ToString::to_string).collect();
-        let is_peer = present.contains_key(key);
-        let block = if is_peer { "[[peer]]  # change the block with this key" } else { "[[peer]]" };
-        let endpoint = changes.iter().find_map(|change| match change {
-            Change::Peer(peer) if peer.public_key == *key && !is_peer => peer.endpoint,
-            _ => None,
-        });
-        let endpoint = endpoint.map(|at| format!("endpoint = \"{at}\"\n")).unwrap_or_default();
-        let lines = format!("{block}\npublic_key = \"{key}\"\n{endpoint}allowed_ips = {nets:?}");
-        return Err(Instead::Write(lines));
-    }
+
     let is_removed = |key: &&PublicKey| !wanted.contains_key(key);
     changes.extend(present.keys().filter(is_removed).copied().map(Change::RemovePeer));
     Ok(changes)
 }
 
+/// Returns the `[[peer]]` block that gives a peer these allowed IPs. That of a new peer has its requested endpoint.
+fn peer_block(key: &PublicKey, nets: &BTreeSet<IpNet>, exists: bool, changes: &[Change]) -> String {
+    let header = if exists { "[[peer]]  # change the block with this key" } else { "[[peer]]" };
+    let endpoint = changes.iter().find_map(|change| match change {
+        Change::Peer(peer) if peer.public_key == *key && !exists => peer.endpoint,
+        _ => None,
+    });
+    let endpoint = endpoint.map(|at| format!("endpoint = \"{at}\"\n")).unwrap_or_default();
+    let nets: Vec<_> = nets.iter().map(ToString::to_string).collect();
+
+    format!("{header}\npublic_key = \"{key}\"\n{endpoint}allowed_ips = {nets:?}")
+}
+
 /// Changes the allowed IPs of a peer as [`Change::apply`] does.
-fn change_nets(all: &mut BTreeMap<PublicKey, BTreeSet<IpNet>>, peer: &PeerChange) {
+fn change_nets(all: &mut AllowedIps, peer: &PeerChange) {
     let own = all.entry(peer.public_key).or_default();
     if peer.replace_allowed_ips {
         own.clear();
     }
+
     for change in &peer.allowed_ips {
         match change {
             AllowedIpChange::Add(net) => {
-                all.values_mut().for_each(|nets| nets.retain(|it| it != net));
+                for nets in all.values_mut() {
+                    nets.remove(net);
+                }
                 all.entry(peer.public_key).or_default().insert(*net);
             }
             AllowedIpChange::Remove(net) => {

@@ -69,18 +69,34 @@ impl Drop for Name {
     }
 }
 
-/// When the transport of a name began to fail, and when the name was last resolved for that reason.
+/// The schedule of a name's lookups; `None` while its transport works.
 #[derive(Default)]
-struct Refresh(Option<(Instant, Instant)>);
+struct Refresh(Option<Failure>);
+
+#[derive(Clone, Copy)]
+struct Failure {
+    since: Instant,
+    /// When the name was last resolved because of it.
+    last_lookup: Instant,
+}
 
 impl Refresh {
     /// Returns true if a lookup is due. The delay is half as long as the failure has lasted.
     fn poll(&mut self, now: Instant, is_failing: bool, is_down: bool) -> bool {
-        let (since, last) = self.0.unwrap_or((now, now));
+        if !is_failing && !is_down {
+            self.0 = None;
+            return false;
+        }
+
+        let failure = self.0.get_or_insert(Failure { since: now, last_lookup: now });
         let max = if is_down { MAX_BACKOFF } else { MAX_STANDBY_BACKOFF };
-        let is_due = now >= last + ((last - since) / 2).clamp(MIN_BACKOFF, max);
-        self.0 = (is_failing || is_down).then_some((since, if is_due { now } else { last }));
-        is_due && self.0.is_some()
+        let delay = ((failure.last_lookup - failure.since) / 2).clamp(MIN_BACKOFF, max);
+
+        let is_due = now >= failure.last_lookup + delay;
+        if is_due {
+            failure.last_lookup = now;
+        }
+        is_due
     }
 }
 
@@ -89,21 +105,36 @@ impl Dns {
     pub(super) fn start(config: &Config, link: &Arc<Link>) -> Self {
         let (sender, results) = unbounded_channel();
         let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
+
         let mut names = Vec::new();
         for (index, peer) in config.peers.iter().enumerate() {
             for (endpoint, configured) in peer.endpoints.iter().enumerate() {
                 let PeerEndpoint { host, port, protocol } = configured;
                 let Host::Name(host) = host else { continue };
+                let at = NameOf { peer: index, endpoint };
+                let peer = peer.public_key;
+
                 let (outputs, output) = unbounded_channel();
-                let (at, port) = (NameOf { peer: index, endpoint }, *port);
-                let lookup =
-                    Lookup { at, port, link: link.clone(), permits: permits.clone(), output };
+                let lookup = Lookup {
+                    at,
+                    port: *port,
+                    link: link.clone(),
+                    permits: permits.clone(),
+                    output,
+                };
                 let again = Arc::new(Notify::new());
-                let (peer, addresses) = (peer.public_key, Vec::new());
                 let task = keep_resolved(lookup, host.clone(), peer, again.clone(), sender.clone());
-                let task = tokio::spawn(task).abort_handle();
-                let (protocol, refresh) = (*protocol, Refresh::default());
-                names.push(Name { peer, at, protocol, addresses, refresh, again, outputs, task });
+
+                names.push(Name {
+                    peer,
+                    at,
+                    protocol: *protocol,
+                    addresses: Vec::new(),
+                    refresh: Refresh::default(),
+                    again,
+                    outputs,
+                    task: tokio::spawn(task).abort_handle(),
+                });
             }
         }
         Self { names, results }
@@ -111,10 +142,9 @@ impl Dns {
 
     /// Resolves the host names of a peer again: their addresses may have changed.
     pub(super) fn resolve_again(&self, peer: &PublicKey) {
-        self.names
-            .iter()
-            .filter(|name| name.peer == *peer)
-            .for_each(|name| name.again.notify_one());
+        for name in self.names.iter().filter(|name| name.peer == *peer) {
+            name.again.notify_one();
+        }
     }
 
     /// Returns the peer of each name, in the order that [`Self::refresh`] expects.
@@ -163,11 +193,11 @@ impl Dns {
 
     /// Stores the addresses of a name. Returns true if they have changed.
     fn update(&mut self, resolved: &Resolved) -> bool {
-        let name = self.names.iter_mut().find(|name| name.at == resolved.name);
-        name.is_some_and(|name| {
-            let before = std::mem::replace(&mut name.addresses, resolved.addresses.clone());
-            before != resolved.addresses
-        })
+        let Some(name) = self.names.iter_mut().find(|name| name.at == resolved.name) else {
+            return false;
+        };
+        let before = std::mem::replace(&mut name.addresses, resolved.addresses.clone());
+        before != resolved.addresses
     }
 
     /// Returns the known addresses of a peer for a protocol, in the order of the configuration.
@@ -177,19 +207,21 @@ impl Dns {
 
     /// Returns the same addresses, each with its origin.
     pub(super) fn candidates(&self, peer: &config::Peer, protocol: Protocol) -> Vec<Candidate> {
-        let of_peer = || self.names.iter().filter(|name| name.peer == peer.public_key);
         let mut all = Vec::new();
         for (entry, endpoint) in peer.endpoints.iter().enumerate() {
-            let names = of_peer().filter(|name| name.at.endpoint == entry);
-            let resolved = names.flat_map(|name| &name.addresses);
-            let resolved =
-                resolved.map(|&address| Candidate { address, origin: Origin::Resolved { entry } });
-            let literal =
-                endpoint.address().map(|address| Candidate { address, origin: Origin::Configured });
-            all.extend(
-                literal.into_iter().chain(resolved).filter(|_| endpoint.protocol == protocol),
-            );
+            if endpoint.protocol != protocol {
+                continue;
+            }
+            if let Some(address) = endpoint.address() {
+                all.push(Candidate { address, origin: Origin::Configured });
+            }
+
+            let is_entry = |name: &&Name| name.peer == peer.public_key && name.at.endpoint == entry;
+            for &address in self.names.iter().filter(is_entry).flat_map(|name| &name.addresses) {
+                all.push(Candidate { address, origin: Origin::Resolved { entry } });
+            }
         }
+
         let mut seen = HashSet::new();
         all.retain(|candidate| seen.insert(candidate.address));
         all
@@ -257,6 +289,7 @@ impl Lookup {
     async fn run(&mut self) -> io::Result<Vec<SocketAddr>> {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         self.link.send(&FromWorker::Resolve(self.at), &[])?;
+
         let mut bytes = Vec::new();
         let read = async {
             let Some(Some(output)) = self.output.recv().await else {

@@ -27,6 +27,7 @@ impl EndpointCache {
 
     /// Returns the last endpoint of each peer that has one.
     pub(crate) fn read(&self) -> Vec<(PublicKey, SocketAddr)> {
+        // Without the cache, a peer's endpoint is learned from its next packet.
         let text = read_memfd(&self.0).unwrap_or_default();
         let line = |line: &str| {
             let (key, endpoint) = line.split_once(' ')?;
@@ -42,6 +43,7 @@ impl EndpointCache {
             Some((_, present)) => *present = endpoint,
             None => all.push((peer, endpoint)),
         }
+
         let slot = |(key, at): &(PublicKey, SocketAddr)| {
             let line = format!("{key} {at}");
             format!("{line:\n<SLOT_LEN$}")

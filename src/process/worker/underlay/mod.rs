@@ -66,6 +66,7 @@ impl Underlay {
         for peer in &config.peers {
             tcp.set_addresses(peer.public_key, dns.addresses(peer, Protocol::Tcp));
         }
+
         let source_port = SourcePort::is_needed(config);
         Self {
             parent,
@@ -99,11 +100,15 @@ impl Underlay {
         if has_changed {
             self.has_other_interface = None;
             // The name server may be reachable now.
-            down.iter().for_each(|peer| self.dns.resolve_again(peer));
+            for peer in down {
+                self.dns.resolve_again(peer);
+            }
         }
+
         let has_network = || foreign::have_network(std::slice::from_ref(&config.interface.name));
         let is_online =
             down.is_empty() || *self.has_other_interface.get_or_insert_with(has_network);
+
         let named = self.dns.peers();
         let update = move |device: &mut Device, now| {
             device.set_online(is_online);
@@ -111,6 +116,7 @@ impl Underlay {
             (device.endpoints(), failing)
         };
         let (endpoints, failing) = self.packets.with(update).await?;
+
         self.dns.refresh(&failing, down);
         for peer in self.uplinks.moved(endpoints, has_changed) {
             let label = config.peer_label(&peer);
@@ -140,11 +146,10 @@ impl Underlay {
 
     /// Listens on another port, and returns it; 0 is any free one.
     pub(super) async fn set_listen_port(&mut self, port: u16) -> io::Result<u16> {
-        let udp = match port == self.udp.port() {
-            // The parent holds these sockets too, so the port cannot be bound again.
-            true => self.udp.clone(),
-            false => Arc::new(Udp::bind(port, 0)?),
-        };
+        // The parent holds the present sockets too, so their port cannot be bound again.
+        let udp =
+            if port == self.udp.port() { self.udp.clone() } else { Arc::new(Udp::bind(port, 0)?) };
+
         self.port = udp.port();
         if let Some(source_port) = &mut self.source_port {
             *source_port = SourcePort::new(udp.clone(), Clock::now());
@@ -182,9 +187,11 @@ impl Underlay {
             let addresses = join(&resolved.addresses);
             info!(peer = config.peer_label(&key), %addresses, "endpoint resolved");
         }
+
         self.tcp.set_addresses(key, self.dns.addresses(peer, Protocol::Tcp));
         let candidates = self.dns.candidates(peer, Protocol::Udp);
         let set = move |device: &mut Device, now| device.set_candidates(now, &key, candidates);
+        // The worker's loop notices if the packet loop has stopped.
         let _ = self.packets.with(set).await;
         self.update_mtu(config).await;
     }
@@ -209,8 +216,10 @@ impl Underlay {
                 mtu::of_paths(&self.paths, endpoints, &config.interface)
             }
         };
+
         if let Some(mtu) = mtu.filter(|mtu| *mtu != self.mtu) {
             self.mtu = mtu;
+            // The worker's loop notices if the packet loop has stopped.
             let _ = self.packets.with(move |device, _| device.set_mtu(mtu)).await;
             self.parent.notify(&FromWorker::Mtu(mtu));
         }

@@ -28,6 +28,7 @@ pub(super) fn of_paths(
         let path = paths.mtu(endpoint).ok()?.min(MAX_DATAGRAM);
         Some(path.saturating_sub(overhead))
     });
+
     let has_ipv6 = interface.address.iter().any(|own| own.addr().is_ipv6());
     // On a path with a smaller MTU, routers fragment the datagrams, which are sent without DF.
     let min = if has_ipv6 { Mtu::MIN_IPV6 } else { Mtu::MIN_IPV4 };

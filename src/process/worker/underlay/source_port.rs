@@ -50,10 +50,14 @@ impl SourcePort {
         if now < self.since + ROTATE_INTERVAL {
             return None;
         }
+
         self.since = now;
         self.is_configured = !self.is_configured;
-        let configured = || Next::Configured(self.configured.clone());
-        Some(if self.is_configured { configured() } else { Next::Ephemeral })
+        if self.is_configured {
+            Some(Next::Configured(self.configured.clone()))
+        } else {
+            Some(Next::Ephemeral)
+        }
     }
 }
 

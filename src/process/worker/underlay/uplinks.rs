@@ -15,8 +15,15 @@ pub(super) struct Uplinks {
     /// `None` if the kernel cannot be queried.
     kernel: Option<Netlink>,
     fwmark: u32,
-    /// For each peer its address, our address and the index of the interface.
-    seen: HashMap<PublicKey, (IpAddr, IpAddr, u32)>,
+    /// The last route to each peer.
+    seen: HashMap<PublicKey, Route>,
+}
+
+struct Route {
+    to: IpAddr,
+    from: IpAddr,
+    /// The index of the egress interface.
+    interface: u32,
 }
 
 impl Uplinks {
@@ -37,14 +44,17 @@ impl Uplinks {
         for (peer, Endpoint { address, source, .. }) in endpoints {
             let Some(source) = source else { continue };
             let (to, from) = (address.ip(), source.address);
-            let is_known = self.seen.get(&peer).is_some_and(|it| (it.0, it.1) == (to, from));
+            let is_known =
+                self.seen.get(&peer).is_some_and(|seen| seen.to == to && seen.from == from);
             if is_known && !has_changed {
                 continue;
             }
+
             let Some(interface) = self.interface(to, from) else { continue };
-            let before = self.seen.insert(peer, (to, from, interface));
+            let before = self.seen.insert(peer, Route { to, from, interface });
             // Our address may differ too: the route can move again before a poll has seen the last new one.
-            let has_moved = before.is_some_and(|it| it.0 == to && it.2 != interface);
+            let has_moved =
+                before.is_some_and(|before| before.to == to && before.interface != interface);
             if has_moved && interface != source.interface {
                 moved.push(peer);
             }
@@ -61,6 +71,7 @@ impl Uplinks {
         let (to, from) = (attribute(libc::RTA_DST, &to), attribute(libc::RTA_SRC, &from));
         let mark = attribute(libc::RTA_MARK, &self.fwmark.to_ne_bytes());
         let request = message(libc::RTM_GETROUTE, 0, &[&header, &to, &from, &mark]);
+
         let route = self.kernel.as_ref()?.request(&request).ok()?.concat();
         number(route.get(12..)?, libc::RTA_OIF)
     }

@@ -7,15 +7,22 @@ const MAX_STANDBY_DELAY: Duration = Duration::from_secs(30);
 /// The longest delay while the peer is unreachable without it.
 const MAX_NEEDED_DELAY: Duration = Duration::from_secs(2);
 
-/// The first and the last of consecutive failures.
+/// `None` unless the last attempt has failed.
 #[derive(Default)]
-pub(super) struct Backoff(Option<(Instant, Instant)>);
+pub(super) struct Backoff(Option<Failures>);
+
+/// The first and the last of consecutive failures.
+#[derive(Clone, Copy)]
+struct Failures {
+    first: Instant,
+    last: Instant,
+}
 
 impl Backoff {
     /// Records the outcome of an attempt.
     pub(super) fn record(&mut self, now: Instant, has_succeeded: bool) {
-        let first = self.0.map_or(now, |(first, _)| first);
-        self.0 = (!has_succeeded).then_some((first, now));
+        let first = self.0.map_or(now, |failures| failures.first);
+        self.0 = (!has_succeeded).then_some(Failures { first, last: now });
     }
 
     /// Returns true if the next attempt is due.
@@ -25,8 +32,9 @@ impl Backoff {
 
     /// Returns the time until the next attempt. The delay is half as long as the failures have lasted.
     pub(super) fn left(&self, now: Instant, is_needed: bool) -> Duration {
+        let Some(Failures { first, last }) = self.0 else { return Duration::ZERO };
         let max = if is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };
-        let due = self.0.map_or(now, |(first, last)| last + ((last - first) / 2).min(max));
+        let due = last + ((last - first) / 2).min(max);
         due.saturating_duration_since(now)
     }
 }

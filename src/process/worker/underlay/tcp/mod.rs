@@ -82,15 +82,20 @@ impl TcpTransport {
         if addresses.is_empty() {
             return;
         }
+
         transport::set_endpoints(&self.packets, peer, addresses.clone());
         if let Some(task) = self.dialers.get(&peer) {
-            return drop(task.addresses.send(addresses));
+            // The task has ended only if the packet loop has.
+            let _ = task.addresses.send(addresses);
+            return;
         }
+
         let (sender, addresses) = watch::channel(addresses);
         let (sockets, opened) = unbounded_channel();
         self.last += 1;
         let number = self.last;
-        let dialer = Dialer { number, peer, link: self.link.clone(), opened };
+        let dialer = Dialer { number, peer, link: self.link.clone(), opened, last_connected: None };
+
         let task = tokio::spawn(dialer.keep_connected(addresses, self.packets.clone()));
         let handle = task.abort_handle();
         self.dialers.insert(peer, DialerTask { number, addresses: sender, sockets, handle });
@@ -132,6 +137,8 @@ struct Dialer {
     peer: PublicKey,
     link: Arc<Link>,
     opened: UnboundedReceiver<Option<OwnedFd>>,
+    /// The address of the last connection.
+    last_connected: Option<SocketAddr>,
 }
 
 impl Dialer {
@@ -141,24 +148,19 @@ impl Dialer {
         mut addresses: watch::Receiver<Vec<SocketAddr>>,
         packets: Commands,
     ) {
-        let (mut backoff, mut last) = (Backoff::default(), None);
+        let mut backoff = Backoff::default();
         sleep(jitter(START_DELAY)).await;
+
         while let Ok(is_connected) = transport::is_connected(&packets, self.peer).await {
             let is_needed = !is_connected && transport::is_needed(&packets, self.peer).await;
             let is_new = addresses.has_changed().unwrap_or_default();
+
             if is_connected {
                 transport::wait_while_connected(&packets, self.peer).await;
                 backoff.record(Clock::now(), true);
             } else if is_new || backoff.is_due(Clock::now(), is_needed) {
-                let mut round = addresses.borrow_and_update().clone();
-                // The last address comes last: its port may accept connections without leading to the peer.
-                let next = round.iter().position(|it| Some(*it) == last).map_or(0, |at| at + 1);
-                round.rotate_left(next);
-                let mut was_heard = false;
-                if let Some((socket, address)) = self.connect_any(&packets, round).await {
-                    last = Some(address);
-                    was_heard = self.carry(&packets, socket, address).await == Ok(true);
-                }
+                let round = addresses.borrow_and_update().clone();
+                let was_heard = self.connect_and_carry(&packets, round).await;
                 backoff.record(Clock::now(), was_heard);
             } else if !is_needed {
                 tokio::select! {
@@ -172,13 +174,21 @@ impl Dialer {
         }
     }
 
-    async fn carry(
-        &self,
-        packets: &Commands,
-        socket: TcpStream,
-        address: SocketAddr,
-    ) -> Result<bool, Ended> {
-        Ok(transport::dialed(packets, self.peer, socket, address).await?.run().await)
+    /// Carries datagrams on one connection until it closes. Returns true if the peer was heard on it.
+    async fn connect_and_carry(&mut self, packets: &Commands, mut round: Vec<SocketAddr>) -> bool {
+        // The last address comes last: its port may accept connections without leading to the peer.
+        if let Some(last) = round.iter().position(|address| Some(*address) == self.last_connected) {
+            round.rotate_left(last + 1);
+        }
+
+        let Some((socket, address)) = self.connect_any(packets, round).await else { return false };
+        self.last_connected = Some(address);
+
+        match transport::dialed(packets, self.peer, socket, address).await {
+            Ok(connection) => connection.run().await,
+            // The caller notices next that the packet loop has stopped.
+            Err(Ended) => false,
+        }
     }
 
     /// Dials the addresses in turn, without waiting for silent ones, and returns the first connection.
@@ -187,10 +197,13 @@ impl Dialer {
         packets: &Commands,
         addresses: Vec<SocketAddr>,
     ) -> Option<(TcpStream, SocketAddr)> {
-        let (mut attempts, mut has_route) = (JoinSet::new(), false);
+        let mut attempts = JoinSet::new();
+        let mut has_route = false;
         for address in addresses {
             match self.dial(address).await {
-                Ok(socket) => drop(attempts.spawn(finish_dial(socket, address))),
+                Ok(socket) => {
+                    attempts.spawn(finish_dial(socket, address));
+                }
                 Err(error) => {
                     debug!(%address, %error, "cannot connect by TCP");
                     // Only an immediate error is about the routes of this machine.
@@ -199,13 +212,16 @@ impl Dialer {
                     }
                 }
             }
-            if !std::mem::replace(&mut has_route, true) {
+
+            if !has_route {
+                has_route = true;
                 transport::set_route(packets, self.peer, true);
             }
             if let Ok(Some(first)) = timeout(NEXT_ADDRESS_DELAY, first_of(&mut attempts)).await {
                 return Some(first);
             }
         }
+
         if !has_route {
             transport::set_route(packets, self.peer, false);
         }
@@ -216,10 +232,12 @@ impl Dialer {
     async fn dial(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
         // Discard late sockets, which may be of the other address family.
         while self.opened.try_recv().is_ok() {}
+
         let request = FromWorker::OpenTcp { number: self.number, is_ipv4: address.is_ipv4() };
         self.link.send(&request, &[])?;
         let socket = timeout(CONNECT_TIMEOUT, self.opened.recv()).await?.flatten();
         let socket = socket.ok_or_else(|| io::Error::other("no socket"))?;
+
         tcp::prepare(socket.as_fd())?;
         match rustix::net::connect(&socket, &address) {
             Ok(()) | Err(Errno::INPROGRESS) => TcpStream::from_std(StdStream::from(socket)),
@@ -234,10 +252,11 @@ async fn finish_dial(socket: TcpStream, address: SocketAddr) -> Option<(TcpStrea
         timeout(CONNECT_TIMEOUT, socket.writable()).await??;
         socket.take_error()?.map_or(Ok(()), Err)
     };
-    established
-        .await
-        .inspect_err(|error| debug!(%address, %error, "cannot connect by TCP"))
-        .ok()?;
+
+    if let Err(error) = established.await {
+        debug!(%address, %error, "cannot connect by TCP");
+        return None;
+    }
     Some((socket, address))
 }
 
@@ -256,9 +275,11 @@ fn jitter(time: Duration) -> Duration {
 }
 
 async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, permit: Permit) {
+    // This closes the connection, and a peer dials again.
     if tcp::prepare(socket.as_fd()).is_err() {
         return;
     }
+
     if let Ok(Some(accepted)) = transport::accepted(&packets, socket, from).await {
         drop(permit);
         // Use a separate task: the listener's is evicted by newer unauthenticated connections.
