@@ -14,34 +14,52 @@ const HELP_TEXT: [&str; 2] = ["Alertmanager configuration", "file name."];
 
 /// Returns the position of Alertmanager's binary in a command. `search_path` is the value of `$PATH`.
 pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usize> {
-    let files: Vec<_> = words.iter().map(|word| executable(word, search_path)).collect();
-    let candidates = || {
-        let files = files.iter().enumerate().filter(|(at, _)| may_be_binary(words, *at));
-        files.filter_map(|(at, file)| Some((at, file.as_deref()?))).filter(|(_, file)| is_elf(file))
-    };
-    let named = candidates().find(|(_, file)| has_name(file));
-    named.or_else(|| candidates().find(|(_, file)| has_help(file))).map(|(at, _)| at)
+    let mut candidates = Vec::new();
+    for (at, word) in words.iter().enumerate() {
+        if let Some(file) = executable(word, search_path)
+            && may_be_binary(words, at)
+            && is_elf(&file)
+        {
+            candidates.push((at, file));
+        }
+    }
+
+    // The search for the help text reads a whole file, so all names come first.
+    let named = candidates.iter().find(|(_, file)| has_name(file));
+    let (at, _) = named.or_else(|| candidates.iter().find(|(_, file)| has_help(file)))?;
+    Some(*at)
 }
 
 /// Returns true if the words after this one are all flags, as Alertmanager takes no other argument.
 fn may_be_binary(words: &[OsString], at: usize) -> bool {
+    if at == 0 {
+        return true;
+    }
     let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
-    let rest = &words[at..];
-    let is_argument = |(index, pair): (usize, &[_])| {
-        let [previous, word]: &[std::borrow::Cow<'_, str>] = pair else { return false };
-        let is_value = previous.starts_with("--") && previous != "--" && !previous.contains('=');
-        match word.as_ref() {
-            "--" => index + 2 == rest.len(),
-            word => word.starts_with("--") || word.starts_with('@') || is_value,
+
+    for index in at + 1..words.len() {
+        let is_argument = match words[index].as_ref() {
+            "--" => index + 1 == words.len(),
+            word => {
+                word.starts_with("--") || word.starts_with('@') || awaits_value(&words[index - 1])
+            }
+        };
+        if !is_argument {
+            return false;
         }
-    };
+    }
+
     // A bare name may also be a user or a container, as in `docker start -a alertmanager`.
-    let may_be_value = |previous: &str| {
-        previous.contains(' ')
-            || previous.starts_with('-') && previous != "--" && !previous.contains('=')
-    };
-    let is_doubtful = || rest.len() == 1 && !rest[0].contains('/') && may_be_value(&words[at - 1]);
-    at == 0 || rest.windows(2).enumerate().all(is_argument) && !is_doubtful()
+    let is_bare = at + 1 == words.len() && !words[at].contains('/');
+    let previous = &words[at - 1];
+    let is_option = previous.starts_with('-') && previous != "--" && !previous.contains('=');
+    let may_be_value = is_option || previous.contains(' ');
+    !(is_bare && may_be_value)
+}
+
+/// Returns true for a long flag whose value may be the next word.
+fn awaits_value(word: &str) -> bool {
+    word.starts_with("--") && word != "--" && !word.contains('=')
 }
 
 /// Returns true if a file is Alertmanager's binary.
@@ -75,9 +93,9 @@ pub(crate) fn is_missing(word: &OsStr, search_path: &OsStr) -> bool {
 
 /// Returns true for a compiled program. A script has to be readable, so an unreadable file counts.
 pub(super) fn is_elf(path: &Path) -> bool {
+    let Ok(mut file) = File::open(path) else { return true };
     let mut start = [0; 4];
-    File::open(path)
-        .map_or(true, |mut file| file.read_exact(&mut start).is_ok() && start == *b"\x7fELF")
+    file.read_exact(&mut start).is_ok() && start == *b"\x7fELF"
 }
 
 /// Returns true if a binary with another name is an Alertmanager. Grafana has its cluster code, but not its flags.
@@ -85,16 +103,19 @@ fn has_help(path: &Path) -> bool {
     contains(path, &HELP_TEXT.join(" "))
 }
 
-/// Returns true if a file of any size contains a text.
+/// Returns true if a file of any size contains a text. What cannot be read does not.
 pub(super) fn contains(path: &Path, text: &str) -> bool {
     const CHUNK_LEN: u64 = 1 << 16;
-    let (text, mut window) = (text.as_bytes(), Vec::new());
+    let text = text.as_bytes();
     let (Ok(file), Some(first)) = (File::open(path), text.first()) else { return false };
+
+    let mut window = Vec::new();
     while (&file).take(CHUNK_LEN).read_to_end(&mut window).is_ok_and(|count| count > 0) {
         let mut starts = window.iter().enumerate().filter(|(_, byte)| *byte == first);
         if starts.any(|(at, _)| window[at..].starts_with(text)) {
             return true;
         }
+        // The text may begin in this chunk, and end in the next.
         window.drain(..window.len().saturating_sub(text.len()));
     }
     false
@@ -102,6 +123,12 @@ pub(super) fn contains(path: &Path, text: &str) -> bool {
 
 /// Returns the position of a word that looks like Alertmanager's binary with its arguments.
 pub(super) fn binary_in_line(line: &str) -> Option<usize> {
+    const QUOTES: [char; 2] = ['"', '\''];
+    let is_argument = |word: &&str| {
+        let word = word.trim_start_matches(QUOTES);
+        word.starts_with("--") || word.starts_with(['$', '@', '\\'])
+    };
+
     let words: Vec<_> = line.split(' ').collect();
     let mut at = 0;
     for (index, word) in words.iter().enumerate() {
@@ -109,19 +136,12 @@ pub(super) fn binary_in_line(line: &str) -> Option<usize> {
             && !word.contains('=');
         let previous = index.checked_sub(1).map_or("", |index| words[index]);
         let next = words[index + 1..].iter().find(|word| !word.is_empty());
-        let has_arguments = next.is_some_and(|next| {
-            ["--", "$", "@", "\\"]
-                .iter()
-                .any(|it| next.trim_start_matches(['"', '\'']).starts_with(it))
-        });
-        let is_value = previous.starts_with("--") && previous != "--" && !previous.contains('=');
-        if is_named && !is_value && (has_arguments || previous.ends_with("exec")) {
+        let is_command = next.is_some_and(is_argument) || previous.ends_with("exec");
+
+        if is_named && is_command && !awaits_value(previous) {
             // A quote that the word does not close belongs to `sh -c`.
-            return Some(
-                at + usize::from(
-                    word.starts_with(['"', '\'']) && word.matches(['"', '\'']).count() == 1,
-                ),
-            );
+            let opens_quote = word.starts_with(QUOTES) && word.matches(QUOTES).count() == 1;
+            return Some(at + usize::from(opens_quote));
         }
         at += word.len() + 1;
     }

@@ -66,6 +66,7 @@ struct Rejection {
 ///
 /// Only the `hushwire` binary can do so. Another program that links this library has no such command, and decodes in place.
 pub(crate) fn enable(report: fn(String)) {
+    // If it is already set, decoding is enabled too.
     let _ = REPORT.set(report);
 }
 
@@ -78,6 +79,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         let Some(report) = REPORT.get() else {
             return (self.decode)(&mut BufReader::new(stream), visit);
         };
+
         let failed = |error: io::Error| {
             static ONCE: Once = Once::new();
             ONCE.call_once(|| {
@@ -85,6 +87,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
             });
             io::Error::new(FAILED, "the decoding process has failed")
         };
+
         let (socket, left) = stream.into_socket()?;
         let (_process, output) = match start(self.name, &socket, left) {
             // A unit's filter may forbid the system calls of a sandbox, and a failed `ExecStartPost=` stops Alertmanager.
@@ -93,6 +96,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
             }
             started => started.map_err(failed)?,
         };
+
         match receive(BufReader::new(output), visit) {
             Ok(result) => result.map_err(io::Error::from),
             Err(error) if error.kind() == ErrorKind::TimedOut => Err(error),
@@ -109,11 +113,13 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         let mut out = BufWriter::new(out);
         out.write_all(&[READY])?;
         out.flush()?;
+
         let result = (self.decode)(input, &mut |record| {
             // After an error, writing the result fails as well.
             let _ = out.write_all(&[RECORD]);
             let _ = out.write_all(record.map(u64::to_ne_bytes).as_flattened());
         });
+
         out.write_all(&[RESULT])?;
         serde_json::to_writer(&mut out, &result.map_err(Rejection::from))?;
         out.flush()
@@ -125,6 +131,7 @@ struct Decoder(Child);
 
 impl Drop for Decoder {
     fn drop(&mut self) {
+        // Neither fails for a child that nothing else waits for.
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
@@ -141,6 +148,7 @@ fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder,
         .stdout(OwnedFd::from(theirs))
         .spawn()
         .map(Decoder)?;
+
     let mut output = TimedStream::new(ours.into(), START_TIMEOUT);
     if output.peek()? != Some(READY) {
         let mut message = String::new();
@@ -151,6 +159,7 @@ fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder,
         };
         return Err(io::Error::other(format!("the process has not started: {message}")));
     }
+
     output.read_exact(&mut [0])?;
     output.set_timeout(left);
     Ok((process, output))
@@ -171,6 +180,7 @@ fn receive<T: DeserializeOwned>(
         }
         visit(record.map(u64::from_ne_bytes));
     }
+
     let mut json = Vec::new();
     output.take(MAX_RESULT_LEN).read_to_end(&mut json)?;
     Ok(serde_json::from_slice(&json)?)

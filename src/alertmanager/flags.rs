@@ -74,11 +74,17 @@ impl Flags {
     /// Parses the arguments of a process with another working directory.
     pub(crate) fn parse_in(arguments: &[OsString], directory: &Path) -> Self {
         let mut flags = Self::default();
-        let (mut files_left, mut awaits_value) = (MAX_FILES, false);
+        let mut files_left = MAX_FILES;
+        let mut awaits_value = false;
         for argument in arguments {
             let words = expand(argument, directory, &mut files_left);
-            let mut others = words.clone();
-            others.retain(|word| !flags.take_address(word, &mut awaits_value));
+            let mut others = Vec::new();
+            for word in &words {
+                if !flags.take_address(word, &mut awaits_value) {
+                    others.push(word.clone());
+                }
+            }
+
             // A pipe cannot be read a second time.
             let is_file = included(argument).is_some_and(|path| directory.join(path).is_file());
             if is_file && others == words && !words.iter().any(|word| word == "--") {
@@ -101,6 +107,7 @@ impl Flags {
             *value = word.into_owned();
             return true;
         }
+
         let (name, value) = word.split_once('=').unwrap_or((&word, ""));
         let Some(flag) = address_flag(name) else { return false };
         *awaits_value = flag == word;
@@ -175,15 +182,19 @@ impl Flags {
 
     /// Returns the same flags without those of these names.
     pub(crate) fn without(&self, names: &[&str]) -> Self {
+        let mut kept = Vec::new();
         let mut awaits_value = false;
-        let mut words = self.expanded.clone();
-        words.retain(|word| {
-            let word = word.to_string_lossy();
-            let is_value = awaits_value && !word.starts_with('-');
-            awaits_value = names.contains(&word.as_ref());
-            !is_value && !names.contains(&word.split('=').next().unwrap_or_default())
-        });
-        Self::parse(&words)
+        for word in &self.expanded {
+            let text = word.to_string_lossy();
+            let is_value = awaits_value && !text.starts_with('-');
+            let is_flag = names.contains(&text.split('=').next().unwrap_or_default());
+            awaits_value = names.contains(&text.as_ref());
+
+            if !is_value && !is_flag {
+                kept.push(word.clone());
+            }
+        }
+        Self::parse(&kept)
     }
 
     /// Returns the address flags for a step of a migration.
@@ -279,6 +290,7 @@ fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsS
     let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MAX_LEN)) else {
         return vec![argument.to_owned()];
     };
+
     *files_left -= 1;
     text.split(|byte| *byte == b'\n')
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line))

@@ -120,6 +120,7 @@ impl Sources {
         match (&self.name, self.read_published()) {
             (None, Ok(published)) if published.is_assigned() => Ok(published),
             (None, Ok(published)) => {
+                // The published file is the best that is known if the configuration cannot be read.
                 Ok(self.read_config().ok().filter(Membership::is_assigned).unwrap_or(published))
             }
             (_, published) => self.read_config().or_else(|problem| {
@@ -147,16 +148,20 @@ impl Sources {
         let all = config::read(&self.config)
             .and_then(|text| parser::parse_for_all(&text, &self.config))
             .map_err(|errors| errors.to_string().lines().next().unwrap_or_default().to_owned())?;
+
         let of = |block| Membership::of(&all.clone().for_block(block));
         let of_block = |block| of(Some(block));
         let named = |name: &str| {
             let mut names = all.peers.iter().map(|peer| peer.name.as_deref());
-            of_block(names.position(|it| it.is_some_and(|it| it.eq_ignore_ascii_case(name)))?)
+            let block = names.position(|own| own.is_some_and(|own| own.eq_ignore_ascii_case(name)));
+            of_block(block?)
         };
         let missing = |name| format!("no [[peer]] in {} is named {name:?}", self.config.display());
+
         if let Some(name) = &self.name {
             return named(name).ok_or_else(|| missing(name));
         }
+
         if let Some(own) = all.interface.address.first() {
             // The file is for this machine alone, which need not have a block.
             let is_own = |peer: &config::Peer| {
@@ -167,6 +172,7 @@ impl Sources {
                 return Ok(membership);
             }
         }
+
         let host = sys::host_name();
         (0..all.peers.len())
             .filter_map(of_block)

@@ -16,15 +16,24 @@ use crate::sys::accounts;
 /// Derives the firewall rules of one network namespace from its sockets.
 #[derive(Debug, Default)]
 pub(crate) struct Confinement {
-    /// The uids of the named users, and whether one of them may get another uid later.
-    named: (BTreeSet<u32>, bool),
-    /// The owners of all listeners, and the listeners on the gossip port, when the names were last looked up.
-    looked_up_for: Option<(BTreeSet<u32>, Vec<Socket>)>,
+    /// The uids of the named users.
+    named: BTreeSet<u32>,
+    /// True if one of them may get another uid later.
+    uid_may_change: bool,
+    /// The listeners when the names were last looked up.
+    looked_up_for: Option<Listeners>,
     /// The uids in `/etc/passwd` at that time.
     accounts: BTreeSet<u32>,
     /// The listeners on the gossip port that were last seen beside the member, and the member's uid.
     neighbours: Vec<Socket>,
     member_uid: Option<u32>,
+}
+
+/// The TCP listeners of a namespace, as far as a change of them can mean that a named user has a new uid.
+#[derive(Debug, PartialEq, Eq)]
+struct Listeners {
+    owners: BTreeSet<u32>,
+    on_gossip_port: Vec<Socket>,
 }
 
 impl Confinement {
@@ -41,32 +50,39 @@ impl Confinement {
         if *strict == Strict::Off {
             return None;
         }
+
         let port = config.gossip_port();
         let is_outside = |socket: &&Socket| !config.is_in_overlay(socket.address.ip());
         let on_port = || sockets.tcp.iter().filter(move |socket| socket.address.port() == port);
+
         let member = on_port().find(|socket| !is_outside(socket));
         if member.is_some() || !expects_member {
             let all = on_port().filter(is_outside).copied();
             self.neighbours = all.filter(|socket| !socket.address.ip().is_loopback()).collect();
             self.member_uid = member.map(|member| member.uid);
         }
+
         let users = match strict {
             Strict::Users(names) => {
                 let owners = sockets.tcp.iter().map(|socket| socket.uid).collect();
-                self.look_up(names, (owners, on_port().copied().collect()));
+                let on_gossip_port = on_port().copied().collect();
+                self.look_up(names, Listeners { owners, on_gossip_port });
                 self.users(on_port())
             }
             _ => Users::AllBut(BTreeSet::new()),
         };
+
         let is_confined = |socket: &&Socket| users.contains(socket.uid);
         let ip = |socket: &Socket| socket.address.ip();
         let others = on_port().chain(&sockets.udp).filter(|socket| !is_confined(socket));
+
         // A listener on all addresses excludes the member. One on a single address may be a receiver that was there first.
         let replaces_member = |socket: &Socket| {
             let is_new = self.neighbours.iter().all(|known| known.address != socket.address);
             is_new && (socket.address.ip().is_unspecified() || self.member_uid.is_some())
         };
         let mut outside = on_port().filter(is_outside).filter(is_confined);
+
         Some(Confined {
             exposed: sockets.gossiping().filter(is_outside).filter(is_confined).map(ip).collect(),
             foreign: others.filter(is_outside).map(ip).collect(),
@@ -81,7 +97,7 @@ impl Confinement {
         // hushwire may run as the same user, and its own port has both protocols too.
         let known = [config.gossip_port(), config.interface.listen_port];
         let is_missed = |socket: &&Socket| {
-            self.named.0.contains(&socket.uid) && !known.contains(&socket.address.port())
+            self.named.contains(&socket.uid) && !known.contains(&socket.address.port())
         };
         all.iter().find(is_missed).map(|socket| socket.address)
     }
@@ -92,23 +108,26 @@ impl Confinement {
     }
 
     /// Resolves the names again if a new listener may belong to one of them.
-    fn look_up(&mut self, names: &[String], listeners: (BTreeSet<u32>, Vec<Socket>)) {
+    fn look_up(&mut self, names: &[String], listeners: Listeners) {
         if self.looked_up_for.as_ref() == Some(&listeners) {
             return;
         }
+
         let uids: Vec<_> = names.iter().map(|name| accounts::uid(name)).collect();
         let may_change = |uid: &Option<u32>| uid.is_none_or(|uid| accounts::DYNAMIC.contains(&uid));
-        self.named = (uids.iter().flatten().copied().collect(), uids.iter().any(may_change));
+        self.named = uids.iter().flatten().copied().collect();
+        self.uid_may_change = uids.iter().any(may_change);
         self.accounts = accounts::local_uids();
         self.looked_up_for = Some(listeners);
     }
 
     /// Returns the named users. While one has no fixed uid, every uid that is not known to be another user's counts.
     fn users<'a>(&self, on_port: impl Iterator<Item = &'a Socket>) -> Users {
-        let (named, may_change) = &self.named;
-        if !may_change {
+        let named = &self.named;
+        if !self.uid_may_change {
             return Users::Only(named.clone());
         }
+
         // The names were resolved after these sockets had appeared. If none resolves, the lookup itself may have failed.
         let present = on_port.map(|socket| socket.uid);
         let present = present.filter(|uid| !named.is_empty() && !accounts::DYNAMIC.contains(uid));
@@ -131,6 +150,7 @@ pub(crate) fn in_own_namespace(config: &Config, is_sidecar: bool) -> Strict {
 
 /// Returns the rules for the namespace of this process, by its sockets at this moment.
 pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
+    // The running parent warns if the kernel cannot list them.
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
     let expects_member = config.interface.has_alertmanager && !is_elsewhere(config);
     Confinement::default().update(strict, config, &sockets, expects_member)

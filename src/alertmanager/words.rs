@@ -47,7 +47,8 @@ pub(super) fn unquoted(text: &str) -> Vec<String> {
 }
 
 fn split_chars(mut rest: &[Char]) -> Result<Vec<Word>, Unclosed> {
-    let (mut words, mut is_line_start) = (Vec::<Word>::new(), true);
+    let mut words: Vec<Word> = Vec::new();
+    let mut is_line_start = true;
     while let [(c, span), tail @ ..] = rest {
         if let Some(tail) = after_continuation(rest) {
             rest = tail;
@@ -75,8 +76,11 @@ fn is_prose(line: &[Char]) -> bool {
 
 /// Takes one word from a text that begins with it.
 fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
-    let (all, mut chars) = (*rest, Vec::<Char>::new());
-    let mut quote = None::<(char, usize)>;
+    let all = *rest;
+    let mut chars: Vec<Char> = Vec::new();
+    // The open quote, and its position.
+    let mut quote: Option<(char, usize)> = None;
+
     loop {
         let open = quote.map(|(quote, _)| quote);
         *rest = match *rest {
@@ -98,14 +102,20 @@ fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
                 tail
             }
         };
+
+        // `NAME=` is a word of its own.
         if let (None, [name @ .., ('=', _)]) = (quote, &chars[..])
             && name.iter().all(|(c, _)| c.is_ascii_alphanumeric() || "_+".contains(*c))
         {
             break;
         }
     }
+
+    if let Some((_, at)) = quote {
+        return Err(Unclosed(at));
+    }
     let span = all[0].1.start..all[all.len() - rest.len() - 1].1.end;
-    quote.map_or(Ok(Word { chars, span, is_quoted_value: false }), |(_, at)| Err(Unclosed(at)))
+    Ok(Word { chars, span, is_quoted_value: false })
 }
 
 /// Returns the text after a backslash at the end of a line, if it begins with one.

@@ -13,25 +13,29 @@ use crate::tunnel::Trouble;
 
 /// Returns how the member lists differ.
 pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
-    let mut differences = Vec::new();
     // Each member lists itself, so equal lists are complete.
     let all: BTreeSet<_> = lists.iter().flat_map(|(_, alive)| *alive).collect();
     let label = |address: SocketAddr| {
-        let known = lists.iter().find(|(it, _)| it.address == address);
-        known.map_or_else(|| address.to_string(), |(it, _)| it.name.clone())
+        let known = lists.iter().find(|(member, _)| member.address == address);
+        known.map_or_else(|| address.to_string(), |(member, _)| member.name.clone())
     };
+
+    let mut differences = Vec::new();
     for (Member { name, address }, alive) in lists {
-        let others = all.iter().filter(|(it, _)| it != address);
-        let missing = others.filter(|it| !alive.contains(it)).map(|(it, _)| label(*it));
-        let former = observed::stale(alive).into_iter().map(label);
-        for (others, what) in [
-            (missing.collect::<BTreeSet<_>>(), "does not list"),
-            (former.collect(), "still lists the previous instance of"),
-        ] {
-            if !others.is_empty() {
-                let others = Vec::from_iter(others).join(" and ");
-                differences.push(format!("{name}'s Alertmanager {what} {others}"));
-            }
+        let others = all.iter().filter(|(other, _)| other != address);
+        let unlisted = others.filter(|other| !alive.contains(other));
+        let unlisted: BTreeSet<_> = unlisted.map(|(other, _)| label(*other)).collect();
+        if !unlisted.is_empty() {
+            let names = Vec::from_iter(unlisted).join(" and ");
+            differences.push(format!("{name}'s Alertmanager does not list {names}"));
+        }
+
+        let stale: BTreeSet<_> = observed::stale(alive).into_iter().map(label).collect();
+        if !stale.is_empty() {
+            let names = Vec::from_iter(stale).join(" and ");
+            differences.push(format!(
+                "{name}'s Alertmanager still lists the previous instance of {names}"
+            ));
         }
     }
     differences
@@ -49,6 +53,7 @@ pub(super) struct Pairs {
 pub(super) fn pairs(machines: &[&Machine]) -> Pairs {
     let is_detached =
         |machine: &Machine| machine.report.as_ref().is_some_and(|report| !report.attached);
+
     let mut pairs = Pairs::default();
     for (index, a) in machines.iter().enumerate() {
         for b in &machines[index + 1..] {
@@ -56,11 +61,14 @@ pub(super) fn pairs(machines: &[&Machine]) -> Pairs {
             let views: Vec<_> = a.view_of(b).into_iter().chain(b.view_of(a)).collect();
             let is_down = views.iter().any(|view| view.down_for.is_some());
             let has = |trouble| views.iter().any(|view| view.trouble == Some(trouble));
+
             if is_down || a.hears(b) == Some(false) || b.hears(a) == Some(false) {
                 pairs.broken.push(format!("the tunnel between {both} is down"));
             } else if let Some(machine) = [a, b].into_iter().find(|machine| is_detached(machine)) {
                 let text = format!("the overlay interface is not up on {}", machine.label());
-                pairs.broken.extend((!pairs.broken.contains(&text)).then_some(text));
+                if !pairs.broken.contains(&text) {
+                    pairs.broken.push(text);
+                }
             } else if has(Trouble::FirewallIn) || has(Trouble::FirewallOut) {
                 pairs.broken.push(format!("a host firewall drops gossip between {both}"));
             } else if has(Trouble::FirewallThere) {

@@ -57,6 +57,14 @@ pub(crate) struct Progress {
     pub(crate) start_delay: Duration,
 }
 
+/// What the members have sent in one poll.
+struct Exchange {
+    /// The member list of each member, in their order.
+    results: Vec<Result<Alive, Error>>,
+    /// The silences and notifications that members lack; `None` unless all have sent their state.
+    lacking: Option<Vec<String>>,
+}
+
 /// The state of the checks, across polls.
 pub(crate) struct Convergence {
     config: Config,
@@ -88,6 +96,7 @@ impl Convergence {
                 self.config.path.display()
             ));
         }
+
         let own = self.own_address();
         let observed = own.map(|own| Observed::at(&[own.ip()], own.port()));
         let observed = observed.as_ref();
@@ -97,15 +106,12 @@ impl Convergence {
         if !missing.is_empty() {
             self.replication = Replication::default();
         }
-        let (timeout, mut results) =
-            (left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT), vec![]);
-        let lacking = self.replication.missing(&members, status.time as i64, |visit| {
-            let label = label.as_deref().unwrap_or_default();
-            results = memberlist::fetch_states(&members, label, timeout, visit);
-            results.iter().all(Result::is_ok)
-        });
+        let timeout = left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+        let Exchange { results, lacking } =
+            self.exchange(&members, label.as_deref().unwrap_or_default(), timeout, status.time);
         let is_complete = lacking.is_some();
         let is_cut_short = left < MAX_POLL_INTERVAL && results.iter().any(is_timeout);
+
         let mut lists = Vec::new();
         for (member, result) in members.iter().zip(&results) {
             match result {
@@ -114,6 +120,7 @@ impl Convergence {
             }
         }
         missing.extend(self.strays(&lists, observed));
+
         let mut differences = connectivity::list_differences(&lists);
         differences.extend(lacking.into_iter().flatten());
         // Each line begins with the name of its member.
@@ -122,21 +129,15 @@ impl Convergence {
 
         let pairs = self.pairs(&members, &status.interface.name);
         missing.extend(pairs.broken);
-        let unknown = pairs.unknown.iter();
-        let mut unchecked: Vec<_> =
-            unknown.map(|both| format!("the tunnel between {both}: neither reports")).collect();
-        if local.as_ref().is_some_and(|it| !matches!(it.api, Api::Ready | Api::Settling)) {
-            unchecked.push("Alertmanager's `ready`: its API is not readable".to_owned());
-        }
-        if observed.is_some_and(may_hide_start_delay) {
-            unchecked.push(format!("{START_DELAY}: Alertmanager's flags are not visible"));
-        }
+        let unchecked = unchecked(&pairs.unknown, local.as_ref(), observed);
 
         let timers = timers(observed);
         let pending = self.warmup.pending(status.time, &lists, local.as_ref(), timers);
-        let idle = pending.iter().map(|it| it.left).min().filter(|_| missing.is_empty());
+        // If only time is missing, an earlier poll would find nothing new.
+        let idle = pending.iter().map(|wait| wait.left).min().filter(|_| missing.is_empty());
         let pause = idle.unwrap_or_default().clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
-        missing.extend(pending.into_iter().map(|it| it.text));
+        missing.extend(pending.into_iter().map(|wait| wait.text));
+
         Ok(Progress {
             missing,
             unchecked,
@@ -145,6 +146,22 @@ impl Convergence {
             pause,
             start_delay: timers.start_delay,
         })
+    }
+
+    /// Requests the state of all members, as often as their comparison needs. `now` is the Unix time.
+    fn exchange(
+        &mut self,
+        members: &[Member],
+        label: &str,
+        timeout: Duration,
+        now: f64,
+    ) -> Exchange {
+        let mut results = Vec::new();
+        let lacking = self.replication.missing(members, now as i64, |visit| {
+            results = memberlist::fetch_states(members, label, timeout, visit);
+            results.iter().all(Result::is_ok)
+        });
+        Exchange { results, lacking }
     }
 
     /// Returns the gossip address of the Alertmanager on this machine.
@@ -156,9 +173,12 @@ impl Convergence {
     /// Returns the members that can be queried, and why the others cannot.
     fn members(&self, status: &Status) -> (Vec<Member>, Vec<String>) {
         let config = &self.config;
-        let name = config.interface.machine.as_deref().unwrap_or("this machine").to_owned();
-        let mut members =
-            Vec::from_iter(self.own_address().map(|address| Member { name, address }));
+        let mut members = Vec::new();
+        if let Some(address) = self.own_address() {
+            let name = config.interface.machine.as_deref().unwrap_or("this machine").to_owned();
+            members.push(Member { name, address });
+        }
+
         let mut missing = Vec::new();
         for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
             let name = peer.label();
@@ -197,6 +217,7 @@ impl Convergence {
         if !self.config.is_strict() && gossip.is_some_and(|address| address.ip().is_unspecified()) {
             return Vec::new();
         }
+
         let describe = |address: SocketAddr| {
             Cause::StrayMember
                 .message(Context { detail: &address.to_string(), ..Context::default() })
@@ -216,15 +237,37 @@ impl Convergence {
             };
             members.iter().any(|member| Some(member.address.ip()) == ip)
         };
+
         let query = || match fetch_cluster(interface) {
             Ok(cluster) => {
                 connectivity::pairs(&Vec::from_iter(cluster.machines.iter().filter(is_member)))
             }
             Err(_) => connectivity::Pairs { broken: vec![], unknown: vec!["the peers".to_owned()] },
         };
+
+        let pairs = query();
         // A report can be lost or late.
-        Some(query()).filter(|pairs| pairs.unknown.is_empty()).unwrap_or_else(query)
+        if pairs.unknown.is_empty() { pairs } else { query() }
     }
+}
+
+/// Returns what a poll could not check. `unknown` are the pairs of machines of which neither has reported.
+fn unchecked(
+    unknown: &[String],
+    local: Option<&Local>,
+    observed: Option<&Observed>,
+) -> Vec<String> {
+    let mut unchecked = Vec::new();
+    for both in unknown {
+        unchecked.push(format!("the tunnel between {both}: neither reports"));
+    }
+    if local.is_some_and(|local| !matches!(local.api, Api::Ready | Api::Settling)) {
+        unchecked.push("Alertmanager's `ready`: its API is not readable".to_owned());
+    }
+    if observed.is_some_and(may_hide_start_delay) {
+        unchecked.push(format!("{START_DELAY}: Alertmanager's flags are not visible"));
+    }
+    unchecked
 }
 
 fn not_loaded(name: &str) -> String {
@@ -269,7 +312,9 @@ fn is_timeout(result: &Result<Alive, Error>) -> bool {
 }
 
 fn describe(member: &Member, error: &Error, label: Option<&str>, timeout: Duration) -> String {
-    let (Member { name, address }, seconds) = (member, timeout.as_secs_f64().round());
+    let Member { name, address } = member;
+    let seconds = timeout.as_secs_f64().round();
+
     let observed = match error {
         Error::Connect(error) if error.kind() == ErrorKind::ConnectionRefused => {
             return format!("{name}: nothing listens on {address}");

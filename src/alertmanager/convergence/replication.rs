@@ -37,7 +37,9 @@ impl Replication {
     ) -> Option<Vec<String>> {
         let horizon = now + CLOCK_MARGIN;
         // A failed pass drops the baseline: a member that was unreachable may return with other entries.
-        let (mut baseline, mut first_key) = (self.baseline.take(), 0);
+        let mut baseline = self.baseline.take();
+        let mut first_key = 0;
+
         loop {
             let current = match baseline.take() {
                 Some(baseline) => baseline,
@@ -46,11 +48,13 @@ impl Replication {
                     (baseline, Checksums::Different) => baseline,
                 },
             };
+
             let missing = current.compare(members, horizon, &mut pass)?;
             if !missing.is_empty() {
                 self.baseline = Some(current);
                 return Some(missing);
             }
+
             let Some(next) = current.keys.end().checked_add(1) else { return Some(Vec::new()) };
             first_key = next;
         }
@@ -96,6 +100,7 @@ impl Baseline {
                     baseline.insert(member as u16, entry);
                 }
             })?;
+
         let are_equal = sums.iter().all(|sum| *sum == sums[0]);
         Some((baseline, if are_equal { Checksums::Equal } else { Checksums::Different }))
     }
@@ -106,6 +111,7 @@ impl Baseline {
         if !self.keys.contains(&key) || !self.entries.get(&key).is_none_or(is_newer) {
             return;
         }
+
         let expires = expires.try_into().unwrap_or(u32::MAX);
         self.entries.insert(key, Newest { updated, expires, holder, kind });
         if self.entries.len() > MAX_ENTRIES
@@ -126,6 +132,7 @@ impl Baseline {
         for newest in self.entries.values().filter(is_due) {
             *all.entry((newest.kind, newest.holder)).or_default() += 1;
         }
+
         let lacking = fold(pass, vec![all; members.len()], |lacking, member, entry| {
             if let Some(newest) = self.entries.get(&entry.key).filter(is_due)
                 && entry.updated >= newest.updated
@@ -134,10 +141,14 @@ impl Baseline {
                 *count = count.saturating_sub(1);
             }
         })?;
-        let describe = |(member, counts)| {
-            [Kind::Silence, Kind::Notification].map(|kind| describe(member, kind, counts, members))
-        };
-        Some(members.iter().zip(&lacking).flat_map(describe).flatten().collect())
+
+        let mut missing = Vec::new();
+        for (member, counts) in members.iter().zip(&lacking) {
+            for kind in [Kind::Silence, Kind::Notification] {
+                missing.extend(describe(member, kind, counts, members));
+            }
+        }
+        Some(missing)
     }
 }
 
@@ -155,16 +166,23 @@ fn fold<T: Send>(
 }
 
 fn describe(member: &Member, kind: Kind, lacking: &Counts, members: &[Member]) -> Option<String> {
-    let (mut total, mut holders) = (0, Vec::new());
-    for ((_, holder), count) in lacking.iter().filter(|(it, count)| it.0 == kind && **count > 0) {
-        total += count;
-        holders.push(members.get(usize::from(*holder))?.name.as_str());
+    let mut total = 0;
+    let mut holders = Vec::new();
+    for (&(of_kind, holder), &count) in lacking {
+        if of_kind == kind && count > 0 {
+            total += count;
+            holders.push(members.get(usize::from(holder))?.name.as_str());
+        }
     }
+    if total == 0 {
+        return None;
+    }
+
     let noun = if kind == Kind::Silence { "silence" } else { "notification" };
     let plural = if total == 1 { "" } else { "s" };
     let verb = if holders.len() == 1 { "has" } else { "have" };
-    let (name, holders) = (&member.name, holders.join(" and "));
-    (total > 0).then(|| format!("{name} lacks {total} {noun}{plural} that {holders} {verb}"))
+    let holders = holders.join(" and ");
+    Some(format!("{} lacks {total} {noun}{plural} that {holders} {verb}", member.name))
 }
 
 #[cfg(test)]

@@ -30,6 +30,13 @@ pub(super) enum Api {
     NotFound,
 }
 
+impl Api {
+    /// Returns true if nothing has responded, so that Prometheus may be unable to send alerts.
+    fn is_closed(self) -> bool {
+        matches!(self, Self::Silent | Self::NotFound)
+    }
+}
+
 /// The Alertmanager on this machine.
 pub(super) struct Local {
     pub(super) address: SocketAddr,
@@ -53,11 +60,36 @@ pub(super) struct Pending {
     pub(super) left: Duration,
 }
 
+impl Pending {
+    /// `state` completes "its Alertmanager …", and `left` is in seconds.
+    fn new(member: &Member, state: &str, left: f64) -> Self {
+        Self {
+            text: format!("{}'s Alertmanager {state}", member.name),
+            left: Duration::try_from_secs_f64(left).unwrap_or(Duration::MAX),
+        }
+    }
+}
+
+/// One run of a member.
+#[derive(PartialEq, Eq, Hash)]
+struct Instance {
+    address: SocketAddr,
+    /// `None` if it does not list itself.
+    name: Option<Vec<u8>>,
+}
+
+/// How long a member has run at least.
+struct Age {
+    seconds: f64,
+    /// False if its start time is unknown, and the first poll that saw it stands in.
+    is_known: bool,
+}
+
 /// The start times of the members, across polls. All times are Unix seconds.
 pub(super) struct Warmup {
     /// The time within which Prometheus resends each firing alert.
     resend: Duration,
-    first_seen: HashMap<(SocketAddr, Option<Vec<u8>>), f64>,
+    first_seen: HashMap<Instance, f64>,
     /// The last poll at which the local API was closed, and so could not receive alerts.
     api_closed_at: Option<f64>,
 }
@@ -75,59 +107,75 @@ impl Warmup {
         local: Option<&Local>,
         timers: Timers,
     ) -> Vec<Pending> {
-        if local.is_some_and(|it| matches!(it.api, Api::Silent | Api::NotFound)) {
+        if local.is_some_and(|local| local.api.is_closed()) {
             self.api_closed_at = Some(now);
         }
         // A member that fails to respond is forgotten, because it may restart under the same --cluster.peer-name.
-        self.first_seen.retain(|(address, _), _| lists.iter().any(|it| it.0.address == *address));
-        let pending = |(member, alive): &(&Member, &Alive)| {
-            let local = local.filter(|it| it.address == member.address);
-            let (age, is_age_known) = self.age(now, member, alive, local);
-            let (name, settle) = (&member.name, timers.settle.as_secs_f64() + STARTUP_MARGIN);
-            let delay = timers.start_delay.as_secs_f64() + STARTUP_MARGIN;
-            let (text, left) = match local.map(|it| it.api) {
-                Some(Api::Settling) => ("is still settling".to_owned(), 0.0),
-                Some(Api::Silent) if age < API_OPEN_TIMEOUT => {
-                    ("does not respond on its API yet".to_owned(), 0.0)
-                }
-                api if age < settle && api.map_or(is_age_known, |api| api != Api::Ready) => {
-                    let left = settle - age;
-                    (format!("may be settling for another {} s", left.ceil()), left)
-                }
-                _ if age < delay && !timers.start_delay.is_zero() => {
-                    let left = delay - age;
-                    (format!("may not notify for another {} s ({START_DELAY})", left.ceil()), left)
-                }
-                _ => {
-                    let left = Some(self.resend.as_secs_f64() - age).filter(|left| *left > 0.0)?;
-                    let text = format!("needs another {} s for Prometheus to resend", left.ceil());
-                    (text, left)
-                }
-            };
-            let left = Duration::try_from_secs_f64(left).unwrap_or(Duration::MAX);
-            Some(Pending { text: format!("{name}'s Alertmanager {text}"), left })
-        };
-        lists.iter().filter_map(pending).collect()
+        self.first_seen
+            .retain(|seen, _| lists.iter().any(|(member, _)| member.address == seen.address));
+
+        let mut pending = Vec::new();
+        for (member, alive) in lists {
+            let local = local.filter(|local| local.address == member.address);
+            let age = self.age(now, member, alive, local);
+            pending.extend(self.first_unmet(member, age, local.map(|local| local.api), timers));
+        }
+        pending
     }
 
-    /// Returns how long a member has run at least, and whether its start time is known.
-    fn age(
-        &mut self,
-        now: f64,
+    /// Returns the first condition that a member does not meet yet. `api` is `None` unless it is the local one.
+    fn first_unmet(
+        &self,
         member: &Member,
-        alive: &Alive,
-        local: Option<&Local>,
-    ) -> (f64, bool) {
-        // After a restart, the list may have the old name too. Generated names sort by time.
-        let name = alive.iter().rfind(|(it, _)| *it == member.address).map(|(_, name)| name);
-        let first_seen = *self.first_seen.entry((member.address, name.cloned())).or_insert(now);
-        let by_name = name.and_then(|name| ulid_time(name)).filter(|it| *it < now + MAX_CLOCK_SKEW);
-        let known = by_name.or_else(|| Some(now - local?.age?.as_secs_f64()));
-        let mut start = known.map_or(first_seen, |start| start.min(first_seen));
-        if local.is_some_and(|it| !matches!(it.api, Api::Silent | Api::NotFound)) {
-            start = self.api_closed_at.map_or(start, |closed| closed.max(start));
+        age: Age,
+        api: Option<Api>,
+        timers: Timers,
+    ) -> Option<Pending> {
+        if api == Some(Api::Settling) {
+            return Some(Pending::new(member, "is still settling", 0.0));
         }
-        ((now - start).max(0.0), known.is_some())
+        if api == Some(Api::Silent) && age.seconds < API_OPEN_TIMEOUT {
+            return Some(Pending::new(member, "does not respond on its API yet", 0.0));
+        }
+
+        let left = timers.settle.as_secs_f64() + STARTUP_MARGIN - age.seconds;
+        let may_settle = api.map_or(age.is_known, |api| api != Api::Ready);
+        if left > 0.0 && may_settle {
+            let state = format!("may be settling for another {} s", left.ceil());
+            return Some(Pending::new(member, &state, left));
+        }
+
+        let left = timers.start_delay.as_secs_f64() + STARTUP_MARGIN - age.seconds;
+        if left > 0.0 && !timers.start_delay.is_zero() {
+            let state = format!("may not notify for another {} s ({START_DELAY})", left.ceil());
+            return Some(Pending::new(member, &state, left));
+        }
+
+        let left = self.resend.as_secs_f64() - age.seconds;
+        if left > 0.0 {
+            let state = format!("needs another {} s for Prometheus to resend", left.ceil());
+            return Some(Pending::new(member, &state, left));
+        }
+        None
+    }
+
+    fn age(&mut self, now: f64, member: &Member, alive: &Alive, local: Option<&Local>) -> Age {
+        // After a restart, the list may have the old name too. Generated names sort by time.
+        let name = alive.iter().rfind(|(at, _)| *at == member.address).map(|(_, name)| name);
+        let instance = Instance { address: member.address, name: name.cloned() };
+        let first_seen = *self.first_seen.entry(instance).or_insert(now);
+
+        let by_name = name.and_then(|name| ulid_time(name)).filter(|at| *at < now + MAX_CLOCK_SKEW);
+        let by_process = local.and_then(|local| local.age).map(|age| now - age.as_secs_f64());
+        let known = by_name.or(by_process);
+        let mut start = known.map_or(first_seen, |start| start.min(first_seen));
+
+        if local.is_some_and(|local| !local.api.is_closed())
+            && let Some(closed_at) = self.api_closed_at
+        {
+            start = start.max(closed_at);
+        }
+        Age { seconds: (now - start).max(0.0), is_known: known.is_some() }
     }
 }
 

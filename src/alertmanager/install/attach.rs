@@ -212,6 +212,7 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
     if mode.is_some() && service.is_direct() && !wrapped.is_generated() {
         return Err(io::Error::other(cannot_wrap(name)));
     }
+
     // systemd resolves a bare name only in the first word.
     let words = |service: &Service| {
         let command = service.command();
@@ -247,16 +248,19 @@ fn restart_and_verify(
     restart: Restart,
 ) -> io::Result<Applied> {
     let name = service.name();
-    let failure = |text: &str| Err(io::Error::other(format!("{name} {text}")));
     if name == debian::UNIT {
+        // The file is usually absent, and the drop-in writes it again if it still applies.
         let _ = std::fs::remove_file(debian::GENERATED);
     }
     service.restart()?;
     let started = wait_for_start(name)?;
+
     let process = Service::load(name)?.alertmanager();
     if let Some((message, fix)) = process.and_then(|process| process.refusal()) {
         return Err(io::Error::other(format!("{name}: {message}; {fix}")));
     }
+
+    let failure = |text: &str| Err(io::Error::other(format!("{name} {text}")));
     let gossip = started.gossip;
     let needs_overlay = matches!(restart, Restart::OnOverlay | Restart::IntoCluster);
     let is_wildcard = gossip.is_some_and(|address| address.ip().is_unspecified());
@@ -279,16 +283,19 @@ fn restart_and_verify(
             if restart == Restart::IntoCluster {
                 return Ok(Applied::Restarted { gossip, peers: None });
             }
+
             let peers = started.peers();
-            let is_cut_off =
-                |peers: &&Peers| restart == Restart::OnOverlay && peers.joined.is_empty();
-            match peers.as_ref().filter(is_cut_off).and_then(|peers| peers.apart.first()) {
-                Some(peer) => failure(&format!(
+            if restart == Restart::OnOverlay
+                && let Some(peers) = &peers
+                && peers.joined.is_empty()
+                && let Some(peer) = peers.apart.first()
+            {
+                return failure(&format!(
                     "does not join {peer}, which answers other programs on this machine; check its \
                      IPAddressDeny= and --cluster.peer-name"
-                )),
-                None => Ok(Applied::Restarted { gossip, peers }),
+                ));
             }
+            Ok(Applied::Restarted { gossip, peers })
         }
         _ => Ok(Applied::Restarted { gossip, peers: None }),
     }
@@ -303,6 +310,7 @@ fn wait_for_start(name: &str) -> io::Result<Started> {
         if let Some(started) = process.and_then(Started::observe) {
             return Ok(started);
         }
+
         processes.extend(process.map(|process| process.pid));
         if service.has_exited() || processes.len() >= CRASH_LOOP_THRESHOLD {
             return Err(io::Error::other(format!("{name} does not stay up")));
@@ -355,16 +363,22 @@ fn wrapper_advice(service: &Service) -> String {
 /// Returns a warning if a service's Alertmanager has its own TLS for gossip. A running one has just been restarted.
 pub(crate) fn tls_warning(service: &Service) -> Option<String> {
     let line = service.lines().into_iter().find(|line| line.text.contains(TLS_FLAG));
-    let process = service.alertmanager();
-    process.map_or(line.is_some(), |process| process.flags().has_tls()).then(|| {
-        let place = line.map_or(service.name().to_owned(), |line| {
-            format!("{}, line {}", line.file.display(), line.number)
-        });
-        format!(
-            "{TLS_FLAG} must go: remove it from {place}, and restart Alertmanager if it runs. hushwire encrypts \
-             the gossip, and members cannot join with certificates that lack the overlay's addresses."
-        )
-    })
+    let has_tls = match service.alertmanager() {
+        Some(process) => process.flags().has_tls(),
+        None => line.is_some(),
+    };
+    if !has_tls {
+        return None;
+    }
+
+    let place = match line {
+        Some(line) => format!("{}, line {}", line.file.display(), line.number),
+        None => service.name().to_owned(),
+    };
+    Some(format!(
+        "{TLS_FLAG} must go: remove it from {place}, and restart Alertmanager if it runs. hushwire encrypts \
+         the gossip, and members cannot join with certificates that lack the overlay's addresses."
+    ))
 }
 
 /// Returns the port on which a service's Alertmanager gossips now.
@@ -389,26 +403,7 @@ pub(crate) fn explain() -> Option<String> {
     if let Some(advice) = here.iter().find_map(Process::wrapper_advice) {
         return Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"));
     }
-    let explain = |service: &Service| {
-        let name = service.name();
-        let command = format!("run `hushwire attach {}`", shell_line(&[name]));
-        let start = if service.should_run() { "" } else { ", then start it" };
-        match service.address_flag() {
-            _ if record::is_attached(name) && service.is_direct() && !service.is_generated() => {
-                cannot_wrap(name)
-            }
-            _ if record::is_attached(name) && service.obeys_record() => {
-                format!("{name} is attached: run `systemctl restart {name}`, and read its log")
-            }
-            _ if record::is_attached(name) => wrapper_advice(service),
-            Some((flag, line)) => format!(
-                "{}, line {}, sets {flag}, and Alertmanager refuses a repeated flag: {command}, which replaces it{start}",
-                line.file.display(),
-                line.number
-            ),
-            None => format!("{command}{start}"),
-        }
-    };
+
     let mut services = Service::all();
     services.retain(|service| !service.is_container());
     if services.iter().any(Service::should_run) {
@@ -421,5 +416,32 @@ pub(crate) fn explain() -> Option<String> {
         let restart = format!("run `{engine} restart {id:.12}`, and read the container's log");
         return process.launch_mode().map(|_| restart);
     }
-    (!services.is_empty()).then(|| services.iter().map(explain).collect::<Vec<_>>().join("\n"))
+
+    let explanations: Vec<_> = services.iter().map(explain_service).collect();
+    (!explanations.is_empty()).then(|| explanations.join("\n"))
+}
+
+/// Explains why the Alertmanager of one service is not on the overlay.
+fn explain_service(service: &Service) -> String {
+    let name = service.name();
+    if record::is_attached(name) {
+        return if service.is_direct() && !service.is_generated() {
+            cannot_wrap(name)
+        } else if service.obeys_record() {
+            format!("{name} is attached: run `systemctl restart {name}`, and read its log")
+        } else {
+            wrapper_advice(service)
+        };
+    }
+
+    let command = format!("run `hushwire attach {}`", shell_line(&[name]));
+    let start = if service.should_run() { "" } else { ", then start it" };
+    match service.address_flag() {
+        Some((flag, line)) => format!(
+            "{}, line {}, sets {flag}, and Alertmanager refuses a repeated flag: {command}, which replaces it{start}",
+            line.file.display(),
+            line.number
+        ),
+        None => format!("{command}{start}"),
+    }
 }

@@ -34,14 +34,20 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
         let rest = args.strip_prefix(&format!("{LISTEN}="));
         args = rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args);
     }
+
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
-    given.extend(Service::load(UNIT).iter().flat_map(Service::command).map(OsString::from));
+    // Without an answer from systemd, the command is taken to be Debian's, which has no flag besides `$ARGS`.
+    if let Ok(service) = Service::load(UNIT) {
+        given.extend(service.command().into_iter().map(OsString::from));
+    }
     if !Flags::parse(&given).addresses().is_empty() {
         return Ok(());
     }
-    let escaped = ['\\', '"', '$', '`']
-        .iter()
-        .fold(args.to_owned(), |text, c| text.replace(*c, &format!("\\{c}")));
+
+    let mut escaped = args.to_owned();
+    for special in ['\\', '"', '$', '`'] {
+        escaped = escaped.replace(special, &format!("\\{special}"));
+    }
     let line = format!("ARGS=\"{} {escaped}\"\n", overlay().join(" "));
     file::replace(Path::new(GENERATED), line.as_bytes(), 0o644)
 }

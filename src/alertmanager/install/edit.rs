@@ -25,17 +25,21 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
         ));
     }
     let text = str::from_utf8(&bytes).map_err(|_| io::Error::other("it is not UTF-8"))?;
+
     let (rest, removed) = without_flags(text, own).map_err(|(at, problem)| {
         io::Error::other(format!("line {}: {problem}", text[..at].matches('\n').count() + 1))
     })?;
     if removed.is_empty() {
         return Ok(None);
     }
-    let (original, mut backup) = (path.metadata()?, backup_path(&path));
+
+    let original = path.metadata()?;
+    let mut backup = backup_path(&path);
     while backup.exists() {
         backup.as_mut_os_string().push("~");
     }
     file::replace_like(&backup, &bytes, &original)?;
+
     if let Err(error) = file::replace_like(&path, rest.as_bytes(), &original) {
         // An uninstall takes a backup as a sign that the flags are gone. The first error is the one to report.
         let _ = std::fs::remove_file(&backup);
@@ -59,15 +63,23 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
     if !flags.iter().any(is_ours) {
         return Ok((text.to_owned(), Vec::new()));
     }
+
     let mut rest = text.to_owned();
     for Range { start, end } in spans.into_iter().rev() {
-        let before = usize::from(rest[..start].ends_with(' '));
-        rest.drain(if rest[end..].starts_with(' ') { start..end + 1 } else { start - before..end });
+        // One space goes with each word: the one after it, or else the one before it.
+        if rest[end..].starts_with(' ') {
+            rest.drain(start..=end);
+        } else {
+            let space = usize::from(rest[..start].ends_with(' '));
+            rest.drain(start - space..end);
+        }
     }
+
     // The quick start of version 0.2 appended a line, which overrode the operator's own.
     const EMPTY: &str = "\nARGS=\"\"\n";
-    if let Some(at) =
-        rest.rfind(EMPTY).filter(|_| rest.matches(EMPTY).count() > text.matches(EMPTY).count())
+    let has_emptied_a_line = rest.matches(EMPTY).count() > text.matches(EMPTY).count();
+    if has_emptied_a_line
+        && let Some(at) = rest.rfind(EMPTY)
         && rest[..at].lines().any(|line| line.starts_with("ARGS="))
     {
         rest.drain(at..at + EMPTY.len() - 1);
@@ -77,23 +89,28 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
 
 /// Returns the address flags, and the spans of their words.
 fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
-    let (mut flags, mut spans, mut all) = (Vec::new(), Vec::new(), Vec::new());
+    let mut all = Vec::new();
     if mentions_address_flag(text) {
         let split = words::split(text).and_then(|words| flatten(words, &mut all));
         split.map_err(|Unclosed(at)| (at, "a quote is not closed"))?;
     }
-    for (index, word) in
-        all.iter().enumerate().filter(|(_, word)| mentions_address_flag(&word.text()))
-    {
+
+    let (mut flags, mut spans) = (Vec::new(), Vec::new());
+    for (index, word) in all.iter().enumerate() {
+        if !mentions_address_flag(&word.text()) {
+            continue;
+        }
         let count = if word.text().contains('=') { 1 } else { 2 };
         let words = all.get(index..index + count).unwrap_or_default();
         let flag = words.iter().map(Word::text).collect::<Vec<_>>().join(" ");
         let (name, value) = flag.split_once(['=', ' ']).unwrap_or_default();
-        let is_address = |c: char| c.is_ascii_alphanumeric() || ".:[]_-%${}".contains(c);
+
         let is_yaml_item = all[..index].last().is_some_and(|previous| previous.text() == "-");
         if address_flag(name).is_none() || is_yaml_item {
             return Err((word.span.start, "a cluster flag is not a plain argument with a value"));
         }
+
+        let is_address = |c: char| c.is_ascii_alphanumeric() || ".:[]_-%${}".contains(c);
         let has_own_quotes = |word: &Word| words::split(&text[word.span.clone()]).is_ok();
         if value.starts_with('-')
             || !value.chars().all(is_address)
@@ -101,6 +118,7 @@ fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
         {
             return Err((word.span.start, "the value of a cluster flag is not a plain address"));
         }
+
         spans.extend(words.iter().map(|word| word.span.clone()));
         flags.push(flag);
     }

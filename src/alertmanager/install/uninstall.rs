@@ -35,10 +35,12 @@ pub(crate) struct Plan {
 impl Plan {
     /// Examines this machine, and changes nothing.
     pub(crate) fn new() -> Self {
-        let (mut plan, addresses) = (Self::default(), overlay_addresses());
+        let mut plan = Self::default();
+        let addresses = overlay_addresses();
         let services = Service::all();
-        let covered: Vec<_> =
-            services.iter().filter(|it| it.obeys_record()).filter_map(Service::process).collect();
+
+        let obeying = services.iter().filter(|service| service.obeys_record());
+        let covered: Vec<_> = obeying.filter_map(Service::process).collect();
         for process in on_overlay(&addresses).filter(|it| !covered.contains(it)) {
             if launching_container(process).is_none() {
                 plan.obstacles.push(format!(
@@ -48,11 +50,16 @@ impl Plan {
                 ));
             }
         }
-        services.into_iter().for_each(|service| plan.add(service, &addresses));
+
+        for service in services {
+            plan.add(service, &addresses);
+        }
         for (service, _) in &plan.services {
-            plan.obstacles.extend(service.restart_obstacle(false).map(|error| {
-                format!("{} would not start again: {error}\nFix that first.", service.name())
-            }));
+            if let Some(error) = service.restart_obstacle(false) {
+                let name = service.name();
+                plan.obstacles
+                    .push(format!("{name} would not start again: {error}\nFix that first."));
+            }
         }
         Self { addresses, ..plan }
     }
@@ -66,29 +73,28 @@ impl Plan {
         on_overlay(&self.addresses).filter_map(launching_container).collect()
     }
 
+    /// Adds what the uninstall does to a service, or what prevents that.
     fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
-        let (name, obeys) = (service.name(), service.obeys_record());
+        let name = service.name();
+        let obeys = service.obeys_record();
+
         let mut is_dependent = false;
         for line in service.lines() {
-            let calls_binary = ["hushwire exec ", "hushwire alertmanager-flags"]
-                .iter()
-                .any(|it| line.text.contains(it));
+            let calls_binary = line.text.contains("hushwire exec ")
+                || line.text.contains("hushwire alertmanager-flags");
             // A container has a copy of the launcher.
             let depends =
                 calls_binary && !service.is_container() || mentions(&line.text, addresses);
-            if web_address_in(&line.text).is_some_and(|web| mentions(web, addresses)) {
-                self.obstacles
-                    .push(format!("{line}\nGive its API an address outside the overlay."));
-            } else if requires_unit(&line.text) {
-                self.obstacles.push(format!("{line}\nReplace this dependency with Wants=."));
-            } else if requires_binary(&line.text) {
-                self.obstacles.push(format!("{line}\nRemove the call of hushwire."));
+            is_dependent |= depends;
+
+            if let Some(fix) = line_fix(&line.text, addresses) {
+                self.obstacles.push(format!("{line}\n{fix}"));
             } else if depends && !obeys {
                 self.obstacles
                     .push(format!("{line}\nRun `hushwire detach {name}`, and follow its advice."));
             }
-            is_dependent |= depends;
         }
+
         let uses_drop_in = name == debian::UNIT
             && (Path::new(debian::GENERATED).exists()
                 || !service.should_run() && !addresses.is_empty());
@@ -96,6 +102,7 @@ impl Plan {
         let has_lost_flags = service.address_flag().is_none()
             && (uses_drop_in
                 || service.files().iter().any(|file| edit::backup_path(file).exists()));
+
         if record::is_attached(name) && obeys || is_dependent {
             self.services.push((service, Mode::Alone));
         } else if has_lost_flags && !obeys {
@@ -116,16 +123,24 @@ impl Plan {
         if self.services.is_empty() {
             return Ok(());
         }
+
         for (service, mode) in &self.services {
             // Debian's drop-in is still installed, and would add the flags again.
             let is_automatic = debian::is_automatic(service);
             service.set_mode(Some(if is_automatic { Mode::Alone } else { *mode }))?;
         }
         systemctl(&["daemon-reload"])?;
+
         for (service, _) in self.services.iter().filter(|(service, _)| service.should_run()) {
-            service.restart().unwrap_or_else(&report);
+            if let Err(error) = service.restart() {
+                report(error);
+            }
         }
-        self.services.iter().try_for_each(|(service, mode)| service.set_mode(Some(*mode)))
+
+        for (service, mode) in &self.services {
+            service.set_mode(Some(*mode))?;
+        }
+        Ok(())
     }
 }
 
@@ -138,15 +153,24 @@ pub(crate) fn unpublish() -> io::Result<()> {
 pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
     let files = files_in(CONFIG_DIRECTORY, "toml").chain(files_in(STATE_DIRECTORY, "toml"));
     let mut addresses = BTreeSet::new();
-    for config in files.flat_map(|path| parser::parse_for_all(&config::read(&path)?, &path)) {
+    for path in files {
+        // The overlay never ran with an invalid file, and the last good copy has the addresses that it did use.
+        let Ok(text) = config::read(&path) else { continue };
+        let Ok(config) = parser::parse_for_all(&text, &path) else { continue };
         let own = config.interface.address.iter().copied();
         addresses.extend(config.single_addresses().chain(own).map(|address| address.addr()));
     }
-    let published = files_in(STATE_DIRECTORY, "member").flat_map(|path| Membership::read(&path));
-    addresses.extend(published.map(|membership| membership.own.ip()));
+
+    for path in files_in(STATE_DIRECTORY, "member") {
+        // A launcher cannot use a file that cannot be read here.
+        if let Ok(membership) = Membership::read(&path) {
+            addresses.insert(membership.own.ip());
+        }
+    }
     addresses
 }
 
+/// Returns the files with an extension. The directory is missing if hushwire was never set up.
 fn files_in(directory: &str, extension: &str) -> impl Iterator<Item = PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.filter(move |path| path.extension().is_some_and(|it| it == extension))
@@ -165,6 +189,19 @@ fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
     process.may_gossip() && process.flags().addresses().iter().any(|flag| mentions(flag, addresses))
 }
 
+/// Returns the fix for a line that keeps a service from starting after the uninstall, whatever its record says.
+fn line_fix(line: &str, addresses: &BTreeSet<IpAddr>) -> Option<&'static str> {
+    if web_address_in(line).is_some_and(|web| mentions(web, addresses)) {
+        Some("Give its API an address outside the overlay.")
+    } else if requires_unit(line) {
+        Some("Replace this dependency with Wants=.")
+    } else if requires_binary(line) {
+        Some("Remove the call of hushwire.")
+    } else {
+        None
+    }
+}
+
 /// Returns true if a line of a unit keeps it from starting once hushwire's units are gone.
 fn requires_unit(line: &str) -> bool {
     let settings = Settings::parse(line);
@@ -181,6 +218,7 @@ fn requires_binary(line: &str) -> bool {
         || line.starts_with("Exec")
             && line.split_once('=').is_some_and(|(_, it)| ignores_failure(it))
         || line.contains("||");
+
     let words: Vec<_> = line.split_whitespace().collect();
     let is_call = |pair: &[&str]| {
         // The exit status of a substitution within an argument list is ignored.

@@ -64,18 +64,27 @@ impl Started {
     fn peers_now(&self) -> Option<Peers> {
         let flags = self.process.flags();
         let label = flags.label();
-        let listed = Observed::of(self.process).members(&label).ok();
-        let listed = listed.or_else(|| (!flags.has_tls()).then(Alive::new))?;
-        let has = |alive: &Alive, peer: &SocketAddr| alive.iter().any(|(it, _)| it == peer);
+        let listed = match Observed::of(self.process).members(&label) {
+            Ok(listed) => listed,
+            Err(_) if flags.has_tls() => return None,
+            // Without its list, no peer counts as joined.
+            Err(_) => Alive::new(),
+        };
+
+        let has = |alive: &Alive, peer: &SocketAddr| alive.iter().any(|(at, _)| at == peer);
+        // A peer with a host name is none of the overlay's.
         let all = flags.peers().into_iter().flat_map(|peer| peer.parse());
         let (joined, missing): (Vec<_>, Vec<_>) = all.partition(|peer| has(&listed, peer));
+
         let mut peers = Peers { joined, ..Peers::default() };
         let members: Vec<_> = missing.iter().copied().map(Member::at).collect();
         let states = memberlist::fetch_members(&members, &label, QUERY_TIMEOUT);
-        for (address, state) in missing.iter().zip(states) {
-            let answers = state.is_ok_and(|alive| has(&alive, address));
-            let list = if answers { &mut peers.apart } else { &mut peers.absent };
-            list.push(*address);
+        for (address, state) in missing.into_iter().zip(states) {
+            if state.is_ok_and(|alive| has(&alive, &address)) {
+                peers.apart.push(address);
+            } else {
+                peers.absent.push(address);
+            }
         }
         Some(peers)
     }

@@ -122,6 +122,7 @@ fn fetch(
 ) -> Result<Alive, Error> {
     let mut stream = TimedStream::tcp(address, timeout).map_err(Error::Connect)?;
     let connected = Instant::now();
+
     let sent = stream.write_all(&state::request(label));
     match sent.and_then(|()| stream.peek()) {
         Err(error) if error.kind() == ErrorKind::TimedOut => return Err(Error::Timeout(timeout)),
@@ -131,6 +132,7 @@ fn fetch(
         Err(_) | Ok(None) => return Err(Error::Closed),
         Ok(Some(_)) => {}
     }
+
     let alive = STATE.read(stream, &mut |record| visit(from_record(record)));
     alive.map_err(|error| match error.kind() {
         ErrorKind::InvalidData => Error::Malformed,
@@ -151,8 +153,11 @@ fn from_record([kind, key, updated, expires]: Record) -> Entry {
 /// Returns how many bytes of its state a member sends within the timeout, without decoding them.
 pub(crate) fn state_size(address: SocketAddr, label: &str, timeout: Duration) -> u64 {
     let Ok(mut stream) = TimedStream::tcp(address, timeout) else { return 0 };
-    let (mut buffer, mut size) = (vec![0; 1 << 16], 0);
+    // If the request fails, so does the first read.
     let _ = stream.write_all(&state::request(label));
+
+    let mut buffer = vec![0; 1 << 16];
+    let mut size = 0;
     while let Ok(count @ 1..) = stream.read(&mut buffer) {
         size += count as u64;
     }

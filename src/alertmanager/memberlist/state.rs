@@ -53,15 +53,19 @@ pub fn read_state(response: impl BufRead, visit: &mut dyn FnMut(Entry)) -> io::R
     if message_type != PUSH_PULL {
         return Err(malformed());
     }
+
     let StateHeader { nodes, state_len } = StateHeader::read(&mut reader)?;
     let mut alive = Alive::new();
     for _ in 0..nodes {
         let node = Node::read(&mut reader)?;
-        alive.extend(node.is_alive().then_some((node.address, node.name)));
+        if node.is_alive() {
+            alive.insert((node.address, node.name));
+        }
         if alive.len() > MAX_MEMBERS {
             return Err(malformed());
         }
     }
+
     // `FullState` of Alertmanager's cluster.proto.
     let end = reader.end_of(state_len)?;
     reader.message(end, |reader, field, value| match (field, value) {
@@ -101,34 +105,63 @@ fn part(
 
 /// Reads a `MeshSilence` of silence.proto or a `MeshEntry` of nflog.proto. Both number the fields below alike.
 fn entry(reader: &mut Reader<impl BufRead>, end: u64, kind: Kind) -> io::Result<Entry> {
-    let (mut key, mut updated, mut expires) = (DefaultHasher::new(), (0, 0), 0);
+    let mut key = DefaultHasher::new();
     key.write_u8(kind as u8);
-    reader.message(end, |reader, field, value| match (field, value) {
-        (1, Value::Bytes { end }) => reader.message(end, |reader, field, value| {
-            match (field, value, kind) {
-                // The silence's id, or the notification's group key and receiver.
-                (1, Value::Bytes { end }, _) | (2, Value::Bytes { end }, Kind::Notification) => {
-                    key.write_u64(field);
-                    reader.chunks(end, |chunk| chunk.iter().for_each(|byte| key.write_u8(*byte)))
-                }
-                (5, Value::Bytes { end }, _) => timestamp(reader, end).map(|time| updated = time),
-                _ => Ok(()),
-            }
-        }),
-        (2, Value::Bytes { end }) => timestamp(reader, end).map(|(seconds, _)| expires = seconds),
-        _ => Ok(()),
+    let (mut updated, mut expires) = (Timestamp::default(), Timestamp::default());
+
+    reader.message(end, |reader, field, value| {
+        match (field, value) {
+            (1, Value::Bytes { end }) => content(reader, end, kind, &mut key, &mut updated)?,
+            (2, Value::Bytes { end }) => expires = timestamp(reader, end)?,
+            _ => {}
+        }
+        Ok(())
     })?;
-    let updated = updated.0.saturating_mul(1_000_000_000).saturating_add(updated.1);
-    Ok(Entry { kind, key: key.finish(), updated, expires })
+
+    let updated = updated.seconds.saturating_mul(1_000_000_000).saturating_add(updated.nanoseconds);
+    Ok(Entry { kind, key: key.finish(), updated, expires: expires.seconds })
 }
 
-/// Reads a `google.protobuf.Timestamp` as seconds and nanoseconds.
-fn timestamp(reader: &mut Reader<impl BufRead>, end: u64) -> io::Result<(i64, i64)> {
-    let mut time = (0, 0);
+/// Reads the silence or the notification within an entry: hashes what identifies it, and sets the time of its last change.
+fn content(
+    reader: &mut Reader<impl BufRead>,
+    end: u64,
+    kind: Kind,
+    key: &mut DefaultHasher,
+    updated: &mut Timestamp,
+) -> io::Result<()> {
+    reader.message(end, |reader, field, value| {
+        match (field, value, kind) {
+            // The silence's id, or the notification's group key and receiver.
+            (1, Value::Bytes { end }, _) | (2, Value::Bytes { end }, Kind::Notification) => {
+                key.write_u64(field);
+                // Byte by byte, so that the digest does not depend on the sizes of the chunks.
+                reader.chunks(end, |chunk| {
+                    for byte in chunk {
+                        key.write_u8(*byte);
+                    }
+                })?;
+            }
+            (5, Value::Bytes { end }, _) => *updated = timestamp(reader, end)?,
+            _ => {}
+        }
+        Ok(())
+    })
+}
+
+/// A `google.protobuf.Timestamp`.
+#[derive(Default)]
+struct Timestamp {
+    seconds: i64,
+    nanoseconds: i64,
+}
+
+fn timestamp(reader: &mut Reader<impl BufRead>, end: u64) -> io::Result<Timestamp> {
+    let mut time = Timestamp::default();
     reader.message(end, |_, field, value| {
         match (field, value) {
-            (1, Value::Number(seconds)) => time.0 = seconds.cast_signed(),
-            (2, Value::Number(nanoseconds)) => time.1 = nanoseconds.cast_signed(),
+            (1, Value::Number(seconds)) => time.seconds = seconds.cast_signed(),
+            (2, Value::Number(nanoseconds)) => time.nanoseconds = nanoseconds.cast_signed(),
             _ => {}
         }
         Ok(())

@@ -191,6 +191,7 @@ pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
         match ask(listener) {
             Ok(api) => return Ok(api),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => failure = error,
+            // Another port of the same process, or another program.
             Err(_) => {}
         }
     }
@@ -210,6 +211,7 @@ fn ask(listener: SocketAddr) -> io::Result<Api> {
             (prefix, status.ok_or(ErrorKind::InvalidData)?)
         }
     };
+
     let Status { cluster, version, config } = status;
     Ok(Api { address, prefix, cluster, version: version.version, configuration: config.original })
 }
@@ -222,9 +224,11 @@ fn get<T: Serialize + DeserializeOwned>(
 ) -> io::Result<Reply<T>> {
     let mut stream = TimedStream::tcp(address, timeout)?;
     http::request(&mut stream, &address.to_string(), path)?;
+
     // A silent port needs no decoder.
     stream.peek()?.ok_or(ErrorKind::InvalidData)?;
     let reply = format.read(stream, &mut |_| {})?;
+
     let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
     match reply {
         Reply { status: 401, .. } => denied("requires a password"),

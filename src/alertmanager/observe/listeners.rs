@@ -32,15 +32,17 @@ pub(crate) fn local(listener: SocketAddr) -> SocketAddr {
 
 /// Returns the listening sockets in the namespace of the calling thread.
 pub(crate) fn all() -> Vec<Listener> {
-    let (owners, Sockets { tcp, udp }) = (owners(), Sockets::list_all());
-    let all =
-        tcp.iter().map(|socket| (socket, true)).chain(udp.iter().map(|socket| (socket, false)));
-    all.map(|(socket, is_tcp)| Listener {
-        address: socket.address,
-        is_tcp,
-        process: owners.get(&format!("socket:[{}]", socket.inode)).copied(),
-    })
-    .collect()
+    let owners = owners();
+    let Sockets { tcp, udp } = Sockets::list_all();
+
+    let mut listeners = Vec::new();
+    for (sockets, is_tcp) in [(tcp, true), (udp, false)] {
+        for socket in sockets {
+            let process = owners.get(&format!("socket:[{}]", socket.inode)).copied();
+            listeners.push(Listener { address: socket.address, is_tcp, process });
+        }
+    }
+    listeners
 }
 
 /// Returns the owner of each socket, by the target of its link in `/proc`.
@@ -48,6 +50,7 @@ fn owners() -> HashMap<String, Process> {
     let mut all = HashMap::new();
     for process in discover::processes() {
         let pid = process.pid;
+        // The process may have exited, or belong to another user.
         let Ok(files) = fs::read_dir(format!("/proc/{pid}/task/{pid}/fd")) else { continue };
         for file in files.flatten().filter_map(|file| fs::read_link(file.path()).ok()) {
             let target = file.to_string_lossy().into_owned();

@@ -44,14 +44,18 @@ impl Observed {
                 && listener.address.port() == port
                 && (addresses.contains(&ip) || is_wildcard)
         };
+
         let member = listeners.iter().find(is_member);
-        let (process, gossip) = (member.and_then(|it| it.process), member.map(|it| it.address));
+        let process = member.and_then(|listener| listener.process);
+        let gossip = member.map(|listener| listener.address);
         Self::new(listeners, process, gossip)
     }
 
     /// Observes the Alertmanager of this process.
     pub(crate) fn of(process: Process) -> Self {
-        let (listeners, flags) = (listeners::all(), process.flags());
+        let listeners = listeners::all();
+        let flags = process.flags();
+
         let own = || listeners.iter().filter(|listener| listener.process == Some(process));
         // With TLS, it has no UDP socket.
         let is_gossip = |tcp: &&Listener| {
@@ -76,6 +80,7 @@ impl Observed {
             };
             listener.is_tcp && is_its && Some(listener.address) != gossip
         };
+
         let api = api::find(listeners.iter().filter(may_be_api).map(|it| it.address));
         Self { listeners, process, flags: process.map(|it| it.flags()), gossip, api }
     }

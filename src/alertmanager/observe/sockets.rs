@@ -80,8 +80,9 @@ impl Sockets {
 /// Returns the hosts that have a TCP connection to a local port. This walks through all connections.
 pub(crate) fn clients(port: u16) -> BTreeSet<IpAddr> {
     let client = |line: &str| {
-        parse_line(line, TCP_ESTABLISHED).filter(|socket| socket.address.port() == port)?;
-        Some(parse_address(line.split_whitespace().nth(2)?)?.ip())
+        let socket = parse_line(line, TCP_ESTABLISHED)?;
+        let remote = parse_address(line.split_whitespace().nth(2)?)?;
+        (socket.address.port() == port).then_some(remote.ip())
     };
     proc_table(&TCP).lines().filter_map(client).collect()
 }
@@ -126,6 +127,7 @@ fn read_proc(protocol: &Protocol) -> Vec<Socket> {
     proc_table(protocol).lines().filter_map(|line| parse_line(line, protocol.listening)).collect()
 }
 
+/// Returns the tables of both address families. A kernel without IPv6 has only one.
 fn proc_table(protocol: &Protocol) -> String {
     let read =
         |family| fs::read_to_string(format!("/proc/thread-self/net/{}{family}", protocol.name));

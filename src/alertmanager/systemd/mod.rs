@@ -71,30 +71,20 @@ impl Service {
         if !is_booted() {
             return Vec::new();
         }
-        let files = UNIT_DIRECTORIES.iter().flat_map(fs::read_dir).flatten().flatten();
-        // The operator's own units may call a wrapper of any name.
-        let is_candidate = |path: &Path| {
-            path.starts_with("/etc")
-                || read_text(path).is_some_and(|text| text.contains("alertmanager"))
-        };
-        let files = files.filter(|it| is_candidate(&it.path()));
-        let mut names: BTreeSet<_> =
-            files.filter_map(|it| it.file_name().into_string().ok()).collect();
-        // Instances of a template have no file.
-        let loaded =
-            systemctl(&["list-units", "--all", "--plain", "--no-legend", "*alertmanager*"])
-                .unwrap_or_default();
-        names.extend(
-            loaded.lines().filter_map(|line| Some(line.split_whitespace().next()?.to_owned())),
-        );
-        names.extend(discover::alertmanagers().filter_map(|process| process.unit()));
-        names.extend(record::units());
-        let names =
-            names.iter().filter(|name| name.ends_with(".service") && !name.starts_with("hushwire"));
-        let mut all: Vec<_> = names.flat_map(|name| Self::load(name)).collect();
-        all.retain(|it| {
-            it.is_direct() || it.wrapper_line().is_some() || record::read(it.name()).is_some()
-        });
+
+        let mut all = Vec::new();
+        for name in candidate_units() {
+            // A masked unit or a template cannot be loaded, and does not start either.
+            let Ok(service) = Self::load(&name) else { continue };
+            if service.is_direct()
+                || service.wrapper_line().is_some()
+                || record::read(service.name()).is_some()
+            {
+                all.push(service);
+            }
+        }
+
+        // An alias loads the same service.
         all.sort_by(|one, other| one.name().cmp(other.name()));
         all.dedup_by(|one, other| one.name() == other.name());
         all
@@ -130,17 +120,22 @@ impl Service {
 
     /// Returns the arguments that Alertmanager will get at its next start, if `ExecStart` has them.
     fn next_arguments(&self) -> Option<Vec<OsString>> {
-        let (words, binary) = (self.words(), self.binary()?);
+        let words = self.words();
+        let binary = self.binary()?;
         let is_binary = |word: &String| *word == binary || binary.ends_with(&format!("/{word}"));
+        let exact = words.iter().rposition(|word| *word == binary);
+        let at = exact.or_else(|| words.iter().position(is_binary))?;
+
         let mut properties = vec![format!("Environment={}", self.get("Environment"))];
         properties.extend(self.environment_files().map(|path| format!("EnvironmentFile=-{path}")));
+
         // Only systemd knows how it reads and expands the variables.
         let mut arguments = vec!["--quiet", "--pipe", "--collect"];
         arguments.extend(properties.iter().flat_map(|property| ["--property", property]));
         arguments.extend(["--", "printf", "%s\\0", "-"]);
-        let at =
-            words.iter().rposition(|word| *word == binary).or(words.iter().position(is_binary))?;
         arguments.extend(words[at + 1..].iter().map(String::as_str));
+
+        // If it cannot, the rehearsal uses the arguments of the running process.
         let expanded = run("systemd-run", &arguments).ok()?;
         Some(expanded.strip_prefix("-\0")?.split_terminator('\0').map(OsString::from).collect())
     }
@@ -155,6 +150,7 @@ impl Service {
         let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();
         let written = Settings::parse(&text.join("\n"));
         let phrases = words::unquoted(written.value("ExecStart").unwrap_or_default());
+
         let mut command = self.command().join("\0");
         for phrase in phrases.iter().filter(|word| word.contains(' ')) {
             // systemd has expanded the specifiers, so only the text before them is the same.
@@ -199,6 +195,7 @@ impl Service {
         };
         let arguments = field("argv[]=").unwrap_or_default().split(' ').skip(1);
         let mut words: Vec<_> = field("path=").into_iter().chain(arguments).collect();
+
         if let ["/bin/sh", LAUNCH, _, ..] = words[..] {
             words.drain(..3);
         }
@@ -214,6 +211,7 @@ impl Service {
     /// Returns the operator's files that decide its command: unit, drop-ins, environment files, script and `@file`.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let units = self.0.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
+
         let command = self.command();
         let is_script = |word: &&str| {
             word.ends_with(".sh")
@@ -222,6 +220,7 @@ impl Service {
         let scripts =
             command.iter().copied().filter(|word| word.starts_with('/')).filter(is_script);
         let included = command.iter().filter_map(|word| word.strip_prefix('@'));
+
         let is_ours = |path: &&str| {
             path.ends_with("/zz-hushwire.conf")
                 || ["/run/systemd/generator", "/run/hushwire", LAUNCH]
@@ -241,15 +240,12 @@ impl Service {
     pub(crate) fn lines(&self) -> Vec<Line> {
         let mut lines = Vec::new();
         for file in self.files() {
-            for (text, number) in
-                read_text(&file).unwrap_or_default().lines().map(str::trim).zip(1..)
-            {
-                if !settings::is_comment(text) {
-                    lines.push(Line {
-                        file: file.clone(),
-                        number,
-                        text: text.replace(char::is_control, " "),
-                    });
+            // systemd allows an environment file to be missing.
+            let Some(text) = read_text(&file) else { continue };
+            for (line, number) in text.lines().map(str::trim).zip(1..) {
+                if !settings::is_comment(line) {
+                    let text = line.replace(char::is_control, " ");
+                    lines.push(Line { file: file.clone(), number, text });
                 }
             }
         }
@@ -275,6 +271,7 @@ impl Service {
             self.get("MainPID").parse().ok().filter(|pid| *pid != 0).map(|pid| Process { pid });
         let mut all =
             discover::processes().filter(|process| process.unit().as_deref() == Some(self.name()));
+
         // Its binary may have any name.
         let is_binary = |process: &Process| {
             self.binary().is_some_and(|path| path.rsplit('/').next() == Some(&process.name()))
@@ -326,6 +323,7 @@ impl Service {
 
     /// Restarts it, also after it has hit its start limit.
     pub(crate) fn restart(&self) -> io::Result<()> {
+        // This fails for a unit that is not loaded, which has no failure to reset.
         let _ = systemctl(&["reset-failed", "--", self.name()]);
         systemctl(&["restart", "--", self.name()]).map(drop)
     }
@@ -339,7 +337,38 @@ impl Service {
     }
 }
 
+/// Returns the names of the services that may run an Alertmanager, from unit files, processes and records.
+fn candidate_units() -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+
+    // Not every distribution has each directory.
+    for entry in UNIT_DIRECTORIES.iter().flat_map(fs::read_dir).flatten().flatten() {
+        let path = entry.path();
+        // The operator's own units may call a wrapper of any name.
+        let is_candidate = path.starts_with("/etc")
+            || read_text(&path).is_some_and(|text| text.contains("alertmanager"));
+        if is_candidate && let Ok(name) = entry.file_name().into_string() {
+            names.insert(name);
+        }
+    }
+
+    // Instances of a template have no file. If systemd does not respond, no service can be loaded anyway.
+    let list = ["list-units", "--all", "--plain", "--no-legend", "*alertmanager*"];
+    for line in systemctl(&list).unwrap_or_default().lines() {
+        names.extend(line.split_whitespace().next().map(str::to_owned));
+    }
+
+    names.extend(discover::alertmanagers().filter_map(|process| process.unit()));
+    names.extend(record::units());
+    names.retain(|name| name.ends_with(".service") && !name.starts_with("hushwire"));
+    names
+}
+
+/// Returns the text of a regular file; `None` for any other, and if it cannot be read.
 fn read_text(path: &Path) -> Option<String> {
-    let bytes = file::read(Some(path).filter(|path| path.is_file())?, file::MAX_LEN).ok()?;
+    if !path.is_file() {
+        return None;
+    }
+    let bytes = file::read(path, file::MAX_LEN).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -168,7 +168,7 @@ fn failure(action: &str, path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot {action} {}: {error}", path.display()))
 }
 
-/// Returns the units that have a record.
+/// Returns the units that have a record. Before the first one, the directory may be missing.
 pub(super) fn units() -> Vec<String> {
     let entries = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
