@@ -6,6 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
+use ipnet::IpNet;
+
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::missing_members::LocalMember;
@@ -55,6 +57,46 @@ pub(super) struct LocalAlertmanager<'a> {
     container_fix: Option<String>,
 }
 
+/// What can only be seen from within the network namespace of the interface.
+struct Inside {
+    observed: Observed,
+    /// The listening sockets, without those of other clusters.
+    listeners: Vec<Listener>,
+    outdated: Vec<SocketAddr>,
+    label: String,
+    listed: Result<Alive, Error>,
+    launch: Option<Check>,
+}
+
+impl Inside {
+    /// Observes the member that must listen on `own`. It must run in the namespace of the interface.
+    fn observe(interface: &str, overlay: &[IpAddr], own: SocketAddr) -> Self {
+        let mut observed = Observed::at(overlay, own.port());
+        let is_in_overlay = |listener: &Listener| overlay.contains(&listener.address.ip());
+        if observed.api.is_err() && observed.listeners.iter().any(is_in_overlay) {
+            // Alertmanager opens its API last.
+            thread::sleep(START_TIMEOUT);
+            observed = Observed::at(overlay, own.port());
+        }
+
+        let mut listeners = observed.listeners.clone();
+        if listeners.iter().any(|listener| listener.address == own) {
+            remove_other_clusters(&mut listeners, own, observed.process);
+        }
+        let outdated = listeners
+            .iter()
+            .map(|listener| listener.address)
+            .filter(|address| address.port() == own.port() && strict::is_outdated(*address))
+            .collect();
+
+        // From another container, its command line is not visible, but its gossip is.
+        let label = observed.label().or_else(|| fetch_label(interface)).unwrap_or_default();
+        let listed = observed.members(&label);
+
+        Self { observed, listeners, outdated, label, listed, launch: check_launch() }
+    }
+}
+
 impl<'a> LocalAlertmanager<'a> {
     /// Inspects Alertmanager. Returns `None` if none can be expected to work: without the overlay interface, for a bare
     /// device, or if the configuration says that this machine has none.
@@ -66,63 +108,45 @@ impl<'a> LocalAlertmanager<'a> {
         status: &Status,
         netns: &OverlayNetns,
     ) -> Option<io::Result<Self>> {
-        status.configuration.as_ref().filter(|_| status.interface.attached)?;
-        let config = facts.config.as_ref().filter(|it| it.interface.has_alertmanager)?;
+        if status.configuration.is_none() || !status.interface.attached {
+            return None;
+        }
+        let config = facts.config.as_ref().filter(|config| config.interface.has_alertmanager)?;
         let own = SocketAddr::new(config.own_address()?, config.gossip_port());
-        let overlay: Vec<_> = status.interface.address.iter().map(|it| it.addr()).collect();
-        let is_in_overlay = |it: &Listener| overlay.contains(&it.address.ip());
-        let inside = netns.inside(|| {
-            let mut observed = Observed::at(&overlay, own.port());
-            if observed.api.is_err() && observed.listeners.iter().any(is_in_overlay) {
-                // Alertmanager opens its API last.
-                thread::sleep(START_TIMEOUT);
-                observed = Observed::at(&overlay, own.port());
+        let overlay: Vec<_> = status.interface.address.iter().map(IpNet::addr).collect();
+
+        let Inside { observed, listeners: mut gossip, outdated, label, listed, launch } =
+            match netns.inside(|| Inside::observe(&facts.interface, &overlay, own)) {
+                Ok(inside) => inside,
+                Err(error) => return Some(Err(error)),
+            };
+
+        if matches!(netns, OverlayNetns::Other(_)) {
+            // In this namespace, the overlay address is not that of the interface.
+            let mut outside = listeners::all();
+            outside.retain(|listener| !overlay.contains(&listener.address.ip()));
+            if gossip.iter().any(|listener| listener.address == own) {
+                remove_other_clusters(&mut outside, own, observed.process);
             }
-            let mut all = observed.listeners.clone();
-            if all.iter().any(|it| it.address == own) {
-                remove_other_clusters(&mut all, own, observed.process);
-            }
-            let on_port = all.iter().map(|it| it.address).filter(|it| it.port() == own.port());
-            let outdated: Vec<_> =
-                on_port.filter(|address| strict::is_outdated(*address)).collect();
-            // From another container, its command line is not visible, but its gossip is.
-            let label = observed.label().or_else(|| fetch_label(&facts.interface));
-            let label = label.unwrap_or_default();
-            (all, outdated, observed.members(&label), label, observed, check_launch())
-        });
-        Some(inside.map(|(mut gossip, outdated, listed, label, observed, launch)| {
-            if matches!(netns, OverlayNetns::Other(_)) {
-                // In this namespace, the overlay address is not that of the interface.
-                let mut outside = listeners::all();
-                outside.retain(|it| !is_in_overlay(it));
-                if gossip.iter().any(|it| it.address == own) {
-                    remove_other_clusters(&mut outside, own, observed.process);
-                }
-                gossip.extend(outside);
-            }
-            // Another hushwire, for another cluster, protects its addresses as well.
-            let protected =
-                overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
-            gossip.retain(|it| {
-                let ip = it.address.ip();
-                let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
-                config.gossip.ports.contains(&it.address.port()) && (is_in_overlay(it) || is_open)
-            });
-            Self {
-                config,
-                overlay: overlay.clone(),
-                own,
-                gossip,
-                outdated,
-                observed,
-                label,
-                listed,
-                launch,
-                container_fix: super::container::launcher_fix(&status.interface, netns),
-            }
+            gossip.extend(outside);
+        }
+        retain_reachable_gossip(&mut gossip, config, &overlay);
+
+        Some(Ok(Self {
+            config,
+            overlay,
+            own,
+            gossip,
+            outdated,
+            observed,
+            label,
+            listed,
+            launch,
+            container_fix: super::container::launcher_fix(&status.interface, netns),
         }))
     }
 
+    /// Returns what it shows of its cluster. It lists nobody if it does not respond, which [`Self::check`] reports.
     pub(super) fn view(&self) -> LocalView {
         LocalView {
             listed: self.listed.as_ref().cloned().unwrap_or_default(),
@@ -142,42 +166,74 @@ impl<'a> LocalAlertmanager<'a> {
         strays: &mut Vec<Stray>,
         is_pod: bool,
     ) -> Vec<Check> {
-        let mut checks = self.check_alone(facts, netns, healthy, strays, is_pod);
-        checks.extend(self.runs_alone().then(|| Check::warning(Cause::NoOtherMember, "")));
-        if let Some(fix) = &self.container_fix {
-            for check in checks.iter_mut().filter(|check| check.cause == Some(Cause::NotAPeer)) {
-                check.fix = Some(format!("restart the container. If that does not help, {fix}"));
+        let mut checks = Vec::new();
+        if self.is_listening() {
+            checks = self.check_listening(facts, netns, healthy, strays, is_pod);
+            if let Some(failure) = checks.iter_mut().find(|check| check.is_failure()) {
+                self.absorb_own_stray(failure, facts, netns, strays);
             }
+        } else {
+            // The other checks would fail for the same reason.
+            checks.push(self.explain_absence(facts, netns, strays));
         }
-        let is_outside = !self.is_listening() && self.launch.is_none();
-        let advice =
-            is_outside.then(|| live_cluster::advice(self.config, || self.launcher_fix())).flatten();
-        if let Some(Advice::Guess(guess)) = &advice {
-            let failures = checks.iter_mut().filter(|check| check.is_failure());
-            for fix in failures.filter_map(|check| check.fix.as_mut()) {
-                *fix += &format!("\n{guess}");
-            }
-        } else if let Some(Advice::Member(advice)) = advice {
-            // Each member has the same failure, and the same next step.
-            let live = strays.extract_if(.., |stray| stray.may_be_live());
-            let outside: BTreeSet<_> = live.map(|stray| stray.label()).collect();
-            let has_tls = self.observed.flags.as_ref().is_some_and(Flags::has_tls);
-            let place = if has_tls { "outside the overlay" } else { "in plaintext" };
-            for failure in checks.iter_mut().filter(|check| check.is_failure()) {
-                if !outside.is_empty() {
-                    failure.message += &format!("; still {place}: {}", text::list(&outside));
-                }
-                failure.fix = Some(advice.clone());
-            }
-            return checks;
-        }
-        if let Some(own) = strays.iter().position(|stray| Some(stray.address) == self.advertised())
-            && let Some(failure) = checks.iter_mut().find(|it| it.is_failure())
-        {
-            failure.message +=
-                &format!("; {}", stray::failure(facts, netns, &strays.remove(own)).message);
+
+        if self.runs_alone() {
+            checks.push(Check::warning(Cause::NoOtherMember, ""));
         }
         checks
+    }
+
+    /// Returns the failure for an Alertmanager that does not listen on the overlay.
+    fn explain_absence(
+        &self,
+        facts: &Facts,
+        netns: &OverlayNetns,
+        strays: &mut Vec<Stray>,
+    ) -> Check {
+        let mut failure = match &self.launch {
+            Some(launch) => launch.clone(),
+            None => {
+                let port = self.check_port();
+                match live_cluster::advice(self.config, || self.launcher_fix()) {
+                    Some(Advice::Member(next_step)) => {
+                        return self.absorb_live_strays(port, strays).with_fix(next_step);
+                    }
+                    Some(Advice::Guess(guess)) => port.with_further_advice(&guess),
+                    None => port,
+                }
+            }
+        };
+
+        self.absorb_own_stray(&mut failure, facts, netns, strays);
+        failure
+    }
+
+    /// Moves the members of a live cluster from `strays` into one failure: each has the same cause and next step.
+    fn absorb_live_strays(&self, mut failure: Check, strays: &mut Vec<Stray>) -> Check {
+        let live = strays.extract_if(.., |stray| stray.may_be_live());
+        let outside: BTreeSet<_> = live.map(|stray| stray.label()).collect();
+
+        if !outside.is_empty() {
+            let has_tls = self.observed.flags.as_ref().is_some_and(Flags::has_tls);
+            let place = if has_tls { "outside the overlay" } else { "in plaintext" };
+            failure.add_observation(&format!("still {place}: {}", text::list(&outside)));
+        }
+        failure
+    }
+
+    /// Moves this member from `strays` into a failure, if it is among them.
+    fn absorb_own_stray(
+        &self,
+        failure: &mut Check,
+        facts: &Facts,
+        netns: &OverlayNetns,
+        strays: &mut Vec<Stray>,
+    ) {
+        if let Some(own) = strays.iter().position(|stray| Some(stray.address) == self.advertised())
+        {
+            let stray = strays.remove(own);
+            failure.add_observation(&stray::failure(facts, netns, &stray).message);
+        }
     }
 
     /// Returns true if it lists only itself, although the file has other members.
@@ -185,7 +241,8 @@ impl<'a> LocalAlertmanager<'a> {
         self.config.member_count() > 1 && self.listed.as_ref().is_ok_and(|listed| listed.len() == 1)
     }
 
-    fn check_alone(
+    /// Returns the checks of an Alertmanager that has its port in the overlay.
+    fn check_listening(
         &self,
         facts: &Facts,
         netns: &OverlayNetns,
@@ -193,21 +250,21 @@ impl<'a> LocalAlertmanager<'a> {
         strays: &[Stray],
         is_pod: bool,
     ) -> Vec<Check> {
-        let Observed { api, flags, process, .. } = &self.observed;
-        let port = self.check_port();
-        if !self.is_listening() {
-            // The other checks would fail for the same reason.
-            return vec![self.launch.clone().unwrap_or(port)];
-        }
         // The kernel accepts connections for a frozen process, so its peers may see nothing wrong yet.
         if matches!(self.listed, Err(Error::Timeout(_))) && !self.observed.is_protected() {
             return vec![Check::failed_here(Cause::Hung, "")];
         }
-        let mut checks = vec![port];
+
+        let Observed { flags, process, .. } = &self.observed;
+        let mut checks = vec![self.check_port()];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
-        let flags = flags.iter().filter(|_| process.is_some_and(|it| it.is_alertmanager()));
-        let is_container = is_pod || self.container_fix.is_some();
-        checks.extend(flags.flat_map(|flags| timers::check(flags, self.own, netns, is_container)));
+        if let Some(flags) = flags
+            && process.is_some_and(|process| process.is_alertmanager())
+        {
+            let is_container = is_pod || self.container_fix.is_some();
+            checks.extend(timers::check(flags, self.own, netns, is_container));
+        }
+
         match self.advertised() {
             Some(address) if !self.overlay.contains(&address.ip()) => {
                 checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
@@ -216,23 +273,34 @@ impl<'a> LocalAlertmanager<'a> {
             _ if !strays.is_empty() => {}
             _ => checks.extend(self.check_members(facts, netns, healthy)),
         }
-        let strict = stray::check_strict(facts, self.config, netns, self.own);
-        // It would cut off a member that has not moved, and one that runs alone does not see those.
+
+        // `strict` would cut off a member that has not moved, and one that runs alone does not see those.
         let is_too_early = strays.iter().any(Stray::may_be_live) || self.runs_alone();
-        checks.extend(strict.filter(|it| !is_too_early || it.is_failure()));
-        let api = match api {
+        if let Some(strict) = stray::check_strict(facts, self.config, netns, self.own)
+            && (strict.is_failure() || !is_too_early)
+        {
+            checks.push(strict);
+        }
+
+        checks.extend(self.check_api(netns));
+        checks
+    }
+
+    /// Returns the checks that need its API.
+    fn check_api(&self, netns: &OverlayNetns) -> Vec<Check> {
+        let api = match &self.observed.api {
             Ok(api) => api,
             Err(reason) => {
                 let members = if self.listed.is_err() { ", members" } else { "" };
-                checks.push(Check::skipped(format!(
+                return vec![Check::skipped(format!(
                     "routes, receivers, alerts{members} and version not checked: its API {reason}"
-                )));
-                return checks;
+                ))];
             }
         };
-        checks.extend(
-            netns.inside(|| paging::check(&self.observed, api, self.size())).unwrap_or_default(),
-        );
+
+        // The inspection has just entered this namespace.
+        let mut checks =
+            netns.inside(|| paging::check(&self.observed, api, self.size())).unwrap_or_default();
         checks.push(Check::passed(format!("version {}", api.version)));
         checks
     }
@@ -240,20 +308,23 @@ impl<'a> LocalAlertmanager<'a> {
     /// Checks where the gossip port is open.
     fn check_port(&self) -> Check {
         let own = self.own;
-        let Some(other) = self.gossip.iter().find(|it| !self.is_in_overlay(it)) else {
-            if self.is_listening() {
-                return Check::passed(format!(
-                    "it listens on {own}, and nowhere outside the overlay"
-                ));
+        match self.gossip.iter().find(|listener| !self.is_in_overlay(listener)) {
+            Some(outside) => self.explain_open_port(outside),
+            None if self.is_listening() => {
+                Check::passed(format!("it listens on {own}, and nowhere outside the overlay"))
             }
-            return Check::failed_here(Cause::NoAlertmanager, &own.to_string())
-                .with_fix(self.launcher_fix());
-        };
+            None => Check::failed_here(Cause::NoAlertmanager, &own.to_string())
+                .with_fix(self.launcher_fix()),
+        }
+    }
+
+    /// Returns the failure for a gossip port that is open outside the overlay.
+    fn explain_open_port(&self, other: &Listener) -> Check {
         let program = other.process.map_or("a program".to_owned(), |process| process.name());
-        let ip = other.address.ip();
-        if let Some(peer) =
-            self.config.peers.iter().find(|it| self.config.address_of(it) == Some(ip))
-        {
+        let (ip, port) = (other.address.ip(), other.address.port());
+
+        let peers = &self.config.peers;
+        if let Some(peer) = peers.iter().find(|peer| self.config.address_of(peer) == Some(ip)) {
             // Without this, two machines with swapped keys would look like an open port.
             let context = Context {
                 machine: THIS_MACHINE,
@@ -267,27 +338,30 @@ impl<'a> LocalAlertmanager<'a> {
         if self.outdated.contains(&other.address) && !self.is_listening() {
             return Check::failed_here(Cause::OutdatedAddress, &other.address.to_string());
         }
-        let port = other.address.port();
-        let is_forwarder = port == own.port() && self.is_listening();
-        let consequence = if is_forwarder { ": if it forwards to Alertmanager," } else { ", so" };
+
         let is_cut_off = |process: Process| {
             process.is_alertmanager() && live_cluster::is_cut_off(process, self.config)
         };
-        let effect = match other.process.is_some_and(is_cut_off) {
-            true => ", and strict keeps it out of every cluster".to_owned(),
-            false if self.container_fix.is_some() && !self.is_listening() => {
-                ", outside the overlay".to_owned()
-            }
-            false => format!("{consequence} hosts other than peers can join the cluster"),
+        let effect = if other.process.is_some_and(is_cut_off) {
+            ", and strict keeps it out of every cluster"
+        } else if self.container_fix.is_some() && !self.is_listening() {
+            ", outside the overlay"
+        } else if port == self.own.port() && self.is_listening() {
+            ": if it forwards to Alertmanager, hosts other than peers can join the cluster"
+        } else {
+            ", so hosts other than peers can join the cluster"
         };
         let detail = format!("{program} listens on {}{effect}", other.address);
         let failure = Check::failed_here(Cause::OpenPort, &detail);
-        match self.is_listening() {
+
+        if port != self.own.port() {
             // A process on another port belongs to another cluster.
-            _ if port != own.port() => failure
-                .with_fix(format!("let it listen on {} alone", SocketAddr::new(own.ip(), port))),
-            true => failure,
-            false => failure.with_fix(self.launcher_fix()),
+            let address = SocketAddr::new(self.own.ip(), port);
+            failure.with_fix(format!("let it listen on {address} alone"))
+        } else if self.is_listening() {
+            failure
+        } else {
+            failure.with_fix(self.launcher_fix())
         }
     }
 
@@ -303,6 +377,7 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
     ) -> Vec<Check> {
+        // The list is missing only without the API, and `check_api` says so.
         let Ok(listed) = &self.listed else { return Vec::new() };
         let peer_flags = self.observed.flags.as_ref().map(Flags::peers);
         let local = LocalMember {
@@ -310,32 +385,37 @@ impl<'a> LocalAlertmanager<'a> {
             label: &self.label,
             peer_flags: peer_flags.as_deref(),
             listed,
+            container_fix: self.container_fix.as_deref(),
         };
+
         let mut checks = local.check_listed(self.config);
+        let expected = self.config.peers.iter().filter(|peer| self.config.gossips_with(peer));
         // An unknown address may be that of a peer whose failure is reported already.
-        if healthy.len()
-            < self.config.peers.iter().filter(|it| self.config.gossips_with(it)).count()
-        {
+        if healthy.len() < expected.count() {
             checks.retain(|check| check.cause != Some(Cause::UnknownMember));
         }
+
         let listed: Vec<_> = listed.iter().map(|(address, _)| address.ip()).collect();
         let (mut present, mut missing) = (Vec::new(), Vec::new());
         for PeerResult { peer, .. } in healthy {
-            if peer.allowed_ips.iter().any(|prefix| listed.iter().any(|it| prefix.contains(it))) {
+            if peer.allowed_ips.iter().any(|prefix| listed.iter().any(|ip| prefix.contains(ip))) {
                 present.push(peer.label());
             } else if let Some(ip) = facts.overlay_address(peer) {
                 let address = SocketAddr::new(ip, self.own.port());
                 missing.push(Member { name: peer.label().to_owned(), address });
             }
         }
-        if missing.is_empty() {
-            let message = format!("its cluster has every healthy peer: {}", present.join(", "));
-            checks.extend((!present.is_empty()).then(|| Check::passed(message)));
-            return checks;
+
+        if !missing.is_empty() {
+            let explain = || parallel::map(&missing, |member| local.explain_missing(member));
+            match netns.inside(explain) {
+                Ok(failures) => checks.extend(failures),
+                Err(error) => checks.push(Check::skipped(format!("members not checked: {error}"))),
+            }
+        } else if !present.is_empty() {
+            let present = present.join(", ");
+            checks.push(Check::passed(format!("its cluster has every healthy peer: {present}")));
         }
-        let explain = || parallel::map(&missing, |member| local.explain_missing(member));
-        let unchecked = |error| vec![Check::skipped(format!("members not checked: {error}"))];
-        checks.extend(netns.inside(explain).unwrap_or_else(unchecked));
         checks
     }
 
@@ -374,25 +454,43 @@ pub(super) fn check_launch() -> Option<Check> {
     if let Some((message, fix)) = ours.iter().find_map(Process::refusal) {
         return Some(Check::diagnosed(Cause::Migration, message, fix));
     }
-    let here = discover::alertmanagers().filter(Process::is_in_this_namespace);
-    // Behind a wrapper, only the sockets tell what has become of the flags.
-    let here = here.filter(|process| process.wrapper_advice().is_none());
-    let mut launched = here.filter_map(|process| Some((process, process.launch_mode()?)));
-    launched.find_map(|(process, mode)| match mode.as_str() {
-        "alone" => Some(running_alone(process)),
-        "listen" | "advertise" => Some(Check::failed_here(Cause::Migration, &mode)),
-        _ => None,
-    })
+
+    for process in discover::alertmanagers().filter(Process::is_in_this_namespace) {
+        // Behind a wrapper, only the sockets tell what has become of the flags.
+        if process.wrapper_advice().is_some() {
+            continue;
+        }
+        match process.launch_mode().as_deref() {
+            Some("alone") => return Some(running_alone(process)),
+            Some(step @ ("listen" | "advertise")) => {
+                return Some(Check::failed_here(Cause::Migration, step));
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Returns the failure for an Alertmanager that runs alone. Unless a launcher is its parent, nothing will restart it.
 fn running_alone(process: Process) -> Check {
     let failure = Check::failed_here(Cause::RunningAlone, "");
     let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
-    match (!is_supervised).then(attach::explain).flatten() {
-        Some(fix) => failure.with_fix(fix),
-        None => failure,
+    if !is_supervised && let Some(fix) = attach::explain() {
+        return failure.with_fix(fix);
     }
+    failure
+}
+
+/// Keeps the sockets on a gossip port that other machines can reach, through the overlay or outside it.
+fn retain_reachable_gossip(listeners: &mut Vec<Listener>, config: &Config, own_ips: &[IpAddr]) {
+    // Another hushwire, for another cluster, protects its addresses as well.
+    let protected = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
+
+    listeners.retain(|listener| {
+        let (ip, port) = (listener.address.ip(), listener.address.port());
+        let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
+        config.gossip.ports.contains(&port) && (own_ips.contains(&ip) || is_open)
+    });
 }
 
 /// Removes the sockets of other clusters that use the port of `own` at another address. `process` listens on `own`.
@@ -401,18 +499,25 @@ fn running_alone(process: Process) -> Check {
 fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, process: Option<Process>) {
     let is_other_alertmanager =
         |other: Process| process.is_some_and(|process| process != other) && other.may_gossip();
-    let on_same_port = all.iter().filter(|it| {
-        let address = it.address;
-        it.is_tcp && address.port() == own.port() && address != own && !address.ip().is_loopback()
-    });
-    let (known, unknown): (Vec<_>, Vec<_>) =
-        on_same_port.partition(|it| it.process.is_some_and(is_other_alertmanager));
-    // A gossip port has both protocols, so no other program gets a request.
-    let has_udp = |address: &_| all.iter().any(|it| it.address == *address && !it.is_tcp);
-    let unknown: Vec<_> = unknown.iter().map(|it| it.address).filter(has_udp).collect();
-    let mut others = with_other_members(&unknown, own);
-    others.extend(known.iter().map(|it| it.address));
-    all.retain(|it| !others.contains(&it.address));
+    let has_udp = |address| all.iter().any(|socket| socket.address == address && !socket.is_tcp);
+
+    let (mut others, mut unknown) = (Vec::new(), Vec::new());
+    for listener in all.iter().filter(|listener| listener.is_tcp) {
+        let address = listener.address;
+        if address.port() != own.port() || address == own || address.ip().is_loopback() {
+            continue;
+        }
+
+        if listener.process.is_some_and(is_other_alertmanager) {
+            others.push(address);
+        } else if has_udp(address) {
+            // A gossip port has both protocols, so no other program gets a request.
+            unknown.push(address);
+        }
+    }
+
+    others.extend(with_other_members(&unknown, own));
+    all.retain(|listener| !others.contains(&listener.address));
 }
 
 /// Returns those of the gossip ports whose member list cannot be that of `own`.
@@ -420,13 +525,21 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     if addresses.is_empty() {
         return Vec::new();
     }
+
     let members: Vec<_> = addresses.iter().copied().chain([own]).map(Member::at).collect();
     let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
     // A port that forwards to ours fails as ours does, or has its members.
     let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
-    let is_other = |list: &Alive| {
-        !list.is_empty() && list.is_disjoint(&ours) && list.iter().all(|(it, _)| *it != own)
-    };
-    let lists = addresses.iter().zip(lists);
-    lists.filter(|(_, list)| list.as_ref().is_ok_and(is_other)).map(|(it, _)| *it).collect()
+
+    let mut others = Vec::new();
+    for (address, list) in addresses.iter().zip(lists) {
+        if let Ok(list) = list
+            && !list.is_empty()
+            && list.is_disjoint(&ours)
+            && list.iter().all(|(member, _)| *member != own)
+        {
+            others.push(*address);
+        }
+    }
+    others
 }

@@ -9,7 +9,7 @@ use super::settle::Daemon;
 use crate::cause::{Cause, Rank};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::correlate::{self, Diagnosis, witness};
-use crate::health::state::ClusterState;
+use crate::health::state::{ClusterState, DaemonState, Symptoms};
 use crate::health::status::{PeerStatus, Status};
 
 pub(super) struct ClusterView {
@@ -23,7 +23,14 @@ pub(super) struct ClusterView {
 
 impl ClusterView {
     pub(super) fn new(facts: &Facts, running: &Daemon) -> Self {
-        let (cluster, own, peers) = with_own_report(facts, running);
+        let status = &running.state;
+        // An earlier version that still runs reports nothing about the others.
+        let mut cluster = running.cluster.clone().unwrap_or_else(|| without_reports(status));
+
+        let own = find_or_insert_own(&mut cluster.cluster.machines, facts, status);
+        let peers = peer_indices(&cluster.machines, facts, status);
+        set_own_report(&mut cluster, own, &peers, status);
+
         let diagnoses = correlate::diagnoses(&cluster);
         Self { cluster, own, peers, diagnoses }
     }
@@ -80,25 +87,31 @@ impl ClusterView {
 
     /// Returns a failure for each diagnosis, under the machine that needs the fix.
     pub(super) fn checks(&self, facts: &Facts, status: &Status) -> Vec<Check> {
-        let check = |diagnosis: &Diagnosis| {
-            let machine = diagnosis.at.first().filter(|index| **index != self.own);
-            let machine = machine.and_then(|index| self.cluster.machines.get(*index));
-            let rule = |direction| {
-                host_firewall::overlay_fix(facts, status, machine.map(Machine::label), direction)
-            };
-            let fix = match diagnosis.kind {
-                Cause::IngressFirewall => rule(Direction::In),
-                Cause::EgressFirewall => rule(Direction::Out),
-                Cause::ConnectionsUnanswered => {
-                    let general = diagnosis.fix(&self.cluster);
-                    format!("{general}; if a firewall drops them, {}", rule(Direction::In))
-                }
-                _ => diagnosis.fix(&self.cluster),
-            };
-            Check::diagnosed(diagnosis.kind, diagnosis.message(&self.cluster), fix)
-                .about(self.subject(diagnosis))
-        };
-        self.diagnoses.iter().map(check).collect()
+        let mut checks = Vec::new();
+        for diagnosis in &self.diagnoses {
+            let message = diagnosis.message(&self.cluster);
+            let check =
+                Check::diagnosed(diagnosis.kind, message, self.fix(diagnosis, facts, status));
+            checks.push(check.about(self.subject(diagnosis)));
+        }
+        checks
+    }
+
+    /// Returns the fix for a diagnosis, with the rule to add where a firewall may be the cause.
+    fn fix(&self, diagnosis: &Diagnosis, facts: &Facts, status: &Status) -> String {
+        let other = diagnosis.at.first().filter(|index| **index != self.own);
+        let other = other.and_then(|index| self.cluster.machines.get(*index)).map(Machine::label);
+        let rule = |direction| host_firewall::overlay_fix(facts, status, other, direction);
+
+        match diagnosis.kind {
+            Cause::IngressFirewall => rule(Direction::In),
+            Cause::EgressFirewall => rule(Direction::Out),
+            Cause::ConnectionsUnanswered => {
+                let general = diagnosis.fix(&self.cluster);
+                format!("{general}; if a firewall drops them, {}", rule(Direction::In))
+            }
+            _ => diagnosis.fix(&self.cluster),
+        }
     }
 
     /// Returns the machines that need the fix. Of this machine and another one, that is the other one.
@@ -125,66 +138,86 @@ impl ClusterView {
     }
 }
 
-/// Returns the cluster with this machine's report taken from its status, and the indices of this machine and its peers.
-///
-/// An earlier version that still runs reports nothing about the others.
-fn with_own_report(
-    facts: &Facts,
-    running: &Daemon,
-) -> (ClusterState, usize, BTreeMap<String, usize>) {
-    let status = &running.state;
-    let machine = |name: &Option<String>, public_key: &String| Machine {
-        name: name.clone(),
-        public_key: public_key.clone(),
-        through: None,
-        report: None,
-    };
-    let peers = || status.peers.iter().map(|peer| machine(&peer.name, &peer.public_key));
-    let only_peers = || Cluster { machines: peers().collect() }.into();
-    let mut cluster = running.cluster.clone().unwrap_or_else(only_peers);
-    let interface = &status.interface;
-    let machines = &mut cluster.cluster.machines;
+/// Returns a cluster of the peers in a status.
+fn without_reports(status: &Status) -> ClusterState {
+    let machines = status.peers.iter().map(|peer| unreported(&peer.name, &peer.public_key));
+    Cluster { machines: machines.collect() }.into()
+}
+
+fn unreported(name: &Option<String>, public_key: &str) -> Machine {
+    Machine { name: name.clone(), public_key: public_key.to_owned(), through: None, report: None }
+}
+
+/// Returns the index of this machine. If it is missing, it is inserted at the position of its block.
+fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
+    let configured = facts.config.as_ref().map(|config| &config.interface);
+
     // During a key rotation, others know this machine by the first one.
-    let first = facts.config.as_ref().and_then(|config| config.interface.public_key);
-    let keys = [first.map(|key| key.to_string()), Some(interface.public_key.clone())];
-    let own = machines.iter().position(|it| keys.iter().flatten().any(|key| *key == it.public_key));
-    let own = own.unwrap_or_else(|| {
-        let block = facts.config.as_ref().and_then(|config| config.interface.block);
-        let own = block.unwrap_or_default().min(machines.len());
-        machines.insert(own, machine(&interface.machine, &interface.public_key));
-        own
-    });
-    let index = |peer: &PeerStatus| {
+    let first_key = configured.and_then(|own| own.public_key).map(|key| key.to_string());
+    let is_own = |machine: &Machine| {
+        machine.public_key == status.interface.public_key
+            || Some(&machine.public_key) == first_key.as_ref()
+    };
+    if let Some(own) = machines.iter().position(is_own) {
+        return own;
+    }
+
+    let own = configured.and_then(|own| own.block).unwrap_or_default().min(machines.len());
+    machines.insert(own, unreported(&status.interface.machine, &status.interface.public_key));
+    own
+}
+
+/// Returns the index of each peer, by its key in the status.
+fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMap<String, usize> {
+    let mut indices = BTreeMap::new();
+    for peer in &status.peers {
         // The status has the key that the peer uses, which can be the second one.
-        let configured = facts.configured(peer).map(|(_, configured)| configured);
-        let has_key = |key: &String| {
-            configured.is_some_and(|it| key.parse().is_ok_and(|key| it.has_key(&key)))
+        let block = facts.configured(peer).map(|(_, block)| block);
+        let has_key =
+            |key: &str| block.is_some_and(|block| key.parse().is_ok_and(|key| block.has_key(&key)));
+        let is_peer = |machine: &Machine| {
+            machine.public_key == peer.public_key || has_key(&machine.public_key)
         };
-        let is_it = |it: &Machine| it.public_key == peer.public_key || has_key(&it.public_key);
-        Some((peer.public_key.clone(), machines.iter().position(is_it)?))
-    };
-    let indices: BTreeMap<_, _> = status.peers.iter().filter_map(index).collect();
-    let key = |peer: &PeerStatus| {
+
+        if let Some(index) = machines.iter().position(is_peer) {
+            indices.insert(peer.public_key.clone(), index);
+        }
+    }
+    indices
+}
+
+/// Replaces the report of this machine with its status, so that the diagnoses agree with the other checks.
+fn set_own_report(
+    cluster: &mut ClusterState,
+    own: usize,
+    indices: &BTreeMap<String, usize>,
+    status: &DaemonState,
+) {
+    let machines = &mut cluster.cluster.machines;
+
+    let mut peers = Vec::new();
+    let mut symptoms = Symptoms::new();
+    for peer in &status.peers {
         let machine = indices.get(&peer.public_key).and_then(|index| machines.get(*index));
-        machine.map_or(&peer.public_key, |it| &it.public_key).clone()
-    };
-    let view = |peer: &PeerStatus| PeerReport {
-        public_key: key(peer),
-        down_for: peer.down_since.map(|since| status.time - since),
-        trouble: peer.trouble,
-    };
-    let peers = status.peers.iter().map(view).collect();
-    let symptom = |peer: &PeerStatus| Some((key(peer), status.symptom(peer)?));
-    let symptoms = status.peers.iter().filter_map(symptom).collect();
+        let key = machine.map_or(&peer.public_key, |machine| &machine.public_key);
+        peers.push(PeerReport {
+            public_key: key.clone(),
+            down_for: peer.down_since.map(|since| status.time - since),
+            trouble: peer.trouble,
+        });
+        if let Some(symptom) = status.symptom(peer) {
+            symptoms.insert(key.clone(), symptom);
+        }
+    }
+
     if let Some(machine) = machines.get_mut(own) {
         cluster.symptoms.insert(machine.public_key.clone(), symptoms);
         machine.report = Some(Report {
             version: status.version.clone(),
             configuration: status.configuration.as_ref().map_or(0, |running| running.hash),
-            attached: interface.attached,
-            gossip_port: interface.gossip_port,
+            attached: status.interface.attached,
+            gossip_port: status.interface.gossip_port,
             peers,
         });
     }
-    (cluster, own, indices)
 }

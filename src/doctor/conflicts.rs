@@ -22,36 +22,37 @@ use crate::sys::udp::Udp;
 
 /// Returns the conflicts, each with its fix. `running` is the hushwire that runs with this file.
 pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
-    let (metrics, tcp) = (metrics(config, running), tcp(config, running));
-    let running = running.map(|status| &status.interface);
-    let name = &config.interface.name;
-    let mut found = Vec::new();
-    if running.is_none_or(|running| running.name != *name) {
-        found.extend(overlay::name_conflict(name));
+    let interface = running.map(|status| &status.interface);
+    let (name, listen_port) = (&config.interface.name, config.interface.listen_port);
+
+    let mut texts = Vec::new();
+    if interface.is_none_or(|running| running.name != *name) {
+        texts.extend(overlay::name_conflict(name).map(|error| error.to_string()));
     }
-    found.extend(ipv6(config));
-    let mut found: Vec<_> = found.iter().map(ToString::to_string).collect();
-    found.extend(namespace(config));
-    if running.is_none_or(|running| running.listen_port != config.interface.listen_port) {
-        found.extend(port(config.interface.listen_port));
+    texts.extend(ipv6(config).map(|error| error.to_string()));
+    texts.extend(namespace(config));
+    if interface.is_none_or(|running| running.listen_port != listen_port) {
+        texts.extend(port(listen_port));
     }
-    let mut found: Vec<_> = found.into_iter().map(Warning::other).collect();
-    found.extend(metrics);
-    found.extend(tcp);
-    let names = [Some(&config.interface.name), running.map(|running| &running.name)];
-    found.extend(open_network_warnings(
-        config,
-        &names.iter().flatten().copied().cloned().collect::<Vec<_>>(),
-    ));
+
+    let mut found: Vec<_> = texts.into_iter().map(Warning::other).collect();
+    found.extend(metrics(config, running));
+    found.extend(tcp(config, running));
+
+    let mut own_names = vec![name.clone()];
+    own_names.extend(interface.map(|running| running.name.clone()));
+    found.extend(open_network_warnings(config, &own_names));
+    found.extend(overlaps(config, &own_names));
+    found
+}
+
+/// Returns a conflict for each address of another interface that lies in the overlay.
+fn overlaps(config: &Config, own_names: &[String]) -> Vec<Warning> {
     let others = overlay::addresses_of_others(|other, group| {
         // Another process may have renamed the interface, which keeps its group.
-        let is_ours = |name: &&String| overlay::is_hushwires(name, group) || **name == *other;
-        names.iter().flatten().any(is_ours)
+        own_names.iter().any(|name| overlay::is_hushwires(name, group) || name == other)
     });
-    found.extend(
-        others.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other)),
-    );
-    found
+    others.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other)).collect()
 }
 
 /// Returns a conflict if the configured namespace is missing. A permission error does not count.
@@ -78,6 +79,7 @@ fn ipv6(config: &Config) -> Option<Error> {
     if is_elsewhere || interface.address.iter().any(|own| own.addr().is_ipv4()) {
         return None;
     }
+
     let read = |interface: &str| {
         let settings = Path::new("/proc/sys/net/ipv6/conf").join(interface);
         fs::read_to_string(settings.join("disable_ipv6"))
@@ -110,17 +112,22 @@ fn tcp(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
 
 /// Returns true if a bind failed because a process other than the running hushwire holds the TCP port.
 fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool {
-    let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
-    let Some(running) = running.filter(|_| is_in_use) else { return is_in_use };
-    let mut listeners = listeners::all().into_iter();
-    let owner = listeners.find(|it| it.is_tcp && it.address.port() == port).map(|it| it.process);
-    if owner == Some(None) {
+    if error.kind() != io::ErrorKind::AddrInUse {
+        return false;
+    }
+    let Some(running) = running else { return true };
+
+    let has_port =
+        |listener: &listeners::Listener| listener.is_tcp && listener.address.port() == port;
+    let Some(listener) = listeners::all().into_iter().find(has_port) else { return true };
+    let Some(owner) = listener.process else {
         // Without CAP_SYS_PTRACE, as in a container, the owner is hidden. hushwire reports a port that it did not get.
         return running.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
-    }
+    };
+
     // Version 0.2 gives its worker as `pid`.
-    let ours = [running.pid, running.worker_pid, running.parent.as_ref().map_or(0, |it| it.pid)];
-    owner.flatten().is_none_or(|owner| ours.iter().all(|pid| owner.pid != *pid))
+    let parent = running.parent.as_ref().map_or(0, |parent| parent.pid);
+    ![running.pid, running.worker_pid, parent].contains(&owner.pid)
 }
 
 fn port(port: u16) -> Option<String> {

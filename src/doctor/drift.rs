@@ -22,10 +22,13 @@ impl Drift {
         if ["/dev", "/proc"].iter().any(|it| running.path.starts_with(it)) {
             return None;
         }
+
+        // `doctor` and `check` report a file that cannot be read or parsed.
         let text = config::read(&running.path).ok()?;
         let has_same_settings = |loaded: String| settings(&loaded).eq(settings(&text));
         let is_same_text = config::hash(&text) == running.hash
             || loaded_text(status, state_directory).is_some_and(has_same_settings);
+
         let file = parser::parse_for_all(&text, &running.path).ok();
         // This machine's own `netns` is in another file.
         let is_same_netns = file.as_ref().is_none_or(|file| {
@@ -34,11 +37,17 @@ impl Drift {
         if is_same_text && is_same_netns {
             return None;
         }
-        let revoked = status.peers.iter().filter(|peer| {
-            let both = file.as_ref().zip(peer.public_key.parse().ok());
-            both.is_some_and(|(file, key)| !file.peers.iter().any(|it| it.has_key(&key)))
-        });
-        Some(Self { revoked: revoked.map(|peer| peer.label()).collect::<Vec<_>>().join(" and ") })
+
+        let mut revoked = Vec::new();
+        for peer in &status.peers {
+            if let Some(file) = &file
+                && let Ok(key) = peer.public_key.parse()
+                && !file.peers.iter().any(|block| block.has_key(&key))
+            {
+                revoked.push(peer.label());
+            }
+        }
+        Some(Self { revoked: revoked.join(" and ") })
     }
 
     pub(super) fn context(&self) -> Context<'_> {

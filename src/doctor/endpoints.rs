@@ -40,29 +40,38 @@ pub(super) fn check_silent(
 
 /// Returns the problems of the endpoints to which a peer would fail over.
 pub(super) fn check_spare(peer: &PeerStatus) -> Vec<Check> {
-    let has_several = peer.udp_endpoints().nth(1).is_some();
-    let check = |endpoint: &str| {
-        let addresses = match resolve(endpoint) {
-            Ok(addresses) => addresses,
-            Err(error) if error.kind() == ErrorKind::TimedOut => {
-                return Some(Check::skipped(format!("DNS is slow for {endpoint}: {error}")));
-            }
-            // The peer may have connected from its side.
-            Err(error) => return Some(unresolved(peer, endpoint, &error)),
-        };
-        let is_used = peer.endpoint.is_some_and(|used| addresses.contains(&used));
-        let spare = *addresses.first().filter(|_| has_several && !is_used)?;
-        check_local_firewall(peer, spare).or_else(|| {
-            is_port_unreachable(spare)
-                .then(|| failure(Cause::SpareUnreachable, peer, &spare.to_string()))
-        })
-    };
-    let checks: Vec<_> = parallel::map(peer.udp_endpoints(), check).into_iter().flatten().collect();
+    let checks =
+        parallel::map(peer.udp_endpoints(), |endpoint| check_spare_endpoint(peer, endpoint));
+    let checks: Vec<_> = checks.into_iter().flatten().collect();
     if !checks.is_empty() || peer.silent_endpoints.is_empty() {
         return checks;
     }
+
     let silent: Vec<_> = peer.silent_endpoints.iter().map(ToString::to_string).collect();
     vec![Check::skipped(format!("{} did not answer when last tried", silent.join(" and ")))]
+}
+
+fn check_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Check> {
+    let addresses = match resolve(endpoint) {
+        Ok(addresses) => addresses,
+        Err(error) if error.kind() == ErrorKind::TimedOut => {
+            return Some(Check::skipped(format!("DNS is slow for {endpoint}: {error}")));
+        }
+        // The peer may have connected from its side.
+        Err(error) => return Some(unresolved(peer, endpoint, &error)),
+    };
+
+    let has_several = peer.udp_endpoints().nth(1).is_some();
+    let is_used = peer.endpoint.is_some_and(|used| addresses.contains(&used));
+    if !has_several || is_used {
+        return None;
+    }
+
+    let spare = *addresses.first()?;
+    if let Some(firewall) = check_local_firewall(peer, spare) {
+        return Some(firewall);
+    }
+    is_port_unreachable(spare).then(|| failure(Cause::SpareUnreachable, peer, &spare.to_string()))
 }
 
 /// Returns a failure for each TCP endpoint of a peer that accepts no connection.
@@ -85,22 +94,20 @@ pub(super) fn check_tcp(peer: &PeerStatus) -> Vec<Check> {
 /// Returns why a peer that is up has no TCP connection.
 pub(super) fn check_fallback(peer: &PeerStatus) -> Check {
     let failures = check_tcp(peer);
-    let messages: Vec<_> = failures.iter().map(|it| it.message.as_str()).collect();
-    match failures.first().and_then(|it| it.fix.clone()) {
-        Some(fix) if failures.iter().all(|it| it.cause != Some(Cause::TcpRefused)) => {
-            failure(Cause::NoTcpFallback, peer, &messages.join("; ")).with_fix(fix)
-        }
-        Some(_) => failure(Cause::NoTcpFallback, peer, &messages.join("; ")),
-        None => failure(
-            Cause::NoTcpFallback,
-            peer,
-            "its port is open, but no handshake has succeeded there",
-        ),
-    }
+    let Some(first_fix) = failures.first().and_then(|first| first.fix.clone()) else {
+        let detail = "its port is open, but no handshake has succeeded there";
+        return failure(Cause::NoTcpFallback, peer, detail);
+    };
+
+    let messages: Vec<_> = failures.iter().map(|check| check.message.as_str()).collect();
+    let summary = failure(Cause::NoTcpFallback, peer, &messages.join("; "));
+    let is_refused = failures.iter().any(|check| check.cause == Some(Cause::TcpRefused));
+    if is_refused { summary } else { summary.with_fix(first_fix) }
 }
 
 /// Returns a failure if a firewall on this machine drops datagrams to an endpoint.
 pub(super) fn check_local_firewall(peer: &PeerStatus, endpoint: SocketAddr) -> Option<Check> {
+    // Any other error, such as a disabled address family, says nothing about a firewall.
     let error = socket_for(endpoint).ok()?.send_to(&[0], endpoint).err()?;
     (error.kind() == ErrorKind::PermissionDenied).then(|| {
         failure(Cause::UnderlayFirewall, peer, &endpoint.to_string())
@@ -119,6 +126,7 @@ fn check_silent_endpoint(
         Ok(addresses) => addresses,
         Err(error) => return Some(unresolved(peer, configured, &error)),
     };
+
     // In Kubernetes, datagrams come from the peer's pod or, by source NAT, from a node: never from its endpoint.
     let must_match = !is_pod && peer.udp_endpoints().nth(1).is_none();
     let is_name = configured.parse::<SocketAddr>().is_err();
@@ -130,6 +138,7 @@ fn check_silent_endpoint(
         (Some(used), _) if must_match || addresses.contains(&used) => used,
         (_, first) => *first?,
     };
+
     let detail = &format!("{configured} is {}", endpoint.ip());
     if endpoint.ip().is_loopback() {
         let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail };
@@ -139,11 +148,13 @@ fn check_silent_endpoint(
     if overlay.any(|net| net.contains(&endpoint.ip())) {
         return Some(failure(Cause::EndpointInOverlay, peer, detail));
     }
-    check_local_firewall(peer, endpoint).or_else(|| {
-        // If the peer is running, the error comes from a firewall, which the reports locate better.
-        (!is_running && is_port_unreachable(endpoint))
-            .then(|| failure(Cause::PortUnreachable, peer, &endpoint.to_string()))
-    })
+
+    if let Some(firewall) = check_local_firewall(peer, endpoint) {
+        return Some(firewall);
+    }
+    // If the peer is running, the error comes from a firewall, which the reports locate better.
+    (!is_running && is_port_unreachable(endpoint))
+        .then(|| failure(Cause::PortUnreachable, peer, &endpoint.to_string()))
 }
 
 fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
@@ -159,23 +170,25 @@ pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = endpoint.parse() {
         return Ok(vec![address]);
     }
+
     let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
     let (output, input) = io::pipe()?;
     // Dropping it kills the process, which also ends the thread.
     let _lookup = Question::start(name, input)?;
+
     let (sender, response) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
+        // After an error, use the addresses that have arrived.
         let _ = output.take(resolver::MAX_OUTPUT_LEN).read_to_end(&mut bytes);
         sender.send(bytes)
     });
-    match response.recv_timeout(RESOLVE_TIMEOUT) {
-        Ok(bytes) => match resolver::addresses(&bytes, port.parse().unwrap_or_default()) {
-            addresses if addresses.is_empty() => Err(io::Error::other("no address found")),
-            addresses => Ok(addresses),
-        },
-        Err(_) => Err(io::Error::new(ErrorKind::TimedOut, "no answer after 2 s")),
-    }
+
+    let Ok(bytes) = response.recv_timeout(RESOLVE_TIMEOUT) else {
+        return Err(io::Error::new(ErrorKind::TimedOut, "no answer after 2 s"));
+    };
+    let addresses = resolver::addresses(&bytes, port.parse().unwrap_or_default());
+    if addresses.is_empty() { Err(io::Error::other("no address found")) } else { Ok(addresses) }
 }
 
 /// Returns true if datagrams to an endpoint trigger ICMP "port unreachable".

@@ -67,6 +67,16 @@ impl Check {
         Self { fix: Some(fix.into()), ..self }
     }
 
+    /// Adds a line below the fix, if there is one.
+    pub(super) fn with_further_advice(self, line: &str) -> Self {
+        Self { fix: self.fix.map(|fix| format!("{fix}\n{line}")), ..self }
+    }
+
+    /// Adds another effect of the same cause to the message.
+    pub(super) fn add_observation(&mut self, observation: &str) {
+        self.message += &format!("; {observation}");
+    }
+
     pub(super) fn about(self, subject: Subject) -> Self {
         Self { subject, ..self }
     }

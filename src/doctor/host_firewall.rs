@@ -26,12 +26,13 @@ pub(super) fn overlay_fix(
         status.interface.filter.is_some() || status.peers.iter().all(|peer| peer.allow.is_some());
     let port = facts.config.as_ref().map(|it| it.gossip_port()).filter(|_| !has_filter);
     let what = port.map_or(interface.clone(), |port| format!("port {port} on {interface}"));
+
     let Some(machine) = machine else {
-        let (chain, rule) = Manager::find().rule(direction, interface, port);
-        return format!("allow {what} here{chain}:\n{rule}");
+        let Rule { place, text } = Manager::find().rule(direction, interface, port);
+        return format!("allow {what} here{place}:\n{text}");
     };
-    let (_, ufw) = Manager::Ufw.rule(direction, interface, port);
-    let (_, nftables) = Manager::Nftables.rule(direction, interface, port);
+    let ufw = Manager::Ufw.rule(direction, interface, port).text;
+    let nftables = Manager::Nftables.rule(direction, interface, port).text;
     format!("allow {what} on {machine}: `{ufw}`, or for nftables `{nftables}`")
 }
 
@@ -51,13 +52,22 @@ enum Manager {
     Nftables,
 }
 
+/// A rule or a command to copy.
+struct Rule {
+    /// Names its chain where the text does not, as a clause after "here".
+    place: &'static str,
+    text: String,
+}
+
 impl Manager {
     /// Returns the one that is active. Others may be installed as well.
     fn find() -> Self {
+        // Neither tool needs to be installed.
         let ufw = fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
         if ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes")) {
             return Self::Ufw;
         }
+
         let mut firewalld = Command::new("firewall-cmd");
         firewalld.arg("--state").stdout(Stdio::null()).stderr(Stdio::null());
         match firewalld.status() {
@@ -66,34 +76,30 @@ impl Manager {
         }
     }
 
-    /// Returns the chain, if it must be named, and the rule that lets the interface's packets pass. Without a port, it
-    /// opens the whole interface, which is safe only if `[filter]` lets nothing else through.
-    fn rule(
-        &self,
-        direction: Direction,
-        interface: &str,
-        port: Option<u16>,
-    ) -> (&'static str, String) {
+    /// Returns the rule that lets the interface's packets pass. Without a port, it opens the whole interface, which is
+    /// safe only if `[filter]` lets nothing else through.
+    fn rule(&self, direction: Direction, interface: &str, port: Option<u16>) -> Rule {
         let is_in = direction == Direction::In;
         match self {
             Self::Ufw => {
                 let direction = if is_in { "in" } else { "out" };
                 let port = port.map_or(String::new(), |port| format!(" to any port {port}"));
-                ("", format!("ufw allow {direction} on {interface}{port}"))
+                Rule { place: "", text: format!("ufw allow {direction} on {interface}{port}") }
             }
             // The package's zone opens gossip and ping alone.
             Self::Firewalld if is_in => {
                 let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
-                ("", format!("{add}={interface}\nfirewall-cmd --reload"))
+                Rule { place: "", text: format!("{add}={interface}\nfirewall-cmd --reload") }
             }
             // Under firewalld, outbound drops come from rules outside it.
             Self::Firewalld | Self::Nftables => {
-                let (chain, name) = match is_in {
-                    true => (", in the input chain of nftables", "iifname"),
-                    false => (", in the output chain of nftables", "oifname"),
+                let (place, name) = match direction {
+                    Direction::In => (", in the input chain of nftables", "iifname"),
+                    Direction::Out => (", in the output chain of nftables", "oifname"),
                 };
                 let port = port.map(|port| format!("meta l4proto {{ tcp, udp }} th dport {port} "));
-                (chain, format!("{name} \"{interface}\" {}accept", port.unwrap_or_default()))
+                let text = format!("{name} \"{interface}\" {}accept", port.unwrap_or_default());
+                Rule { place, text }
             }
         }
     }

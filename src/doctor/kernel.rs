@@ -19,26 +19,42 @@ use crate::tunnel::{DropReason, Trouble};
 const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
 
-/// The counters as nstat(8) names them, and whether they count only inbound packets.
-const NAMED: &[(&str, Cause, bool)] = &[
-    ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, true),
-    ("UdpInCsumErrors", Cause::BadChecksums, true),
-    ("Udp6InCsumErrors", Cause::BadChecksums, true),
-    ("UdpSndbufErrors", Cause::SendRefused, false),
-    ("Udp6SndbufErrors", Cause::SendRefused, false),
-    ("XfrmInTmplMismatch", Cause::IpsecPolicy, true),
-    ("XfrmInPolBlock", Cause::IpsecPolicy, true),
-    ("XfrmOutPolBlock", Cause::IpsecPolicy, false),
-    ("XfrmOutNoStates", Cause::IpsecPolicy, false),
+/// The counters as nstat(8) names them.
+const NAMED: &[(&str, Cause, Scope)] = &[
+    ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, Scope::Inbound),
+    ("UdpInCsumErrors", Cause::BadChecksums, Scope::Inbound),
+    ("Udp6InCsumErrors", Cause::BadChecksums, Scope::Inbound),
+    ("UdpSndbufErrors", Cause::SendRefused, Scope::Any),
+    ("Udp6SndbufErrors", Cause::SendRefused, Scope::Any),
+    ("XfrmInTmplMismatch", Cause::IpsecPolicy, Scope::Inbound),
+    ("XfrmInPolBlock", Cause::IpsecPolicy, Scope::Inbound),
+    ("XfrmOutPolBlock", Cause::IpsecPolicy, Scope::Any),
+    ("XfrmOutNoStates", Cause::IpsecPolicy, Scope::Any),
 ];
+
+/// The packets that a counter can count.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    Any,
+    Inbound,
+}
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Counter {
     cause: Cause,
     name: String,
-    is_inbound_only: bool,
+    scope: Scope,
     /// The public key of the only peer whose packets it counts.
     peer: Option<String>,
+}
+
+impl Counter {
+    /// Returns true if the drops that it counts can be why the tunnel to a peer fails.
+    fn may_affect(&self, peer: &PeerStatus) -> bool {
+        // A peer that receives nothing from us still reaches us.
+        let is_refuted = self.scope == Scope::Inbound && peer.trouble == Some(Trouble::Deaf);
+        !is_refuted && self.peer.as_ref().is_none_or(|key| *key == peer.public_key)
+    }
 }
 
 /// The values of all counters at one time.
@@ -51,39 +67,41 @@ impl DropCounters {
     #[expect(clippy::disallowed_methods, reason = "this type measures rates")]
     pub(super) fn read(status: &Status) -> Self {
         let mut values = BTreeMap::new();
-        let mut add = |cause, name: &str, is_inbound_only, peer: Option<&PeerStatus>, value| {
-            let (name, peer) = (name.to_owned(), peer.map(|it| it.public_key.clone()));
-            *values.entry(Counter { cause, name, is_inbound_only, peer }).or_default() += value;
+        let mut add = |cause, name: &str, scope, peer: Option<&PeerStatus>, value| {
+            let peer = peer.map(|peer| peer.public_key.clone());
+            let counter = Counter { cause, name: name.to_owned(), scope, peer };
+            *values.entry(counter).or_default() += value;
         };
+
         let text = ["snmp", "netstat", "snmp6", "xfrm_stat"].map(read_net).concat();
         let named = parse_named(&text);
-        for (name, cause, is_inbound_only) in NAMED {
-            add(*cause, name, *is_inbound_only, None, named.get(*name).copied().unwrap_or(0));
+        for &(name, cause, scope) in NAMED {
+            add(cause, name, scope, None, named.get(name).copied().unwrap_or(0));
         }
-        add(Cause::ReceiveBufferFull, "drops in /proc/net/udp", true, None, socket_drops(status));
+
+        let at_sockets = socket_drops(status);
+        add(Cause::ReceiveBufferFull, "drops in /proc/net/udp", Scope::Inbound, None, at_sockets);
         let conntrack = conntrack_drops(&read_net("stat/nf_conntrack"));
-        add(Cause::ConntrackFull, "drop in `conntrack -S`", false, None, conntrack);
-        let (rules, port) = (ruleset(), status.interface.listen_port.to_string());
-        for (rule, packets) in drop_rules(&rules) {
-            let names = |word: &str| rule.split([' ', ',']).any(|it| it == word);
+        add(Cause::ConntrackFull, "drop in `conntrack -S`", Scope::Any, None, conntrack);
+
+        let port = status.interface.listen_port.to_string();
+        for (rule, packets) in drop_rules(&ruleset()) {
+            let names = |word: &str| rule.split([' ', ',']).any(|other| other == word);
             let is_named =
-                |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| names(&it.ip().to_string()));
+                |peer: &&PeerStatus| peer.endpoint.is_some_and(|at| names(&at.ip().to_string()));
             let peer = status.peers.iter().find(is_named);
             if peer.is_some() || names(&port) {
-                add(Cause::DropRule, &format!("`{rule}`"), false, peer, packets);
+                add(Cause::DropRule, &format!("`{rule}`"), Scope::Any, peer, packets);
             }
         }
+
+        let label = DropReason::SendFailed.label();
+        let name = format!("{label} in `hushwire status`");
         for peer in &status.peers {
-            let label = DropReason::SendFailed.label();
             let refused = peer.drops.get(label).copied().unwrap_or(0);
-            add(
-                Cause::SendRefused,
-                &format!("{label} in `hushwire status`"),
-                false,
-                Some(peer),
-                refused,
-            );
+            add(Cause::SendRefused, &name, Scope::Any, Some(peer), refused);
         }
+
         Self { time: Instant::now(), values }
     }
 
@@ -92,27 +110,32 @@ impl DropCounters {
         if affected.is_empty() {
             return Vec::new();
         }
+
         thread::sleep(WINDOW.saturating_sub(self.time.elapsed()));
+        // If hushwire has stopped meanwhile, the peers keep the failures that they have.
         let Ok(status) = fetch_status(&status.interface.name) else { return Vec::new() };
         let now = Self::read(&status);
         let time = duration((now.time - self.time).as_secs_f64());
-        let failure = |(counter, value): (&Counter, &u64)| {
-            let rise = value.saturating_sub(*self.values.get(counter)?);
-            let is_hit = |peer: &&&PeerStatus| {
-                counter.peer.as_ref().is_none_or(|key| *key == peer.public_key)
-                    // A peer that receives nothing from us still reaches us.
-                    && !(counter.is_inbound_only && peer.trouble == Some(Trouble::Deaf))
-            };
-            let hit: Vec<_> = affected.iter().filter(is_hit).map(|peer| peer.label()).collect();
+
+        let mut failures = Vec::new();
+        for (counter, value) in &now.values {
+            let Some(before) = self.values.get(counter) else { continue };
+            let rise = value.saturating_sub(*before);
+            let hit = affected.iter().filter(|peer| counter.may_affect(peer));
+            let hit: Vec<_> = hit.map(|peer| peer.label()).collect();
+            if rise < DROP_THRESHOLD || hit.is_empty() {
+                continue;
+            }
+
             let peer = &hit.join(" and ");
             let detail =
                 &format!("{rise} in {time} ({}), while the tunnel to {peer} fails", counter.name);
             let context = Context { machine: THIS_MACHINE, peer, detail };
-            (rise >= DROP_THRESHOLD && !hit.is_empty())
-                .then(|| Check::failed(counter.cause, context))
-        };
-        let mut failures: Vec<_> = now.values.iter().filter_map(failure).collect();
-        failures.dedup_by_key(|it| it.cause);
+            failures.push(Check::failed(counter.cause, context));
+        }
+
+        // The counters are sorted by their cause.
+        failures.dedup_by_key(|failure| failure.cause);
         failures
     }
 }
@@ -142,13 +165,15 @@ fn socket_drops(status: &Status) -> u64 {
     ["udp", "udp6"].map(read_net).concat().lines().filter_map(drops).sum()
 }
 
+/// Returns a file of `/proc/net`. It is empty if the kernel lacks the feature, such as IPv6 or IPsec.
 pub(super) fn read_net(file: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default()
 }
 
 /// Parses both formats of `/proc/net`: a line of names and a line of values with the same prefix, or `name value`.
 fn parse_named(text: &str) -> BTreeMap<String, u64> {
-    let (mut values, mut lines) = (BTreeMap::new(), text.lines());
+    let mut values = BTreeMap::new();
+    let mut lines = text.lines();
     while let Some(line) = lines.next() {
         let (prefix, names, numbers) = match line.split_once(':') {
             Some((prefix, names)) => {
@@ -160,8 +185,12 @@ fn parse_named(text: &str) -> BTreeMap<String, u64> {
                 ("", name, number)
             }
         };
+
         for (name, number) in names.split_whitespace().zip(numbers.split_whitespace()) {
-            values.extend(number.parse().map(|it| (format!("{prefix}{name}"), it)));
+            // Settings such as `MaxConn` can be negative, and are no counters.
+            if let Ok(number) = number.parse() {
+                values.insert(format!("{prefix}{name}"), number);
+            }
         }
     }
     values

@@ -25,11 +25,14 @@ pub(super) fn check(
     let flag = |name| flags?.duration(name);
     let interval = flag("--cluster.probe-interval").unwrap_or(PROBE_INTERVAL);
     let timeout = flag("--cluster.probe-timeout").unwrap_or(PROBE_TIMEOUT).min(interval);
+
     let farthest = members.iter().max_by_key(|it| it.round_trip)?;
     let round_trip = confirm_above(timeout, farthest.round_trip?, || {
+        // Without a second measurement, nothing is confirmed.
         let address = facts.overlay_address(farthest.peer)?;
         netns.inside(|| ping::series(&[address])).ok()?.ok()?.get(&address)?.median_round_trip()
     })?;
+
     let (peer, needed) = (farthest.peer.label(), flags_for(round_trip, interval));
     let (round_trip, timeout) = (round_trip.as_millis(), timeout.as_millis());
     if flags.is_none() {
@@ -40,6 +43,7 @@ pub(super) fn check(
             "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}{or}"
         )));
     }
+
     let detail = &format!("{round_trip} ms, and its probes wait {timeout} ms");
     let failure =
         Check::failed(Cause::ProbeTimeout, Context { machine: THIS_MACHINE, peer, detail });
@@ -52,7 +56,10 @@ fn confirm_above(
     first: Duration,
     measure: impl FnOnce() -> Option<Duration>,
 ) -> Option<Duration> {
-    let second = (first > limit).then(measure)??;
+    if first <= limit {
+        return None;
+    }
+    let second = measure()?;
     (second > limit).then_some(first.min(second))
 }
 

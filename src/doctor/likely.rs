@@ -16,15 +16,18 @@ use crate::overlay;
 /// Extends the fix of each failure that is nothing but missing datagrams.
 pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
     let Some(config) = &facts.config else { return };
-    // The configuration of a machine lacks its own endpoints.
+
+    // The configuration of a machine lacks its own endpoints. Another check reports the errors of the file.
     let all =
         config::read(&config.path).and_then(|text| parser::parse_for_all(&text, &config.path));
     let machines = all.map(|all| all.peers).unwrap_or_default();
     let key = config.interface.public_key;
     let own = machines.iter().find(|machine| key.is_some_and(|key| machine.has_key(&key)));
+
     let named = |name: &str| machines.iter().find(|machine| machine.label() == name);
     let with_peer =
         |peer: &Peer| reverse_path_filter(own?, peer).or_else(|| shared_router(own?, peer));
+
     for check in checks {
         let Some(cause) = check.cause.filter(|cause| is_unexplained(*cause)) else { continue };
         let likely = match &check.subject {
@@ -36,6 +39,7 @@ pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
             },
             _ => config.peers.iter().find_map(with_peer),
         };
+
         let (Some(likely), Some(general)) = (likely, &check.fix) else { continue };
         // With a direction, both machines are known to run.
         let condition = if cause.rank() == Rank::Direction { "" } else { "if both run, " };
@@ -56,15 +60,18 @@ fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
     if peer.udp_endpoints().next().is_some() {
         return None;
     }
+
     let defaults = default_interfaces(&kernel::read_net("route"));
     let endpoints: BTreeSet<_> = addresses(own).into_iter().flatten().collect();
     let mut local = overlay::addresses_of_others(overlay::is_hushwires);
     local.retain(|(address, _)| address.is_ipv4() && endpoints.contains(address));
     // Behind a router, no interface has the address of an endpoint.
-    let uplinks = match local.is_empty() {
-        true => defaults.clone(),
-        false => local.into_iter().map(|(_, interface)| interface).collect(),
+    let uplinks = if local.is_empty() {
+        defaults.clone()
+    } else {
+        local.into_iter().map(|(_, interface)| interface).collect()
     };
+
     let default = defaults.first()?;
     let uplink = uplinks.iter().find(|uplink| *uplink != default && is_strict(uplink))?;
     Some(format!(
@@ -92,10 +99,14 @@ fn is_strict(interface: &str) -> bool {
 /// Blames the router, if each UDP endpoint of two machines has an address that both share.
 fn shared_router(one: &Peer, other: &Peer) -> Option<String> {
     let (ours, theirs) = (addresses(one), addresses(other));
+    if theirs.is_empty() {
+        return None;
+    }
+
     let is_shared = |address: &&IpAddr| {
         !address.is_loopback() && ours.iter().chain(&theirs).all(|all| all.contains(address))
     };
-    let router = ours.first().filter(|_| !theirs.is_empty())?.iter().find(is_shared)?;
+    let router = ours.first()?.iter().find(is_shared)?;
     Some(format!(
         "they are likely behind the same router, {router}, which forwards no port from inside (hairpin NAT): add the \
          local address of each to its list of endpoints"
@@ -105,6 +116,7 @@ fn shared_router(one: &Peer, other: &Peer) -> Option<String> {
 /// Returns the addresses of each UDP endpoint of a machine.
 fn addresses(machine: &Peer) -> Vec<BTreeSet<IpAddr>> {
     parallel::map(machine.udp_endpoints(), |endpoint| {
+        // The check of the endpoints reports a name that does not resolve.
         let resolved = endpoints::resolve(&endpoint.to_string()).unwrap_or_default();
         resolved.iter().map(|address| address.ip()).collect()
     })

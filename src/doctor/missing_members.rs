@@ -4,7 +4,7 @@
 //! member are not visible, but each of these shows in how its port responds.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::finding::{Check, THIS_MACHINE};
@@ -24,6 +24,8 @@ pub(super) struct LocalMember<'a> {
     pub(super) peer_flags: Option<&'a [String]>,
     /// The members that it lists.
     pub(super) listed: &'a Alive,
+    /// How it gets the launcher, if it runs in a container.
+    pub(super) container_fix: Option<&'a str>,
 }
 
 /// How a gossip port responds to a state request.
@@ -40,19 +42,20 @@ enum Response {
 impl LocalMember<'_> {
     /// Returns the failures for listed members that no process stands behind, or that the file does not have.
     pub(super) fn check_listed(&self, config: &Config) -> Vec<Check> {
-        let machine = |address: SocketAddr| {
-            let ip = address.ip();
-            let peer =
-                config.peers.iter().find(|peer| peer.allowed_ips.iter().any(|it| it.contains(&ip)));
-            let name = peer.map(|peer| peer.name.clone().unwrap_or_else(|| ip.to_string()));
-            name.or_else(|| config.own_addresses().contains(&ip).then(|| THIS_MACHINE.to_owned()))
-        };
-        let stale = observed::stale(self.listed).into_iter().filter_map(machine);
-        let stale = stale.map(|name| Check::failed_here(Cause::StaleMember, &name));
-        let addresses = BTreeSet::from_iter(self.listed.iter().map(|(address, _)| *address));
-        let unknown = addresses.into_iter().filter(|address| machine(*address).is_none());
-        let unknown = unknown.map(|it| Check::failed_here(Cause::UnknownMember, &it.to_string()));
-        stale.chain(unknown).collect()
+        let mut checks = Vec::new();
+        for address in observed::stale(self.listed) {
+            if let Some(machine) = machine_at(config, address.ip()) {
+                checks.push(Check::failed_here(Cause::StaleMember, &machine));
+            }
+        }
+
+        let addresses: BTreeSet<_> = self.listed.iter().map(|(address, _)| *address).collect();
+        for address in addresses {
+            if machine_at(config, address.ip()).is_none() {
+                checks.push(Check::failed_here(Cause::UnknownMember, &address.to_string()));
+            }
+        }
+        checks
     }
 
     /// Returns the failure for a member that is missing here. It must run in the namespace of the interface.
@@ -61,6 +64,7 @@ impl LocalMember<'_> {
         let failure = |cause, detail: &str| {
             Check::failed(cause, Context { machine: THIS_MACHINE, peer, detail })
         };
+
         let label = self.label;
         match (probe(self.address, label), probe(*address, label)) {
             (Response::Tls, Response::Tls) => failure(
@@ -89,7 +93,13 @@ impl LocalMember<'_> {
                 if let Some(holder) = name.and_then(|name| self.holder_of(&name)) {
                     failure(Cause::DuplicateName, &holder)
                 } else if self.lacks_peer_flag(*address) {
-                    failure(Cause::NotAPeer, &address.to_string())
+                    let failure = failure(Cause::NotAPeer, &address.to_string());
+                    match self.container_fix {
+                        Some(fix) => failure.with_fix(format!(
+                            "restart the container. If that does not help, {fix}"
+                        )),
+                        None => failure,
+                    }
                 } else {
                     failure(Cause::MissingMember, "it accepts our gossip, and has not joined")
                 }
@@ -114,6 +124,14 @@ impl LocalMember<'_> {
     fn lacks_peer_flag(&self, address: SocketAddr) -> bool {
         let is_other = |flag: &String| flag.parse().is_ok_and(|it: SocketAddr| it != address);
         self.peer_flags.is_some_and(|flags| flags.iter().all(is_other))
+    }
+}
+
+/// Returns the name of the machine that has an overlay address; `None` if the configuration has no such machine.
+fn machine_at(config: &Config, ip: IpAddr) -> Option<String> {
+    match config.peers.iter().find(|peer| peer.allowed_ips.iter().any(|net| net.contains(&ip))) {
+        Some(peer) => Some(peer.name.clone().unwrap_or_else(|| ip.to_string())),
+        None => config.own_addresses().contains(&ip).then(|| THIS_MACHINE.to_owned()),
     }
 }
 

@@ -21,15 +21,22 @@ pub(super) fn check(facts: &Facts, netns: &OverlayNetns, healthy: &[PeerResult<'
     let (Some(ip), [_, ports @ ..]) = (config.own_address(), &config.gossip.ports[..]) else {
         return Vec::new();
     };
-    let check = |&port: &u16| {
-        let peers = healthy.iter().filter_map(|PeerResult { peer, .. }| {
-            Some((peer.label(), SocketAddr::new(facts.overlay_address(peer)?, port)))
-        });
-        let peers: Vec<_> = peers.collect();
-        let check = netns.inside(|| check_port(SocketAddr::new(ip, port), &peers));
-        Some(check.ok()??.about(Subject::GossipPort(port)))
-    };
-    ports.iter().filter_map(check).collect()
+
+    let mut checks = Vec::new();
+    for &port in ports {
+        let mut peers = Vec::new();
+        for PeerResult { peer, .. } in healthy {
+            if let Some(address) = facts.overlay_address(peer) {
+                peers.push((peer.label(), SocketAddr::new(address, port)));
+            }
+        }
+
+        // Another check reports that the namespace cannot be entered.
+        if let Ok(Some(check)) = netns.inside(|| check_port(SocketAddr::new(ip, port), &peers)) {
+            checks.push(check.about(Subject::GossipPort(port)));
+        }
+    }
+    checks
 }
 
 fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
@@ -46,12 +53,14 @@ fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
             return Some(Check::skipped(format!("members not checked: {own} {reason}")));
         }
     };
+
     let (joined, others): (Vec<_>, Vec<_>) =
         peers.iter().partition(|(_, peer)| listed.iter().any(|(address, _)| address == peer));
     let connect = |address| {
         TcpStream::connect_timeout(address, TIMEOUT).map(drop).map_err(|error| error.kind())
     };
     let replies = parallel::map(&others, |(name, address)| (*name, connect(address)));
+
     let apart: Vec<_> =
         replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(name, _)| *name).collect();
     if !apart.is_empty() {
@@ -68,6 +77,7 @@ fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
             "{name} is no member, and does not answer on this port: if it should be one, check the firewalls"
         )));
     }
+
     let joined: Vec<_> = joined.iter().map(|(name, _)| *name).collect();
     Some(Check::passed(match &joined[..] {
         [] => "no healthy peer listens on this port".to_owned(),

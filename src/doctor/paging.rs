@@ -28,21 +28,23 @@ pub(super) struct Size {
 
 /// Returns the warnings, or one line for all that has passed. It must run in Alertmanager's namespace.
 pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
-    let unchecked = |what, error| vec![Check::skipped(format!("{what} not checked: {error}"))];
-    let mut checks = Vec::from_iter(start_delay(observed));
+    let unchecked = |what, error| Check::skipped(format!("{what} not checked: {error}"));
+
+    let mut checks = Vec::new();
+    checks.extend(start_delay(observed));
     checks.extend(group_interval(observed, api, size.members));
-    checks.extend(match api.metrics() {
+    match api.metrics() {
         Ok(metrics) => {
-            let warnings =
-                [failed_peers(&metrics, size.absent), failed_requests(observed, &metrics)];
-            warnings.into_iter().flatten().collect()
+            checks.extend(failed_peers(&metrics, size.absent));
+            checks.extend(failed_requests(observed, &metrics));
         }
-        Err(error) => unchecked("failed peers and notifications", error),
-    });
-    checks.extend(match api.alerts() {
-        Ok(alerts) => Vec::from_iter(replica_label(&alerts)),
-        Err(error) => unchecked("alerts", error),
-    });
+        Err(error) => checks.push(unchecked("failed peers and notifications", error)),
+    }
+    match api.alerts() {
+        Ok(alerts) => checks.extend(replica_label(&alerts)),
+        Err(error) => checks.push(unchecked("alerts", error)),
+    }
+
     if checks.is_empty() {
         let passed = "its routes, receivers and alerts show no cause of duplicates";
         checks.push(Check::passed(match observed.flags {
@@ -65,8 +67,13 @@ fn group_interval(observed: &Observed, api: &Api, members: usize) -> Option<Chec
     let Some(interval) = shortest_group_interval(&api.configuration) else {
         return Some(Check::skipped("group_interval not checked: its API shows no route"));
     };
+
     let timeout = observed.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT);
     let wait = timeout.saturating_mul(u32::try_from(members).ok()?.checked_sub(1)?);
+    if members == 1 || interval > wait {
+        return None;
+    }
+
     let assumption = match observed.flags {
         Some(_) => String::new(),
         None => format!(", unless it has another {PEER_TIMEOUT}, which is not visible here"),
@@ -76,7 +83,7 @@ fn group_interval(observed: &Observed, api: &Api, members: usize) -> Option<Chec
         interval.as_secs_f64(),
         wait.as_secs_f64()
     );
-    (members > 1 && interval <= wait).then(|| Check::warning(Cause::ShortGroupInterval, &detail))
+    Some(Check::warning(Cause::ShortGroupInterval, &detail))
 }
 
 /// Returns the shortest `group_interval` of all routes; `None` if there is no route.
@@ -85,6 +92,7 @@ fn group_interval(observed: &Observed, api: &Api, members: usize) -> Option<Chec
 fn shortest_group_interval(configuration: &str) -> Option<Duration> {
     let mut lines = configuration.lines().skip_while(|line| *line != "route:");
     lines.next()?;
+
     let (mut root, mut children) = (DEFAULT_GROUP_INTERVAL, Duration::MAX);
     for line in lines.take_while(|line| line.is_empty() || line.starts_with(' ')) {
         let Some((indent, value)) = line.split_once("group_interval: ") else { continue };
@@ -116,27 +124,35 @@ fn failed_requests(observed: &Observed, metrics: &Metrics) -> Option<Check> {
         *counts.entry(integration.unwrap_or("a receiver")).or_default() += count;
     }
     counts.retain(|_, count| *count > 0.0);
+    if counts.is_empty() {
+        return None;
+    }
+
     let counts: Vec<_> =
         counts.iter().map(|(name, count)| format!("{count} to {}", name.escape_debug())).collect();
     let age = observed.process.and_then(|process| process.age());
     let ago = age.map(|age| format!(" {} ago", duration(age.as_secs_f64()))).unwrap_or_default();
     let detail = format!("since its start{ago}: {}", counts.join(", "));
-    (!counts.is_empty()).then(|| Check::warning(Cause::FailingReceiver, &detail))
+    Some(Check::warning(Cause::FailingReceiver, &detail))
 }
 
 /// Warns of two alerts that are equal but for labels such as `replica` and `prometheus_replica`.
 fn replica_label(alerts: &[Labels]) -> Option<Check> {
     let is_replica = |name: &str| name.trim_end_matches('_').rsplit('_').next() == Some("replica");
+
     let mut seen = BTreeMap::new();
-    alerts.iter().find_map(|labels| {
+    for labels in alerts {
         let (replica, rest): (BTreeSet<_>, BTreeSet<_>) =
             labels.iter().partition(|(name, _)| is_replica(name));
-        let other = seen.insert(rest, replica.clone())?;
-        let (label, _) = replica.symmetric_difference(&other).next()?;
-        let name = labels.get("alertname").map_or("", String::as_str);
-        let detail = format!("{name:?} differ only in the label {}", label.escape_debug());
-        Some(Check::warning(Cause::ReplicaLabel, &detail))
-    })
+        let Some(earlier) = seen.insert(rest, replica.clone()) else { continue };
+
+        if let Some((label, _)) = replica.symmetric_difference(&earlier).next() {
+            let name = labels.get("alertname").map_or("", String::as_str);
+            let detail = format!("{name:?} differ only in the label {}", label.escape_debug());
+            return Some(Check::warning(Cause::ReplicaLabel, &detail));
+        }
+    }
+    None
 }
 
 #[cfg(test)]

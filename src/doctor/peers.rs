@@ -110,18 +110,24 @@ pub(super) fn check_all<'a>(
                 let check = Check::skipped("not checked: the first handshake is in progress");
                 return PeerResult::new(peer, vec![check]);
             }
+
             let is_silent = !peer.up && prober.cause(peer).is_none_or(Cause::is_silence);
             let tcp = is_silent.then(|| scope.spawn(|| endpoints::check_tcp(peer)));
             let mut result = prober.check(peer);
-            let tcp = tcp.map(parallel::join).filter(|_| !result.overrides_symptoms);
-            result.tcp_fallback = tcp.unwrap_or_default();
-            result.tcp_fallback.extend(match status.fallback(peer).filter(|_| peer.up) {
-                Some(Fallback::Down) => Some(endpoints::check_fallback(peer)),
+            if let Some(tcp) = tcp.map(parallel::join)
+                && !result.overrides_symptoms
+            {
+                result.tcp_fallback = tcp;
+            }
+
+            match status.fallback(peer).filter(|_| peer.up) {
+                Some(Fallback::Down) => result.tcp_fallback.push(endpoints::check_fallback(peer)),
                 Some(Fallback::Connecting) => {
-                    Some(Check::skipped("TCP fallback not checked: it is connecting"))
+                    let check = Check::skipped("TCP fallback not checked: it is connecting");
+                    result.tcp_fallback.push(check);
                 }
-                Some(Fallback::Up) | None => None,
-            });
+                Some(Fallback::Up) | None => {}
+            }
             result
         })
     })
@@ -163,7 +169,9 @@ impl Prober<'_> {
 
     fn check<'a>(&self, peer: &'a PeerStatus) -> PeerResult<'a> {
         let address = self.facts.overlay_address(peer).filter(|_| peer.up);
-        // The route comes first: without it, the firewall of either machine seems to drop packets.
+
+        // The route comes first: without it, the firewall of either machine seems to drop packets. Another check
+        // reports that the namespace cannot be entered.
         let is_routed = |it| foreign::is_carried(it, &self.status.interface.name);
         if let Some(address) = address
             && !self.netns.inside(|| is_routed(address)).unwrap_or(true)
@@ -172,6 +180,7 @@ impl Prober<'_> {
             let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail };
             return PeerResult::silent(peer, vec![Some(Check::failed(Cause::Misrouted, context))]);
         }
+
         match self.cause(peer) {
             _ if self.carries_packets(peer) => self.check_up(peer, address),
             None | Some(Cause::Silent) => self.check_silent(peer),
@@ -193,13 +202,17 @@ impl Prober<'_> {
     fn check_up<'a>(&self, peer: &'a PeerStatus, address: Option<IpAddr>) -> PeerResult<'a> {
         let mut result = PeerResult::new(peer, vec![self.describe_up(peer)]);
         result.checks.extend(endpoints::check_spare(peer));
+
         // Without its interface, a peer answers no probe. The reports already name that.
         let has_interface = self.view.direct_report(peer).is_none_or(|it| it.attached);
         let Some(address) = address.filter(|_| has_interface) else { return result };
+
         let port = self.connect(peer, address);
         result.is_listening = port == GossipPort::Open;
+        // `check_pings` says why no ping could be sent.
         let replies = self.pings.wait().as_ref().ok().and_then(|all| all.get(&address));
         let answers_pings = replies.is_some_and(|it| it.count() > 0);
+
         let is_unanswered = match port {
             GossipPort::Dropped => !answers_pings,
             GossipPort::Unknown => replies.is_some() && !answers_pings,
@@ -212,15 +225,18 @@ impl Prober<'_> {
                 return silent;
             }
         }
+
         result.round_trip = replies.and_then(Replies::median_round_trip);
         if let Some(loss) = self.check_loss(peer, replies) {
             result.checks.push(loss);
             return PeerResult { overrides_symptoms: true, ..result };
         }
+
         // If nothing at all is answered, the failure below says so.
         if answers_pings || port != GossipPort::Dropped {
             result.checks.extend(self.check_pings(peer, replies));
         }
+
         let misses_some_pings = answers_pings && replies.is_some_and(is_lossy);
         // Either shows that the peer accepts packets from our overlay address.
         let is_accepted = answers_pings || self.view.direct_report(peer).is_some();
@@ -240,6 +256,7 @@ impl Prober<'_> {
             return Check::passed(format!("up by TCP, because {reason}"))
                 .with_fix(self.udp_advice(peer));
         }
+
         let age = duration(peer.last_heard.map_or(0.0, |at| self.status.time - at));
         let check = Check::passed(format!("up, last datagram {age} ago"));
         let files = self.view.direct_report(peer).zip(self.status.configuration.as_ref());
@@ -265,6 +282,7 @@ impl Prober<'_> {
         let has_endpoint = self.facts.config.as_ref().is_some_and(|it| it.interface.has_endpoint);
         let here = (peer.tcp.from && has_endpoint)
             .then(|| format!("UDP port {} here", self.status.interface.listen_port));
+
         let ports: Vec<_> = there.into_iter().chain(here).collect();
         let advice = match &ports[..] {
             [] if endpoint.is_some() || has_endpoint => "let UDP pass in between".to_owned(),
@@ -295,6 +313,7 @@ impl Prober<'_> {
         if lost < LOSS_THRESHOLD as u64 || replies.is_some_and(|it| !is_lossy(it)) {
             return None;
         }
+
         let mut detail = format!("{lost} datagrams from it during this check");
         if let Some(replies) = replies.filter(|it| it.count() > 0) {
             detail += &format!(", and {} % of pings", 100 * replies.missing() / ping::COUNT);
@@ -317,10 +336,13 @@ impl Prober<'_> {
             }
             None => return skipped("[filter] has no \"icmp\""),
         };
-        let mut checks = match replies.has_large {
-            true => vec![Check::passed("the largest gossip datagram passes")],
-            false if is_lossy(replies) => skipped("too many pings get no reply"),
-            false => vec![Check::failed_here(Cause::LargeDatagrams, "")],
+
+        let mut checks = if replies.has_large {
+            vec![Check::passed("the largest gossip datagram passes")]
+        } else if is_lossy(replies) {
+            skipped("too many pings get no reply")
+        } else {
+            vec![Check::failed_here(Cause::LargeDatagrams, "")]
         };
         if is_lossy(replies) {
             let observed = format!(
@@ -340,6 +362,7 @@ impl Prober<'_> {
         self.refetch(peer).is_some_and(|now| now.last_heard > Some(self.status.time))
     }
 
+    /// Returns the present status of a peer; `None` if hushwire has stopped or lost the peer since.
     fn refetch(&self, peer: &PeerStatus) -> Option<PeerStatus> {
         let peers = fetch_status(&self.facts.interface).ok()?.peers;
         peers.into_iter().find(|it| it.public_key == peer.public_key)

@@ -54,7 +54,12 @@ pub(super) fn series(addresses: &[IpAddr]) -> io::Result<BTreeMap<IpAddr, Replie
         let addresses = addresses.iter().filter(|it| it.is_ipv4() == is_ipv4);
         series_in_family(addresses.map(|it| (*it, Replies::default())).collect(), is_ipv4)
     });
-    Ok(families.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
+
+    let mut all = BTreeMap::new();
+    for replies in families {
+        all.extend(replies?);
+    }
+    Ok(all)
 }
 
 #[expect(clippy::disallowed_methods, reason = "this function measures time")]
@@ -65,6 +70,7 @@ fn series_in_family(
     if all.is_empty() {
         return Ok(all);
     }
+
     let socket = Socket::open(is_ipv4)?;
     let mut sent = Vec::new();
     for sequence in (0..).take(COUNT) {
@@ -75,9 +81,10 @@ fn series_in_family(
                 socket.send(*to, LARGE, sequence);
             }
         }
+
         let deadline = Instant::now() + if sent.len() == COUNT { TIMEOUT } else { INTERVAL };
-        while all.values().any(|it| it.missing() > 0 || !it.has_large)
-            && let Some((from, length, sequence)) = socket.receive(deadline)?
+        while all.values().any(|replies| replies.missing() > 0 || !replies.has_large)
+            && let Some(EchoReply { from, length, sequence }) = socket.receive(deadline)?
         {
             match (all.get_mut(&from), length, sent.get(usize::from(sequence))) {
                 (Some(replies), LARGE, _) => replies.has_large = true,
@@ -91,6 +98,13 @@ fn series_in_family(
     Ok(all)
 }
 
+struct EchoReply {
+    from: IpAddr,
+    /// The length of the ICMP message.
+    length: usize,
+    sequence: u16,
+}
+
 /// A socket for the ICMP messages of one address family.
 struct Socket {
     socket: UdpSocket,
@@ -101,9 +115,10 @@ struct Socket {
 
 impl Socket {
     fn open(is_ipv4: bool) -> io::Result<Self> {
-        let (family, protocol) = match is_ipv4 {
-            true => (AddressFamily::INET, ipproto::ICMP),
-            false => (AddressFamily::INET6, ipproto::ICMPV6),
+        let (family, protocol) = if is_ipv4 {
+            (AddressFamily::INET, ipproto::ICMP)
+        } else {
+            (AddressFamily::INET6, ipproto::ICMPV6)
         };
         let open = |kind| socket_with(family, kind, SocketFlags::CLOEXEC, Some(protocol));
         // A sidecar lacks CAP_NET_RAW, but container runtimes allow ping sockets.
@@ -123,9 +138,9 @@ impl Socket {
         let _ = self.socket.send_to(&request, (to, 0));
     }
 
-    /// Waits for a reply until the deadline, and returns its sender, length and sequence number.
+    /// Waits for a reply until the deadline.
     #[expect(clippy::disallowed_methods, reason = "this function measures its own timeout")]
-    fn receive(&self, deadline: Instant) -> io::Result<Option<(IpAddr, usize, u16)>> {
+    fn receive(&self, deadline: Instant) -> io::Result<Option<EchoReply>> {
         let mut buffer = [0; 2048];
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -133,8 +148,10 @@ impl Socket {
                 return Ok(None);
             }
             self.socket.set_read_timeout(Some(left))?;
+            // The error is the timeout, or one that counts as no reply.
             let Ok((length, from)) = self.socket.recv_from(&mut buffer) else { return Ok(None) };
             let received = buffer.get(..length).unwrap_or_default();
+
             // With IPv4, a raw socket returns the IP header as well. A bare echo reply begins with 0.
             let header = match received {
                 [first, ..] if self.is_ipv4 => 4 * usize::from(first & 0x0f),
@@ -145,7 +162,8 @@ impl Socket {
                 && *kind == if self.is_ipv4 { 0 } else { 129 }
                 && payload.starts_with(&self.token)
             {
-                return Ok(Some((from.ip(), reply.len(), u16::from_be_bytes([*high, *low]))));
+                let sequence = u16::from_be_bytes([*high, *low]);
+                return Ok(Some(EchoReply { from: from.ip(), length: reply.len(), sequence }));
             }
         }
     }

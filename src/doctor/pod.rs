@@ -22,17 +22,18 @@ pub struct Pod {
 impl Pod {
     /// Replaces the fixes that are meant for a host.
     pub(crate) fn adapt(&self, facts: &Facts, checks: &mut [Check]) {
+        // A pod without a service account token lacks the file.
         let namespace = self.namespace.clone().or_else(|| fs::read_to_string(NAMESPACE_FILE).ok());
         let kubectl = format!("kubectl -n {}", namespace.as_deref().unwrap_or("NAMESPACE").trim());
         let pod = sys::host_name();
         let port = facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
+
         for check in checks {
+            let Some(kind) = check.cause.map(|cause| cause.pod_fix()) else { continue };
             let is_here = !matches!(check.subject, Subject::Machines(_));
-            if let Some((advice, command)) =
-                check.cause.and_then(|it| fix(it.pod_fix(), is_here, &pod))
-            {
+            if let Some((advice, command)) = fix(kind, is_here, &pod) {
                 check.fix = Some(format!("{advice}:\n{kubectl} {command}"));
-            } else if check.cause.is_some_and(|it| it.pod_fix() == PodFix::Redirect) {
+            } else if kind == PodFix::Redirect {
                 check.fix = Some(mesh_exclusions(port));
             }
         }

@@ -35,10 +35,18 @@ pub(super) fn refine(facts: &Facts, status: &Status, diagnoses: &mut [Check]) {
 /// Returns true if the filter has refused inbound packets, and refuses more by the next probe.
 fn keeps_refusing(status: &Status) -> bool {
     let before = status.interface.refused.incoming;
-    let has_risen = |_| {
+    if before == 0 {
+        return false;
+    }
+
+    for _ in 0..POLLS {
         thread::sleep(POLL_INTERVAL);
-        let now = fetch_status(&status.interface.name);
-        now.is_ok_and(|now| now.interface.refused.incoming > before)
-    };
-    before > 0 && (0..POLLS).any(has_risen)
+        // hushwire may be reloading, and responds to a later poll.
+        if let Ok(now) = fetch_status(&status.interface.name)
+            && now.interface.refused.incoming > before
+        {
+            return true;
+        }
+    }
+    false
 }

@@ -36,6 +36,7 @@ pub(crate) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
         let status = fetch_state(interface)?;
         // An earlier version that still runs has no reports.
         let cluster = fetch_cluster_state(interface).ok();
+
         let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
         if is_late || polls == MAX_POLLS || is_settled(&status, cluster.as_deref()) {
             return Ok(Daemon { state: status, cluster });
@@ -53,6 +54,7 @@ fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
         let reported = report.peers.iter().map(|peer| peer.down_for.is_none());
         reported.eq(status.peers.iter().map(|peer| peer.up))
     });
+
     let is_connecting = |peer: &PeerStatus| {
         peer.is_connecting(status.time) || status.fallback(peer) == Some(Fallback::Connecting)
     };
@@ -66,14 +68,19 @@ fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
 pub(crate) fn allow_for_join<E>(
     examine: impl Fn() -> Result<(Facts, Vec<Check>), E>,
 ) -> Result<(Facts, Vec<Check>), E> {
-    let first = examine()?;
-    if !may_be_joining(&first.1) {
-        return Ok(first);
+    let (facts, checks) = examine()?;
+    if !may_be_joining(&checks) {
+        return Ok((facts, checks));
     }
+
     sleep(JOIN_TIME);
-    let second = examine()?;
+    let (later_facts, later_checks) = examine()?;
     // A firewall that limits new connections may reject those of the second pass.
-    Ok(if failures(&second.1).count() < failures(&first.1).count() { second } else { first })
+    if failures(&later_checks).count() < failures(&checks).count() {
+        Ok((later_facts, later_checks))
+    } else {
+        Ok((facts, checks))
+    }
 }
 
 fn may_be_joining(checks: &[Check]) -> bool {

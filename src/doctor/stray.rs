@@ -72,24 +72,18 @@ pub(super) fn find(
     let Some(config) = &facts.config else { return Vec::new() };
     // A member that is alone sends nothing to anybody.
     let listed = Some(&local.listed).filter(|listed| listed.len() > 1);
-    let is_listed = |address| listed.into_iter().flatten().any(|(it, _)| *it == address);
+
     // A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
-    let reachable = status.peers.iter().filter(|peer| peer.up && peer.trouble.is_none());
-    let unlisted = reachable.filter_map(|peer| {
-        let (_, configured) = facts.configured(peer).filter(|(_, it)| it.has_alertmanager)?;
-        let address = SocketAddr::new(config.address_of(configured)?, config.gossip_port());
-        let is_allowed =
-            config.rules_for(configured).is_none_or(|it| config.gossip_refused_by(it).is_empty());
-        (is_allowed && !is_listed(address))
-            .then(|| Member { name: peer.label().to_owned(), address })
-    });
-    let unlisted: Vec<_> = unlisted.collect();
+    let mut unlisted = reachable_members(facts, config, status);
+    unlisted.retain(|member| !listed.into_iter().flatten().any(|(at, _)| *at == member.address));
+
     // The daemon learns the label from gossip in the tunnel, of which there is none before the first move.
     let label = local.label.or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
     // Another check reports that the namespace cannot be entered.
     let answers = netns.inside(|| census::take(&unlisted, &label, TIMEOUT)).unwrap_or_default();
     let answers: Vec<_> =
         unlisted.iter().zip(answers).filter_map(|(member, it)| Some((member, it.ok()?))).collect();
+
     let lists = || answers.iter().map(|(_, answer)| &answer.listed).chain(listed);
     let mut addresses = observed::strays(config, lists());
 
@@ -125,6 +119,24 @@ pub(super) fn find(
     })
 }
 
+/// Returns the members of the healthy peers with which the filter allows gossip.
+fn reachable_members(facts: &Facts, config: &Config, status: &Status) -> Vec<Member> {
+    let mut members = Vec::new();
+    for peer in status.peers.iter().filter(|peer| peer.up && peer.trouble.is_none()) {
+        if let Some((_, block)) = facts.configured(peer)
+            && block.has_alertmanager
+            && config
+                .rules_for(block)
+                .is_none_or(|rules| config.gossip_refused_by(rules).is_empty())
+            && let Some(ip) = config.address_of(block)
+        {
+            let address = SocketAddr::new(ip, config.gossip_port());
+            members.push(Member { name: peer.label().to_owned(), address });
+        }
+    }
+    members
+}
+
 /// Returns the failure for a member outside the overlay.
 pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Check {
     let Stray { address, machine, state } = stray;
@@ -158,12 +170,14 @@ fn effect_of_strict(
     address: SocketAddr,
 ) -> &'static str {
     let port = gossip_port(facts);
+    // Without the sockets, the text claims nothing about this machine.
     let sockets = netns.inside(|| Sockets::list(port)).and_then(|it| it).unwrap_or_default();
     let is_overlay = |ip| facts.config.as_ref().is_some_and(|config| config.is_in_overlay(ip));
     let mut local = sockets.tcp.iter().filter(|socket| {
         let bound = socket.address;
         bound.port() == port && (bound.ip().is_unspecified() || is_overlay(bound.ip()))
     });
+
     match local.next() {
         _ if address.port() != port => {
             "strict does not cover its port, so members that list it send it silences in plaintext"
@@ -195,6 +209,7 @@ pub(super) fn check_strict(
     netns: &OverlayNetns,
     own: SocketAddr,
 ) -> Option<Check> {
+    // Without the privileges to read the sockets and the rules, there is nothing to propose.
     let sockets = netns.inside(|| Sockets::list(own.port())).ok()?.ok()?;
     let uid = sockets.accepting(own).next()?.uid;
     let value = match netns {
@@ -203,6 +218,7 @@ pub(super) fn check_strict(
         // The file is shared, and `true` would also cover the neighbours on a machine with a service.
         _ => uid.to_string(),
     };
+
     match installed(facts, netns).ok()? {
         None if config.filter.is_some() => {
             let when =

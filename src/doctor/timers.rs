@@ -28,10 +28,12 @@ pub(super) fn check(
             "an outage of 6 s then causes duplicate notifications. To avoid that, start it through {attach}`hushwire exec`, without --no-timers",
         )));
     }
+
     let interval = flags.duration(PUSH_PULL).unwrap_or(DEFAULT_PUSH_PULL_INTERVAL).as_secs_f64();
     let measure = || {
         if flags.has_tls() { 0 } else { memberlist::state_size(own, &flags.label(), STATE_TIMEOUT) }
     };
+    // A state that cannot be measured gets no note.
     let size = netns.inside(measure).unwrap_or_default();
     // In each interval, a member starts one exchange and on average answers one. Each carries its whole state.
     let traffic = 2.0 * size as f64 / interval;
