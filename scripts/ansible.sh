@@ -10,7 +10,8 @@
 set -euo pipefail
 
 readonly USAGE='usage: scripts/ansible.sh [--short | COMMAND...]
-  --short  only the lints and the switch, for a service and for a container
+  --short  only the lints, the switch of a service and of a container, and an
+           added container
   COMMAND  runs beside the machines instead of the tests, such as
            ansible-playbook --inventory inventory.yml playbook.yml
   PACKAGE  in the environment: a Debian package, instead of a new build'
@@ -52,7 +53,7 @@ main() {
 test_scenarios() {
   local scenario failed=()
   local -A pids
-  (cd config/ansible && ansible-lint --offline --strict --profile production)
+  (cd config/ansible && ANSIBLE_ROLES_PATH=$PWD/roles ansible-lint --offline --strict --profile production)
   for scenario; do
     with_machines "$scenario" molecule test --scenario-name "$scenario" >"$WORK/$scenario.log" 2>&1 &
     pids[$scenario]=$!

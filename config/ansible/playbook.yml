@@ -8,7 +8,7 @@
 
 # With Debian's package of Alertmanager, or a container.
 - name: Run Alertmanager
-  # One after the other, beginning with the member that has kept running.
+  # One after the other, beginning with the members that are not on the overlay yet.
   hosts: hushwire_first:alertmanager
   serial: 1
   become: true

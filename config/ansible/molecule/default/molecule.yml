@@ -22,7 +22,10 @@ scenario:
     - converge
     - idempotence
     - verify
+    - verify separate_clusters.yml
     - verify interrupted_run.yml
     - verify unattached_cluster.yml
     - verify refused_file.yml
     - verify new_machine_and_key.yml
+    - verify removed_machine.yml
+    - verify restarting_role.yml

@@ -14,8 +14,10 @@
         path: /etc/hushwire/private.key
         state: absent
 
-- name: Run the playbook
-  ansible.builtin.import_playbook: ../../playbook.yml
+- name: Run the playbook, which restarts no old member
+  ansible.builtin.import_playbook: run_playbook.yml
+  vars:
+    restarted: []
 
 - name: Test the machines
   hosts: alertmanager

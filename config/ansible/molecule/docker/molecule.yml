@@ -9,6 +9,8 @@ ansible:
     args:
       ansible_playbook:
         - --inventory=${MOLECULE_SCENARIO_DIRECTORY}/inventory
+        # These machines have no Prometheus.
+        - --extra-vars=alert_resend_seconds=15
   env:
     ANSIBLE_ROLES_PATH: ${MOLECULE_PROJECT_DIRECTORY}/roles
   playbooks:
@@ -20,3 +22,4 @@ scenario:
     - converge
     - verify
     - idempotence
+    - verify new_machine.yml

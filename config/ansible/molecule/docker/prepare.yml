@@ -3,28 +3,8 @@
   hosts: alertmanager
   gather_facts: false
   tasks:
-    - name: Write the configuration
-      ansible.builtin.copy:
-        src: ../switch/files/alertmanager.yml
-        dest: /etc/alertmanager/
-        mode: "0644"
-
-    # The image has Debian's binary, and the official image's user, directory and anonymous volume.
-    - name: Create the image and two networks
-      ansible.builtin.shell:
-        cmd: |
-          set -eo pipefail
-          systemctl start docker
-          mkdir /root/image && cd /root/image
-          cp --parents -Lr $(ldd /usr/bin/prometheus-alertmanager | grep -o '/lib[^ ]*') /usr/share/prometheus .
-          install -D /usr/bin/prometheus-alertmanager bin/alertmanager
-          install -d -o nobody alertmanager
-          tar --create . | docker import --change 'ENTRYPOINT ["/bin/alertmanager"]' --change 'USER 65534' \
-            --change 'VOLUME /alertmanager' --change 'WORKDIR /alertmanager' - prom/alertmanager
-          docker network create monitoring
-          docker network create --subnet 172.30.0.0/24 receivers
-        executable: /bin/bash
-      changed_when: true
+    - name: Prepare the machine
+      ansible.builtin.import_tasks: tasks/machine.yml
 
     - name: Run the user's task, as it is before hushwire
       community.docker.docker_container:

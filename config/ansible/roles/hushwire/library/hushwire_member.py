@@ -4,7 +4,7 @@ step=observe  changes nothing
 step=prepare  installs the launcher for a container, and tries the command that it will get
 step=hold     stops it, and keeps a reboot or a restart policy from starting it
 step=resume   starts a held member as it was, and releases it
-step=attach   runs it through the launcher, with the current addresses
+step=attach   runs it through the launcher, on its current address and with the required peers
 step=release  gives a held member its start at boot, or its restart policy, back
 
 A step that has begun also finishes when Ansible is interrupted, so a restart never ends with the stop.
@@ -36,6 +36,7 @@ LAUNCHER = Path("/opt/hushwire/hushwire")
 # Alertmanager's binary, in any directory, and perhaps with a version or a platform in its name.
 BINARY = r"(?!-)[\w./-]*alertmanager(?:[-_.](?:v?\d|linux|bin)[\w.-]*)?"
 NETWORK = "gossip"
+LISTEN = "--cluster.listen-address"
 TLS = "--cluster.tls-config"
 TLS_IN_TEXT = TLS + r"""[= ](\\?['"]\S+?['"]|[^\s'"]*)"""
 TRIAL_TIMEOUT = 60
@@ -54,6 +55,11 @@ def flag(words: list[str], name: str, default: str) -> str:
         if word.startswith(name + "="):
             return word[len(name) + 1 :]
     return default
+
+
+def peer_flags(words: list[str]) -> list[str]:
+    """Returns the addresses that Alertmanager dials, in the launcher's spelling."""
+    return [word.partition("=")[2] for word in words if word.startswith("--cluster.peer=")]
 
 
 def without_tls(words: list[str]) -> list[str]:
@@ -124,6 +130,7 @@ class Member:
         self.module = module
         self.address: str = module.params["member"]["address"].partition("/")[0]
         self.flags: str = module.params["member"]["flags"]
+        self.required_peers: list[str] = module.params["required_peers"]
 
     def run(self, *command: str, check: bool = True) -> str:
         status, output, errors = self.module.run_command(list(command), expand_user_and_vars=False)
@@ -134,16 +141,18 @@ class Member:
     def state(self, process: Process) -> str:
         if not process.pid:
             return "stopped" if self.exists else "absent"
-        host = flag(process.words, "--cluster.listen-address", "").rpartition(":")[0].strip("[]")
+        host = flag(process.words, LISTEN, "").rpartition(":")[0].strip("[]")
         return "overlay" if process.is_launched or host == self.address else "outside"
 
     def is_current(self, process: Process) -> bool:
-        """Returns true if it runs with today's addresses. The launcher sets them only at a start."""
-        return process.is_launched and self.flags in " ".join(process.words)
+        """Returns true if it needs no restart. Other peers may come and go: a new member dials the old ones."""
+        listen = flag(process.words, LISTEN, "")
+        has_peers = set(self.required_peers) <= set(peer_flags(process.words))
+        return process.is_launched and listen == flag(self.flags.split(), LISTEN, listen) and has_peers
 
     def is_port_taken(self, process: Process) -> bool:
         """Returns true if another program listens on the overlay's gossip port, on all addresses."""
-        port = port_of(self.flags.split(), "--cluster.listen-address", "")
+        port = port_of(self.flags.split(), LISTEN, "")
         if not port or not self.is_on_host_network or self.state(process) == "overlay":
             return False
         sockets = self.run("ss", "-Hlntup", f"sport = :{port}")
@@ -506,7 +515,7 @@ class Container(Member):
             if source and Path(target) not in map(Path, targets):
                 host["Binds"].append(f"{source}:{target}:{'rw' if mount['RW'] else 'ro'}")
                 targets.append(target)
-        gossip = port_of(self.command, "--cluster.listen-address", "9094")
+        gossip = port_of(self.command, LISTEN, "9094")
         ports = host["PortBindings"] or {}
         host["PortBindings"] = {port: ports[port] for port in ports if port.partition("/")[0] != gossip}
         return host
@@ -593,6 +602,9 @@ def describe(member: Service | Container | MissingContainer) -> dict[str, Any]:
         "is_on_host_network": member.is_on_host_network,
         "needs_interface": member.needs_interface(),
         "pid": process.pid,
+        "listen_flag": flag(process.words, LISTEN, ""),
+        "peer_flags": peer_flags(process.words),
+        "has_tls": bool(flag(process.words, TLS, "")),
         "exit_status": member.exit_status(),
         "changes": member.changes or {},
         "obstacle": member.obstacle(),
@@ -605,6 +617,7 @@ def main() -> None:
         argument_spec={
             "step": {"required": True, "choices": ["observe", "prepare", "hold", "resume", "attach", "release"]},
             "member": {"required": True, "type": "dict"},
+            "required_peers": {"type": "list", "elements": "str", "default": []},
         },
         supports_check_mode=True,
     )

@@ -18,8 +18,14 @@
     anchor: "{{ hostvars[_hushwire_anchor].hushwire_alertmanager_cluster['listen-address'] }}"
     must_join: "{{ _hushwire_before.is_held and inventory_hostname != _hushwire_anchor and not ansible_check_mode }}"
   block:
-    - name: Run Alertmanager through hushwire's launcher, with the current addresses
-      hushwire_member: {step: attach, member: "{{ _hushwire_arguments }}"}
+    - name: Run Alertmanager through hushwire's launcher, on its current address
+      hushwire_member:
+        step: attach
+        member: "{{ _hushwire_arguments }}"
+        # One of each pair must dial the other. Only members of formerly separate clusters need a restart for that.
+        required_peers: >-
+          {{ _hushwire_present | rejectattr('peer_flags', 'contains', hushwire_alertmanager_cluster['listen-address'])
+          | map(attribute='address') | intersect(hushwire_alertmanager_cluster.peers) if _hushwire_present else [] }}
       register: _hushwire_attached
 
     - name: Make these changes in the file that created the container, or its next deploy removes hushwire
@@ -60,14 +66,30 @@
   hushwire_member: {step: release, member: "{{ _hushwire_arguments }}"}
   when: _hushwire_attached.is_held
 
-# A restarted Alertmanager holds no alerts until Prometheus has resent them. A new cluster is not complete yet.
-- name: Wait until the next one may restart
-  ansible.builtin.command: hushwire wait --cluster --alert-resend {{ seconds }} --timeout {{ seconds | int + 120 }}
+- name: Share that the member runs on the overlay
+  ansible.builtin.set_fact:
+    _hushwire_member: "{{ _hushwire_member | combine(dict(is_missing=false, peer_flags=_hushwire_attached.peer_flags)) }}"
+  when: _hushwire_member is defined
+
+# A restarted Alertmanager holds no alerts until Prometheus has resent them.
+- name: Protect the alerts from the next restart
   vars:
     seconds: "{{ alert_resend_seconds | default(130) }}"
-  changed_when: false
-  when:
-    - not ansible_check_mode
-    # Either these tasks have restarted it, or earlier ones of this play.
-    - (_hushwire_attached is changed and _hushwire_cluster.rc | default(1) == 0)
-      or (_hushwire_cluster_at_first.rc | default(1) == 0 and _hushwire_before.pid != _hushwire_member.pid)
+    # Either these tasks have started it, or earlier ones of this play.
+    has_started: "{{ _hushwire_attached is changed or _hushwire_before.pid != _hushwire_member.pid | default(_hushwire_before.pid) }}"
+    # Missing members start without a pause, because the cluster needs them. A new or switched cluster has no others.
+    is_due: "{{ _hushwire_has_cluster | default(false) and (_hushwire_member.is_present or _hushwire_missing == []) }}"
+    # Without hushwire_switch, `attach` moves one member of a live cluster, and `wait --cluster` fails until all have moved.
+    was_complete: "{{ _hushwire_cluster.rc | default(1) == 0 and _hushwire_before.state == 'overlay' }}"
+    must_be_complete: "{{ was_complete or (is_due and _hushwire_expects_all and _hushwire_missing == []) }}"
+  when: has_started and not ansible_check_mode
+  block:
+    - name: Wait until the next one may restart
+      ansible.builtin.command: hushwire wait --cluster --alert-resend {{ seconds }} --timeout {{ seconds | int + 120 }}
+      changed_when: false
+      when: must_be_complete
+
+    - name: Wait only for Prometheus, because the cluster cannot be checked
+      ansible.builtin.wait_for:
+        timeout: "{{ seconds }}"
+      when: is_due and not must_be_complete

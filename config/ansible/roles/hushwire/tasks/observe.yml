@@ -19,6 +19,9 @@
       host: "{{ inventory_hostname }}"
       has_strict: "{{ _hushwire_has_strict.rc == 0 }}"
       alert_count: 0
+      # prepare.yml sets these two, once the addresses are known.
+      is_present: false
+      is_missing: false
       arguments: "{{ _hushwire_arguments }}"
 
 - name: Defer strict while it could cut a live cluster

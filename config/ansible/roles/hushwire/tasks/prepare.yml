@@ -33,14 +33,32 @@
       any_errors_fatal: true
   when: _hushwire_outside != []
 
-- name: Choose the member that the others join
+- name: Share whether the member listens on its overlay address
+  ansible.builtin.set_fact:
+    _hushwire_member: "{{ _hushwire_member | combine(more) }}"
+  vars:
+    address: "{{ hushwire_alertmanager_cluster['listen-address'] }}"
+    more:
+      address: "{{ address }}"
+      is_present: "{{ _hushwire_member.listen_flag == address }}"
+      is_missing: "{{ _hushwire_member.listen_flag != address and hushwire_alertmanager | default(true) | bool }}"
+
+- name: Choose the member that the others join, and how to wait between restarts
   ansible.builtin.set_fact:
     _hushwire_anchor: "{{ _hushwire_best }}"
-
-- name: Put that member first, unless this is a rolling change
-  ansible.builtin.group_by:
-    key: hushwire_first
+    _hushwire_has_cluster: "{{ _hushwire_present != [] }}"
+    # Whether `wait --cluster` must pass once the missing members run. It needs all machines, and cannot see through TLS.
+    _hushwire_expects_all: >-
+      {{ _hushwire_cluster_at_first.rc | default(1) == 0 or (_hushwire_missing != [] and offline == [] and with_tls == []) }}
   vars:
-    is_rolling: "{{ _hushwire_outside == [] and _hushwire_members | selectattr('is_held') | list == [] }}"
+    offline: "{{ hushwire_alertmanager_cluster.peers | difference(_hushwire_members | map(attribute='address') | list) }}"
+    with_tls: "{{ _hushwire_present | selectattr('has_tls') | list }}"
+
+# The wait after a restart needs all members, so the missing ones start before any other restarts.
+- name: Put the missing members first, beginning with the chosen one
+  ansible.builtin.add_host:
+    name: "{{ item }}"
+    groups: hushwire_first
+  # Ansible warns of a group that does not exist.
+  loop: "{{ ([_hushwire_anchor] | intersect(_hushwire_missing) + _hushwire_missing) | unique or ansible_play_hosts[:1] }}"
   changed_when: false
-  when: inventory_hostname == (ansible_play_hosts[0] if is_rolling else _hushwire_anchor)

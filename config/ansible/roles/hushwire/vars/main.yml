@@ -20,6 +20,9 @@ _hushwire_api: "{{ hushwire_alertmanager_url | default(_hushwire_member.url) }}/
 _hushwire_members: "{{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('_hushwire_member', 'defined')
   | map(attribute='_hushwire_member') | list }}"
 _hushwire_outside: "{{ _hushwire_members | selectattr('state', '==', 'outside') | list }}"
+# The members that listen on their current overlay address, and the machines whose member has yet to.
+_hushwire_present: "{{ _hushwire_members | selectattr('is_present') | list }}"
+_hushwire_missing: "{{ _hushwire_members | selectattr('is_missing') | map(attribute='host') | list }}"
 # The member that the others join: one that runs, has the most alerts, and is on the overlay if possible.
 _hushwire_best: "{{ (_hushwire_members | sort(attribute='is_held')
   | sort(attribute='is_running,alert_count,state', reverse=true) | first).host }}"
