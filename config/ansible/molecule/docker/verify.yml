@@ -29,7 +29,16 @@
       changed_when: false
       failed_when: drop_ins.stdout != ('' if network == 'host' else 'container.conf')
 
-    - name: Copy the task from the guide, with this user's storage and published port
+    - name: Read the task from the guide
+      ansible.builtin.shell:
+        cmd: fail() { exit 1; } && . tests/guides.sh && guide_block block:ansible-container-task
+        chdir: "{{ playbook_dir }}/../../../.."
+        executable: /bin/bash
+      delegate_to: localhost
+      register: guide
+      changed_when: false
+
+    - name: Copy that task, with this user's storage and published port
       ansible.builtin.copy:
         content: |
           {{ task | replace('- alertmanager:', '- ' ~ volume ~ ':') | replace('path=/alertmanager', 'path=data')
@@ -38,7 +47,10 @@
         dest: "{{ lookup('env', 'MOLECULE_EPHEMERAL_DIRECTORY') }}/{{ network }}.yml"
         mode: "0644"
       vars:
-        task: "{{ lookup('file', '../../README.md') | regex_search('- name: Run Alertmanager on [a-z]+ ' ~ network ~ '[^`]*') }}"
+        task: "{{ on_host_network if network == 'host' else guide.stdout }}"
+        # As the guide says below the task.
+        on_host_network: >-
+          {{ guide.stdout | replace(' --wait=30,', '') | regex_replace('(?s)networks:.*(?=\n +volumes:)', 'network_mode: host') }}
         volume: "{{ (container.Mounts | selectattr('Type', '==', 'volume') | first).Name }}"
       delegate_to: localhost
       register: printed
