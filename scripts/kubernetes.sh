@@ -5,13 +5,15 @@
 set -euo pipefail
 
 readonly USAGE="usage: scripts/kubernetes.sh [--kubeconfig FILE]
-  --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east, solo and live.
-                It needs the image of scripts/release.sh, and this machine needs kubectl and helm."
+  --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east, solo, live and
+                spare. It needs the image of scripts/release.sh, and this machine needs kubectl and helm."
 
 # The release from which the test upgrades.
 readonly OLD_COMMIT=1a3d5b5 OLD=target/kubernetes/0.4
 # The last release whose guide left the values in Helm's release records.
 readonly COMMIT_0_6=b129cf7
+# The last release whose guide had shell functions.
+readonly COMMIT_0_7=8dd9883
 
 main() {
   local kubeconfig='' builder='' images
@@ -39,7 +41,7 @@ main() {
     unpack_old_release &
     builder=$!
     images+=(--program "hushwire:0.4.0=$OLD/package/usr/bin/hushwire")
-    export OLD_RELEASE=$PWD/$OLD RELEASE_0_6=$PWD/$OLD/0.6
+    export OLD_RELEASE=$PWD/$OLD RELEASE_0_6=$PWD/$OLD/0.6 RELEASE_0_7=$PWD/$OLD/0.7
   fi
   # scripts/test.sh has just built it.
   [[ -n ${HAS_RELEASE-} ]] || scripts/release.sh --no-advisories >/dev/null
@@ -54,10 +56,11 @@ unpack_old_release() {
   local package
   package=$(tests/boot/old-package.sh $OLD_COMMIT)
   rm -rf $OLD
-  mkdir -p $OLD/0.6
+  mkdir -p $OLD/{0.6,0.7}
   dpkg-deb --extract "$package" $OLD/package
   git archive $OLD_COMMIT config | tar --extract --directory $OLD
   git archive $COMMIT_0_6 config/kubernetes | tar --extract --directory $OLD/0.6
+  git archive $COMMIT_0_7 config/kubernetes | tar --extract --directory $OLD/0.7
 }
 
 main "$@"

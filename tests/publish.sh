@@ -291,7 +291,7 @@ image_of_the_kubernetes_page_runs() {
   local commands
   mkdir bin
   ln -s "$(command -v podman)" bin/docker
-  commands=$(sed -n "/^image=/,/^PATH=/{s#registry.example.org/monitoring#$HOST:5000/own#;p}" tree/config/kubernetes/README.md)
+  commands=$(guide_block block:kubernetes-image | sed "s#registry.example.org/monitoring#$HOST:5000/own#")
   (cd tree && ARCH=$(uname -m) BINARIES=$work/binaries PATH=$work/bin:$PATH bash -ec "$commands; hushwire --version") >built 2>&1 ||
     fail "$(<built)"
   equal "$(tail -n 1 built)" "hushwire $VERSION"

@@ -1,5 +1,7 @@
-# stack-sidecar.yaml plus the cluster label `hushwire`, for stacks that were set up with this file. On any other running
-# stack, that label splits the cluster and loses the silences.
+# To add hushwire to a stack, use stack-sidecar.yaml, NOT this file.
+#
+# This is that file plus the cluster label `hushwire`, for stacks that were set up with it. On any other running stack,
+# that label splits the cluster and loses the silences.
 #
 # Helm replaces lists. If your values set containers, initContainers, volumes or volumeMounts, join the lists.
 alertmanager:
@@ -34,7 +36,9 @@ alertmanager:
     containers:
       # The operator merges this into its own container, and keeps its args.
       - name: alertmanager
-        command: [/opt/hushwire/hushwire, exec, --wait=5, --replace-peer-name, --, /bin/alertmanager]
+        # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
+        # without its key starts that much later. The operator's liveness probe allows 90 s.
+        command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, /bin/alertmanager]
       # An ordinary container without probes, so that Alertmanager never waits for it.
       - name: hushwire
         image: *image
@@ -85,32 +89,69 @@ alertmanager:
       - {name: hushwire-launcher, emptyDir: {}}
       - {name: hushwire-state, emptyDir: {}}
       - {name: hushwire-run, emptyDir: {medium: Memory}}
-    # The operator deletes a StatefulSet whose update is invalid. This template makes Helm refuse such values, and adds
-    # nothing to the resource. If you use this field too, append your text here.
-    additionalConfigString: |
-      {{- $spec := .Values.alertmanager.alertmanagerSpec }}
-      {{- $needed := dict "initContainers" (list "hushwire-launcher") "containers" (list "alertmanager" "hushwire") }}
-      {{- $_ := set $needed "volumeMounts" (list "hushwire-launcher" "hushwire-state") }}
-      {{- $volumes := list }}
-      {{- range concat (default list $spec.initContainers) (default list $spec.containers) | compact }}
-        {{- if has .name (list "hushwire" "hushwire-launcher") }}
-          {{- if not (default "" .image | toString | regexMatch "^[^ ]+$") }}
-            {{- fail (printf "the container %s has no valid image: write yours after &image, in hushwire's values file" .name) }}
-          {{- end }}
-          {{- range .volumeMounts }}
-            {{- if hasPrefix "hushwire-" .name }}{{ $volumes = append $volumes .name }}{{ end }}
-          {{- end }}
-        {{- end }}
-      {{- end }}
-      {{- range $list, $names := set $needed "volumes" $volumes }}
-        {{- $present := list }}
-        {{- range get $spec $list | default list | compact }}{{ $present = append $present .name }}{{ end }}
-        {{- range $names }}
-          {{- if not (has . $present) }}
-            {{- fail (printf "alertmanagerSpec.%s lacks %s, because Helm replaces lists: move your %s to the end of that list in hushwire's values file" $list . $list) }}
+    # The guard. The operator deletes a StatefulSet whose update is invalid, so this template makes Helm refuse such values.
+    # It needs the stack's chart 51.10 or later. It stands in a map, which Helm merges with yours, and renders as an empty,
+    # deprecated field that the operator ignores: baseImage, or tag if you set the former.
+    additionalConfig:
+      '{{ hasKey .Values.alertmanager.alertmanagerSpec.additionalConfig "baseImage" | ternary "tag" "baseImage" }}': |
+        {{- $spec := .Values.alertmanager.alertmanagerSpec }}
+        {{- $mounts := list "hushwire-launcher" "hushwire-state" }}
+        {{- $volumes := $mounts }}
+        {{- range concat (default list $spec.initContainers) (default list $spec.containers) | compact }}
+          {{- if has .name (list "hushwire" "hushwire-launcher") }}
+            {{- if not (default "" .image | toString | regexMatch "^[^ ]+$") }}
+              {{- fail (printf "the container %s has no valid image: write yours after &image, in hushwire's values file" .name) }}
+            {{- end }}
+            {{- range .volumeMounts }}
+              {{- if hasPrefix "hushwire-" .name }}{{ $volumes = append $volumes .name }}{{ end }}
+            {{- end }}
           {{- end }}
         {{- end }}
-        {{- if and (ne $list "volumeMounts") (ne (len $present) (uniq $present | len)) }}
-          {{- fail (printf "alertmanagerSpec.%s has a name twice: merge the two entries" $list) }}
+
+        {{- /* Each list must have hushwire's entries. */}}
+        {{- $needed := dict "initContainers" (list "hushwire-launcher") "containers" (list "alertmanager" "hushwire") }}
+        {{- $replaced := list }}
+        {{- range $list, $names := merge $needed (dict "volumes" $volumes "volumeMounts" $mounts) }}
+          {{- $present := list }}
+          {{- range get $spec $list | default list | compact }}{{ $present = append $present .name }}{{ end }}
+          {{- range $names }}
+            {{- if not (has . $present) }}{{ $replaced = append $replaced $list | uniq }}{{ end }}
+          {{- end }}
+          {{- if and (ne $list "volumeMounts") (ne (len $present) (uniq $present | len)) }}
+            {{- fail (printf "alertmanagerSpec.%s has a name twice: merge the two entries" $list) }}
+          {{- end }}
         {{- end }}
-      {{- end }}
+        {{- with join ", " $replaced }}
+          {{- fail (printf "alertmanagerSpec lacks entries of hushwire, because Helm replaces lists: move your %s to the end of the same list in hushwire's values file. Delete each from your own values, even if it is empty" .) }}
+        {{- end }}
+
+        {{- /* A pod without its key or configuration is ready, but alone. Only a real cluster has kube-root-ca.crt. */}}
+        {{- $namespace := .Values.alertmanager.namespaceOverride | default .Values.namespaceOverride | default .Release.Namespace }}
+        {{- if and (not (.Values.hushwire).skipLookup) (lookup "v1" "ConfigMap" $namespace "kube-root-ca.crt") }}
+          {{- $later := "If it is created later, set hushwire.skipLookup=true" }}
+          {{- $secret := "" }}{{ $configMap := "" }}{{ $files := list }}
+          {{- range compact $spec.volumes }}
+            {{- range eq .name "hushwire-config" | ternary (.projected).sources list }}
+              {{- with .configMap }}{{ $configMap = $configMap | default .name }}{{ end }}
+              {{- with .secret }}
+                {{- $secret = $secret | default .name }}
+                {{- $data := (lookup "v1" "Secret" $namespace .name).data | default dict }}
+                {{- range .items }}
+                  {{- if hasKey $data .key }}{{ $files = append $files .path }}{{ end }}
+                {{- else }}
+                  {{- $files = concat $files (keys $data) }}
+                {{- end }}
+              {{- end }}
+            {{- end }}
+          {{- end }}
+          {{- if has "private.key" $files }}{{ $files = append $files "0.private.key" }}{{ end }}
+          {{- range until (int $spec.replicas) }}
+            {{- if and $secret (not (has (printf "%d.private.key" .) $files)) }}
+              {{- fail (printf "the Secret %s/%s is missing, or lacks %d.private.key: give `hushwire init-site` one endpoint for each replica, and create the Secret from its directory. %s" $namespace $secret . $later) }}
+            {{- end }}
+          {{- end }}
+          {{- /* A new stack comes before hushwire's chart, which needs its CRDs. */}}
+          {{- if and .Release.IsUpgrade $configMap (not (lookup "v1" "ConfigMap" $namespace $configMap)) }}
+            {{- fail (printf "the ConfigMap %s/%s is missing: install hushwire's chart first. %s" $namespace $configMap $later) }}
+          {{- end }}
+        {{- end }}

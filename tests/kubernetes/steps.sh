@@ -4,8 +4,8 @@
 #
 # Alertmanager and Prometheus have their default timers, so a step that starts them is checked several steps later. The
 # steps in between must not reload a sidecar while a page is due, which on a busy machine causes a duplicate. So they are
-# those for a single cluster, which run beside the two sites in the namespace solo. The live stack mostly waits, so its
-# steps run in the background, in the namespace live.
+# those for a single cluster, which run beside the two sites in the namespace solo. Two more series of steps mostly wait,
+# so they run in the background: a stack that pages, in the namespace live, and stacks without a Prometheus, in spare.
 set -euo pipefail
 
 readonly MODE=$1 ROOT=$PWD POD=alertmanager-monitoring-kube-prometheus-alertmanager
@@ -14,16 +14,21 @@ readonly TIMEOUT=180
 : "${KUBECONFIG:?}"
 PATH=$ROOT/target/image:$PATH
 VERSION=$(hushwire --version | cut -d ' ' -f 2)
+. tests/guides.sh
+. tests/kubernetes/guard.sh
+. tests/kubernetes/spare.sh
 
 main() {
   prepare
-  live_stack >live.out 2>&1 &
-  live=$!
+  on_nodes step 'the chart cannot be installed before the stack' at spare chart_needs_crds
+  in_background live live_stack
+  in_background spare spare_stacks
   step 'one replica with a route prefix gets hushwire, and keeps its silence' one_replica
   step 'the first site, while the second does not exist' first_site
   step 'the second site' at east second_site
   step 'a 40 kB silence crosses' large_silence
   if [[ -n ${OLD_RELEASE-} ]]; then
+    step 'the second site is replaced by one of 0.4' at east second_site_of_0_4
     step 'the second site upgrades from 0.4, by the commands of 0.6' at east upgrade
     step 'it saves its values, and a plain upgrade keeps them' at east save_values
   else
@@ -35,6 +40,7 @@ main() {
   step 'the chart refuses invalid values' invalid_values
   step "migrating a live cluster of the community's chart" at solo migration
   step 'its uninstall keeps the silences' at solo uninstall
+  step "the community's chart is installed without keys" at solo start_without_keys
   step "each site's alerts are paged once" first_pages
   step 'key rotation, and a rollback across it' key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
@@ -47,12 +53,13 @@ main() {
   step 'a restart by hand' at east restart
 
   step 'each Prometheus fires alerts for all members' send_to_all
-  step "one cluster, with the community's chart" at solo one_cluster
+  step "the community's chart has outlasted its liveness probe, and joins" at solo one_cluster
   step 'a second Alertmanager in its namespace' at solo second_alertmanager
   step "a Service's ports change" at solo service_ports "$PATH" "$PATH"
   on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" at solo service_ports_with_helm_3
   step "each site's alerts reach all members, and are paged once" all_members_page_once
 
+  step 'the plain manifest is applied without keys' at solo start_plain_manifest
   on_nodes step 'the sites are cut apart' cut_sites
   step 'an invalid and a missing key' fault break_keys
   step "the other site's Secret" foreign_secret
@@ -60,32 +67,43 @@ main() {
   step 'a typo in the ConfigMap' fault break_config
   step 'a missing ConfigMap' fault k delete configmap hushwire
   on_nodes step 'the sidecar is killed' sidecar_killed
-  step 'the plain manifest' at solo plain_manifest
+  step 'the plain manifest gets its keys' at solo plain_manifest
   on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
-  step 'meanwhile, a live stack of three replicas' join_live_stack
+  step 'meanwhile, a live stack of three replicas' join live
+  step 'meanwhile, stacks without a Prometheus' join spare
   on_nodes step 'no plaintext on the nodes' no_plaintext
   printf '\n%d passed, 0 failed\n' "$passed"
 }
 
 live_stack() {
-  exec 3>&1
-  mkdir background
-  cd background
-  ln -s ../config .
-  trap '(($? == 0)) || report live >&3 2>&3' EXIT
   step 'it pages in plaintext' at live start_live_stack
   step 'no rollout begins without the Secret' at live missing_secret
   step 'it gets hushwire in two rollouts' at live two_rollouts
-  step 'Helm refuses an empty image and a replaced list' at live slips
   step 'no page is lost, and the silence stays' at live stays_encrypted
   step 'it returns to plaintext, and our rule pages for that' at live way_back
 }
 
-join_live_stack() {
+# in_background SITE STEPS: runs the steps in a shell and a directory of their own.
+in_background() {
+  (
+    exec 3>&1
+    shell=$BASHPID reported=$1
+    trap 'exit 1' USR1
+    trap '(($? == 0)) || report "$reported" >&3 2>&3' EXIT
+    mkdir "$1.steps"
+    cd "$1.steps"
+    ln -s ../config .
+    "$2"
+  ) >"$1.out" 2>&1 &
+  background[$1]=$!
+}
+
+# join SITE: waits for its steps in the background, and prints their output.
+join() {
   local status=0
-  wait "$live" || status=$?
-  live=''
-  sed 's/^/   /' live.out >&3
+  wait "${background[$1]}" || status=$?
+  unset "background[$1]"
+  sed '/^NOT RUN/!s/^/   /' "$1.out" >&3
   return "$status"
 }
 
@@ -108,21 +126,22 @@ note() {
 
 prepare() {
   local context
-  passed=0 current=prepare started=() watches=() live='' cut_at=''
+  passed=0 current=prepare started=() watches=() cut_at='' shell=$BASHPID
   work=$(mktemp -d)
   exec 3>&1
+  trap 'exit 1' USR1
   trap 'finish $? >&3 2>&3' EXIT
   cd "$work"
   cp -rL "$ROOT/config" .
   touch log
   # Helm keeps nothing in the user's home.
   export HELM_CACHE_HOME=$work/helm HELM_CONFIG_HOME=$work/helm HELM_DATA_HOME=$work/helm
-  # The guide's variable. Another tag shows that it replaces the image of the values.
+  # The user's image, and the variable of earlier guides. Another tag shows that it replaces the image of the values.
   export image=hushwire:$VERSION
   [[ $MODE != own ]] || image=hushwire:latest
-  for site in west east solo live; do
+  for site in west east solo live spare; do
     if [[ $MODE == own ]]; then
-      [[ $site == east ]] && context=east || context=west
+      [[ $site == east || $site == spare ]] && context=east || context=west
       kubectl config view --minify --flatten --context "$context" >"$site.kubeconfig"
     else
       kubectl config view --minify --flatten >"$site.kubeconfig"
@@ -131,13 +150,17 @@ prepare() {
     # This fails for an existing namespace, which the test must not delete.
     k create namespace "$site" >/dev/null
     created+=("$site")
-    [[ $site != solo ]] || continue
-    # A pod needs the namespace's service account, which is created a moment later.
-    until_true k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"
-    define_resources
-    watch alertmanagers '{.metadata.name} {.metadata.generation} {.spec.statefulSet}' > >(reconcile >>operator.log 2>&1)
+  done
+  # The other cluster gets the CRDs from its first stack.
+  at west define_resources
+  for site in west solo live; do until_true k apply --filename "$ROOT/tests/kubernetes/neighbours.yaml"; done
+  # A pod needs the namespace's service account, which is created a moment later.
+  for site in west east live; do until_true k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"; done
+  for site in west east live spare; do
+    watch alertmanagers '{.metadata.name} {.metadata.uid} {.metadata.generation} {.spec.statefulSet}' > >(reconcile >>operator.log 2>&1)
   done
   at live allow_plaintext
+  at spare allow_plaintext
   [[ $MODE == own ]] || return 0
   for node in 1 2 3; do
     on-node "$node" ctr --namespace k8s.io images tag docker.io/{prom/alertmanager:latest,library/busybox:1.37} >/dev/null
@@ -147,39 +170,26 @@ prepare() {
 }
 
 define_resources() {
-  local kind
-  for kind in Alertmanager PodMonitor PrometheusRule; do
-    k get "customresourcedefinition/${kind,,}s.monitoring.coreos.com" || k create --filename - <<END
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: ${kind,,}s.monitoring.coreos.com}
-spec:
-  group: monitoring.coreos.com
-  scope: Namespaced
-  names: {kind: $kind, plural: ${kind,,}s}
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      subresources: {status: {}}
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-END
-  done >>log 2>&1
+  local file=$ROOT/tests/kubernetes/charts/kube-prometheus-stack/crds/kinds.yaml
+  { k get --filename "$file" || k apply --filename "$file"; } >>log 2>&1
   until_true k get alertmanagers,podmonitors,prometheusrules
 }
 
-# watch KIND JSONPATH: prints a line for each change of an object, in the background.
+# watch KIND JSONPATH: prints a line for each change of an object, in the background, as soon as the kind exists.
 watch() {
-  kubectl --kubeconfig "$work/$site.kubeconfig" --namespace "$site" get "$1" --watch --output "jsonpath=$2{'\n'}" &
+  {
+    until k get "$1" &>/dev/null; do sleep 1; done
+    exec kubectl --kubeconfig "$work/$site.kubeconfig" --namespace "$site" get "$1" --watch --output "jsonpath=$2{'\n'}"
+  } &
   watches+=("$!")
 }
 
 # Stands in for the operator, which acts after Helm has returned, and deletes a StatefulSet whose update is invalid.
 reconcile() {
-  local name generation manifest status seen=''
-  while read -r name generation manifest; do
-    [[ $generation != "$seen" ]] || continue
-    seen=$generation status=True
+  local name uid generation manifest status seen=''
+  while read -r name uid generation manifest; do
+    [[ $name != neighbour && $uid/$generation != "$seen" ]] || continue
+    seen=$uid/$generation status=True
     sleep 1
     if ! k apply --server-side --filename - <<<"$manifest"; then
       status=False
@@ -209,14 +219,16 @@ report() {
 finish() {
   set +e
   (($1 == 0)) || report "${created[@]}"
-  kill "${started[@]}" "${watches[@]}" ${live:+"$live"} 2>/dev/null
+  kill "${started[@]}" "${watches[@]}" "${background[@]}" 2>/dev/null
   # The clusters of cluster.sh end with their namespaces.
   [[ $MODE == own ]] || for site in "${created[@]}"; do k delete namespace "$site"; done
   rm -rf "$work"
 }
 
+# fail REASON: ends the steps, also from a subshell such as $(...), where `exit` would end only that.
 fail() {
-  echo "$*" >&2
+  echo "$*" >>log
+  ((BASHPID == shell)) || kill -USR1 "$shell"
   exit 1
 }
 
@@ -251,38 +263,55 @@ at() {
   "${@:2}"
 }
 
-# block SECTION NUMBER: prints a shell block of the guides, or of the guide of $release if that is set.
-block() {
-  local guides=("$ROOT"/config/{kubernetes,kubernetes/operations,upgrading}/README.md)
-  [[ -z ${release-} ]] || guides=("$release/config/kubernetes/README.md")
-  awk -v section="## $1" -v number="$2" '
+# with_helm_3 COMMAND...: uses the oldest supported Helm, in the test clusters.
+with_helm_3() {
+  PATH=${KUBE_HELM_3:+$KUBE_HELM_3:}$PATH "$@"
+}
+
+# Runs the commands on standard input in a new shell, at the current site, with its names and files, and with the stand-ins for
+# the community's charts. A list with && must come last, or its failure is ignored.
+run() {
+  local commands edits="s/alerting/$site/g; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#; s/[A-Z]*_VERSION/0.0.0/
+    s/\(site=\|--from-file \)west/\1$site/; s/\(my\|hushwire\)\(-[a-z]*\.yaml\)/$site\2/g"
+  [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
+  [[ $site != solo ]] || edits+="; s/$POD/alertmanager/"
+  [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
+  commands=$(sed "$edits")
+  [[ -n $commands ]] || fail 'there is nothing to type'
+  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$commands"
+}
+
+# guide NAME [ARGUMENT...]: types a block of the guides, with more arguments for its last command.
+guide() {
+  local commands arguments=("${@:2}")
+  commands=$(guide_block "$1")
+  run <<<"$commands ${arguments[*]@Q}"
+}
+
+# pick NAME PATTERN: prints the commands of a block that match, each on one line.
+pick() {
+  guide_block "$1" | sed --null-data 's/\\\n *//g; s/ &&\n/\n/g' | grep --extended-regexp "$2" || fail "$1 has no $2"
+}
+
+# guide_part NAME PATTERN: types the commands of a block that match.
+guide_part() {
+  pick "$@" | run
+}
+
+# old_block RELEASE SECTION NUMBER: prints a shell block of an earlier release's guides, which have no names.
+old_block() {
+  find "$1/config/kubernetes" -name README.md -exec awk -v section="## $2" -v number="$3" '
     /^## / { in_section = $0 == section }
     /^ *```$/ { in_block = 0 }
     in_block { print; found = 1 }
     in_section && /^ *```sh$/ && ++count == number { in_block = 1 }
-    END { exit !found }' "${guides[@]}"
-}
-
-functions() {
-  block 'Before you start' 4
-  block 'A single rollout' 1 | sed '$d'
-  [[ $site != solo ]] || block 'The alertmanager chart' 2
-}
-
-# Runs commands at the current site, with its names and files, the guides' functions, and the stand-ins for the community's
-# charts. A list with && must come last, or its failure is ignored.
-run() {
-  local edits="s/alerting/$site/; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#
-    s/\(site=\|--from-file \|check_secret \)west/\1$site/; s/\(my\|hushwire\)\(-[a-z]*\.yaml\)/$site\2/g"
-  [[ $site == west || $site == east ]] || edits+="; s/west/$site/g; s#peers\(/\|\$\)#$site-&#g"
-  [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
-  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$({ functions && cat; } | sed "$edits")"
+    END { exit !found }' {} + || fail "$1 has no block $3 in \"$2\""
 }
 
 # Runs commands of an earlier guide with the function of 0.6, for the chart in $1.
 run_old() {
   sed "s/alerting/$site/" "$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
-  { release=$RELEASE_0_6 block 'Before you start' 2 && cat; } | sed "s#config/kubernetes/chart#$1#" | run
+  { old_block "$RELEASE_0_6" 'Before you start' 2 && cat; } | sed "s#config/kubernetes/chart#$1#" | run
 }
 
 # edit chart|values YAML: merges YAML into the site's hushwire-chart.yaml or my-values.yaml. null deletes a key.
@@ -297,14 +326,9 @@ edit_spec() {
   edit values "alertmanager: {alertmanagerSpec: {$1}}"
 }
 
-# guide SECTION NUMBER: types a block of the guide.
-guide() {
-  block "$@" | run
-}
-
 update_peers() {
-  at west guide 'Change the peers' 1
-  at east guide 'Change the peers' 1
+  at west guide block:kubernetes-update-chart-of-sites
+  at east guide block:kubernetes-update-chart-of-sites
 }
 
 pods() {
@@ -351,9 +375,9 @@ disruptions() {
   k get "$1" --output 'jsonpath={.metadata.uid} {.status.containerStatuses[*].restartCount}'
 }
 
-# add_silence POD COMMENT: sets $silence to its id.
+# add_silence POD COMMENT: sets $silence to its id. $prefix is the route prefix, if there is one.
 add_silence() {
-  silence=$(k exec "$1" --container alertmanager -- amtool --alertmanager.url=http://127.0.0.1:9093 \
+  silence=$(k exec "$1" --container alertmanager -- amtool "--alertmanager.url=http://127.0.0.1:9093${prefix-}" \
     silence add --author test --comment "$2" 'alertname="silenced"')
 }
 
@@ -387,32 +411,47 @@ is_notified() {
 }
 
 rolled_out() {
-  [[ $site == solo ]] || k wait alertmanager --all --for condition=Reconciled --timeout "${TIMEOUT}s"
-  k rollout status statefulset --timeout "${TIMEOUT}s"
+  local names name
+  [[ $site == solo ]] || k wait "alertmanager/${POD#*-}" --for condition=Reconciled --timeout "${TIMEOUT}s"
+  names=$(k get statefulsets --field-selector metadata.name!=neighbour --output name)
+  for name in ${names:?}; do k rollout status "$name" --timeout "${TIMEOUT}s"; done
 }
 
+# roll_out [ARGUMENT...]: updates the stack, and waits for the operator and for the pods that Kubernetes replaces.
 roll_out() {
-  local edit=''
-  if grep --quiet OnDelete "$site-values.yaml"; then edit='s/kubectl.*rollout status.*/true/'; fi
-  { functions | sed "$edit" && echo 'roll_out -f hushwire-sidecar.yaml'; } | run
+  guide block:kubernetes-update-stack "$@"
+  guide_part block:kubernetes-check Reconciled
+  grep --quiet OnDelete "$site-values.yaml" || guide_part block:kubernetes-check 'rollout status'
 }
 
+# Copies the two files, and edits them as the guides say.
 copy_files() {
-  guide 'Before you start' 2
-  guide 'Before you start' 3
-  sed -i "s/west/$site/" "$site-chart.yaml"
-  [[ $site != solo ]] || guide 'The alertmanager chart' 1
+  guide block:kubernetes-namespace
+  if [[ $site == solo ]]; then
+    guide block:kubernetes-community-copy
+    sed -i '/^extraArgs/,/cluster.label/d' solo-sidecar.yaml
+  else
+    guide block:kubernetes-copy
+    sed -i "s/west/$site/" "$site-chart.yaml"
+  fi
+  sed -i "s|&image .*|\&image $image|" "$site-sidecar.yaml"
 }
 
 # Installs the stack without hushwire.
 install_stack() {
   touch "$site-values.yaml"
-  run <<<'helm -n alerting install monitoring prometheus-community/kube-prometheus-stack -f my-values.yaml; roll_out'
-  copy_files
+  run <<<'helm -n alerting install monitoring prometheus-community/kube-prometheus-stack -f my-values.yaml'
+  rolled_out
+}
+
+# On a busy machine, doctor's requests can time out.
+check_result() {
+  guide_part block:kubernetes-check 'wait |rollout'
+  until_true guide_part block:kubernetes-check doctor
 }
 
 checks() {
-  run <<<wait_for_cluster && guide 'One cluster' 4
+  guide block:kubernetes-check && guide block:kubernetes-test
 }
 
 # fails TEXT COMMAND...
@@ -442,14 +481,15 @@ one_replica() {
   # The second site will have the label of 0.4.
   [[ -z ${OLD_RELEASE-} ]] || edit_spec 'clusterLabel: hushwire'
   install_stack
-  run <<<'silence add --author test --comment exported alertname=silenced </dev/null'
-  guide 'One cluster' 1
-  block 'A single rollout' 1 | sed 's/9093.prefix/9093/' | fails 'amtool: error' run
-  fails silences.json guide 'A single rollout' 2
-  guide 'A single rollout' 1
+  copy_files
+  prefix=/alerts add_silence $POD-0 exported
+  fails 'amtool: error' guide block:kubernetes-export
+  guide_block block:kubernetes-export | sed 's#:9093#&/alerts#' | run
   # The other steps expect no prefix.
   edit_spec 'replicas: 2, routePrefix: null'
-  guide 'A single rollout' 2
+  guide block:kubernetes-install
+  check_result
+  guide block:kubernetes-import
   each has_image "$image" || fail 'the value does not set the image'
   until_true each sees 2
   until_true each has_only_silence exported
@@ -473,10 +513,11 @@ load_site_label() {
 first_site() {
   local before
   before=$(pod_ids)
-  guide 'Two clusters' 1
-  ln -s peers/{west,east}.toml .
+  guide block:kubernetes-sites-keys
   edit_for_two_sites
-  label=$(guide 'Two clusters' 2 | tail -n 1)
+  guide block:kubernetes-sites-west
+  rolled_out
+  label=$(guide block:kubernetes-sites-label | sed 's/^ *--cluster.label=//')
   [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
   until_true each load_site_label
   until_true each status_has '.peers | length == 3 and any(.up)'
@@ -495,19 +536,30 @@ first_site() {
 }
 
 second_site() {
-  if [[ -n ${OLD_RELEASE-} ]]; then
-    release=$OLD_RELEASE block 'Two clusters' 2 | sed "s#config/kubernetes/kube-#$OLD_RELEASE/&#" |
-      run_old "$OLD_RELEASE/config/kubernetes/chart"
-    rolled_out
-  else
-    install_stack
-    edit_for_two_sites
-    edit_spec "replicas: 2, clusterLabel: $label"
-    block 'One cluster' 1 | grep secret | run
-    guide 'A single rollout' 1
-    guide 'A single rollout' 2
-  fi
+  install_stack
+  add_silence $POD-0 exported
+  copy_files
+  edit_for_two_sites
+  edit_spec "replicas: 2, clusterLabel: $label"
+  guide block:kubernetes-export
+  guide block:kubernetes-sites-east
+  check_result
+  guide block:kubernetes-import
   until_true everywhere sees 4
+  until_true everywhere has_silences_of_both_sites
+}
+
+has_silences_of_both_sites() {
+  api "$1" api/v2/silences | jq --exit-status 'map(.comment) == ["exported", "exported"]'
+}
+
+second_site_of_0_4() {
+  clear_site
+  old_block "$OLD_RELEASE" 'Two clusters' 2 | sed "s#config/kubernetes/kube-#$OLD_RELEASE/&#" |
+    run_old "$OLD_RELEASE/config/kubernetes/chart"
+  rolled_out
+  until_true everywhere sees 4
+  until_true everywhere has_silence
 }
 
 large_silence() {
@@ -515,12 +567,14 @@ large_silence() {
   until_true everywhere has_silence
 }
 
-has_site_files() {
-  (($(on-node 3 find /var/lib/kubelet/pods -type l -name hushwire-site.toml | wc -l) == 2))
+has_site_file() {
+  local uid
+  uid=$(k get "$1" --output 'jsonpath={.metadata.uid}') &&
+    on-node 3 find "/var/lib/kubelet/pods/$uid" -type l -name hushwire-site.toml | grep .
 }
 
 stack_command_of_0_6() {
-  release=$RELEASE_0_6 block 'Two clusters' 2 | sed -n '/^spec=/,$p'
+  old_block "$RELEASE_0_6" 'Two clusters' 2 | sed -n '/^spec=/,$p'
 }
 
 # This also installs the packaged chart.
@@ -528,13 +582,15 @@ upgrade() {
   local before left
   each has_image hushwire:0.4.0 || fail 'the site does not run 0.4'
   before=$(everywhere disruptions) left=$(at west metric $POD-0 alertmanager_cluster_peers_left_total)
-  release=$RELEASE_0_6 block 'Two clusters' 2 | grep ^apply_chart | run_old "$ROOT/target/packages/hushwire-$VERSION.tgz"
-  until_true has_site_files
+  old_block "$RELEASE_0_6" 'Two clusters' 2 | grep ^apply_chart | run_old "$ROOT/target/packages/hushwire-$VERSION.tgz"
+  until_true each has_site_file
   add_silence $POD-1 'between the two upgrades'
   until_true everywhere has_silence
   each status_has .configuration.reload_successful || fail '0.4 rejects the files of the new chart'
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
-  stack_command_of_0_6 | sed "s#config/kubernetes/#$RELEASE_0_6/&#g" | run
+  # With today's wait, today's files must then replace no pod.
+  sed s/--wait=5/--wait=60/ "$RELEASE_0_6/config/kubernetes/kube-prometheus-stack.yaml" >values-of-0.6.yaml
+  stack_command_of_0_6 | sed "s#config/kubernetes/kube-prometheus-stack#values-of-0.6#; s#config/kubernetes/#$RELEASE_0_6/&#g" | run
   rolled_out
   each has_image "$image" || fail 'the site was not upgraded'
   until_true everywhere sees 4
@@ -543,8 +599,9 @@ upgrade() {
     fail 'more members have left than were replaced'
 }
 
+# Omits empty lines, and the empty field that the guard renders.
 stack_manifest() {
-  run <<<'helm -n alerting get manifest monitoring' | grep '[^ ]'
+  run <<<'helm -n alerting get manifest monitoring' | grep --invert-match -e '^ *$' -e "^  'baseImage': |$"
 }
 
 # The manifest has the cluster label, the replicas and the site label.
@@ -552,15 +609,16 @@ save_values() {
   local before manifest
   before=$(everywhere disruptions) manifest=$(stack_manifest)
   copy_files
-  guide 'Upgrade Kubernetes' 1
+  guide block:kubernetes-save-values
   stack_command_of_0_6 | image='' fails 'has no valid image' run
   stack_command_of_0_6 | run
   diff - <(stack_manifest) <<<"$manifest" || fail "0.6's command gives another result with today's files"
   edit chart "$(<saved-chart.yaml)"
   edit chart 'peers: null'
   edit values "$(<saved-stack.yaml)"
-  edit_spec 'containers: null, initContainers: null, volumes: null, volumeMounts: null, minReadySeconds: null'
-  guide Upgrade 1
+  edit_spec 'containers: null, initContainers: null, volumes: null, volumeMounts: null, additionalConfig: null, minReadySeconds: null'
+  guide block:kubernetes-update-chart-of-sites
+  roll_out
   diff - <(stack_manifest) <<<"$manifest" || fail 'the plain upgrade has changed the stack'
   until_true each serves_metrics
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
@@ -628,7 +686,7 @@ send_to_all() {
     [[ $MODE == own ]] || targets=${targets//????.example.org/$node_address}
     edit chart "service: {apiPort: $port}"
     edit values "$(sed "s/targets: \[]/targets: $targets/" config/kubernetes/all-members.yaml)"
-    run <<<apply_chart
+    guide block:kubernetes-update-chart-of-sites "$(port_option)"
     roll_out
   done
   fire all
@@ -652,8 +710,8 @@ restart() {
   local before
   before=$(pod_ids)
   edit_spec 'updateStrategy: {type: OnDelete}'
-  roll_out
-  block 'Restart Alertmanager' 1 | sed "s/--alert-resend/& 1/; s/sleep 2/&; ((SECONDS < 2 * $TIMEOUT))/" | run
+  guide block:kubernetes-update-stack
+  guide_block block:kubernetes-restart | sed "s/--alert-resend/& 1/; s/sleep 2/&; ((SECONDS < 2 * $TIMEOUT))/" | run
   if k get pods --output yaml | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
   until_true everywhere sees 4
   until_true everywhere has_silence
@@ -682,7 +740,7 @@ deliver_peers() {
 
 # init_west EDIT: repeats the guide's init-site for west, edited by a command of sed.
 init_west() {
-  block 'Two clusters' 1 | sed -n "/init-site west/{$1;p}" | run
+  pick block:kubernetes-sites-keys 'init-site west' | sed "$1" | run
 }
 
 key_rotation() {
@@ -690,15 +748,15 @@ key_rotation() {
   before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
   init_west 's/west/& --rotate/'
   deliver_peers
-  guide 'Change the peers' 2
+  guide block:kubernetes-update-secret
   until_true each has_own_key
   rm west/*.old
   init_west ''
   deliver_peers
-  guide 'Change the peers' 2
+  guide block:kubernetes-update-secret
   run <<<"helm -n alerting rollback hushwire $revision"
   until_true each status_has '.configuration.reload_successful | not'
-  guide 'Change the peers' 1
+  guide block:kubernetes-update-chart-of-sites
   until_true each status_has .configuration.reload_successful
   add_silence $POD-1 'after the rotation'
   until_true everywhere has_silence
@@ -783,7 +841,7 @@ break_keys() {
 }
 
 use_keys_of_east() {
-  block 'Change the peers' 2 | sed 's/--from-file west/--from-file east/' | run
+  guide_block block:kubernetes-update-secret | sed 's/--from-file west/--from-file east/' | run
 }
 
 foreign_secret() {
@@ -794,7 +852,7 @@ foreign_secret() {
 scale_up() {
   init_west 's/ >/ west.example.org:31822&/'
   update_peers
-  guide 'Change the peers' 2
+  guide block:kubernetes-update-secret
   edit_spec 'replicas: 3'
   roll_out
   until_true everywhere sees 5
@@ -803,10 +861,11 @@ scale_up() {
 
 scale_down() {
   edit_spec 'replicas: 2'
+  # This saves a minute in each `fault`. Other steps test the shipped wait without a key.
+  sed -i 's/--wait=60/--wait=5/' west-sidecar.yaml
   roll_out
   until_true everywhere sees 4
-  guide 'Two clusters' 1
-  rm -f peers/vm.toml
+  guide block:kubernetes-sites-keys
   update_peers
   until_true everywhere status_has '.peers | length == 3'
 }
@@ -846,11 +905,10 @@ cut_is_paged() {
 # The VM is the namespace of the switch. scripts/boot.sh tests the two systemd commands of the guide.
 vm() {
   local config=(--config "$work/vm/hushwire.toml")
-  block 'Add a VM' 1 | sed "s#hushwire init#& ${config[*]}#" | run
-  cp vm.toml peers/
+  guide_block block:kubernetes-vm-key | sed "s#hushwire init#& ${config[*]}#" | run
   for site in west east; do
     edit chart 'strict: root'
-    guide 'Add a VM' 2
+    guide block:kubernetes-vm-peers
   done
   cp hushwire.toml vm/
   mount --bind "$KUBE_WORK/hosts" /etc/hosts
@@ -902,7 +960,7 @@ optional_objects() {
   at east k create configmap rules --from-file rules.yml
 
   edit chart $'commonLabels: {team: sre}\nservice: {ipFamilyPolicy: PreferDualStack}\nnetworkPolicy: {enabled: true}'
-  run <<<apply_chart
+  guide block:kubernetes-update-chart-of-sites "$(port_option)"
   k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
     --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
   k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
@@ -928,21 +986,32 @@ invalid_values() {
   fi
 }
 
-# Removes Alertmanager and hushwire from the current site.
+# Removes Alertmanager, hushwire and the user's values from the current site.
 clear_site() {
   local name
   for name in $(run <<<'helm -n alerting list --short'); do run <<<"helm -n alerting uninstall $name"; done
-  k delete statefulsets,secrets --all
+  k delete statefulsets,secrets --field-selector metadata.name!=neighbour
+  rm -f "$site-values.yaml"
   k delete configmap/{hushwire,alertmanager} service/alertmanager --ignore-not-found
   k wait pods --selector app=alertmanager --for delete --timeout "${TIMEOUT}s"
 }
 
-plain_manifest() {
-  local manifest key index examples
-  manifest=$(sed "s/alerting/$site/" config/pod/kubernetes/alertmanager.yaml)
-  k apply --filename - <<<"$manifest"
+# Pods without a key are ready only after the launcher's wait.
+run_alone() {
   rolled_out
   each has_no_gossip_port || fail 'a gossip port is open'
+  each has_not_restarted || fail 'a container was restarted'
+}
+
+start_plain_manifest() {
+  sed "s/alerting/$site/" config/pod/kubernetes/alertmanager.yaml >manifest.yaml
+  k apply --filename manifest.yaml
+}
+
+plain_manifest() {
+  local manifest key index examples
+  run_alone
+  manifest=$(<manifest.yaml)
   mapfile -t examples < <(sed -n 's/^ *public_key = "\(.*\)"/\1/p' <<<"$manifest")
   for index in 0 1; do
     key=$(hushwire genkey)
@@ -954,9 +1023,15 @@ plain_manifest() {
   clear_site
 }
 
+start_without_keys() {
+  echo 'replicaCount: 2' >solo-values.yaml
+  guide_part block:kubernetes-community-rollout ^helm
+}
+
 one_cluster() {
-  guide 'One cluster' 1
-  run <<<'apply_chart && roll_out -f hushwire-sidecar.yaml'
+  run_alone
+  guide_part block:kubernetes-install 'init-site|secret|install hushwire'
+  guide block:kubernetes-community-rollout
   each has_image "$image" || fail 'the value does not set the image'
   until_true each sees 2
   until_true hush alertmanager-0 wait --cluster --timeout 30
@@ -974,7 +1049,8 @@ has_three_endpoints() {
 
 second_alertmanager() {
   cp solo-values.yaml team-values.yaml
-  guide 'A second Alertmanager' 1
+  sed 's/hushwire: member/hushwire: team/; s/name: hushwire,/name: team,/' solo-sidecar.yaml >team-sidecar.yaml
+  guide block:kubernetes-second-alertmanager
   rolled_out
   until_true each sees 2
   until_true notes team
@@ -997,13 +1073,18 @@ readonly PORT_CHANGES=(
   'type=NodePort solo.example.org:31845'
 )
 
-# change_ports CHANGE COMMAND: writes a change to the site's files, and runs a command.
+# change_ports CHANGE COMMAND...: writes a change to the site's files, and runs a command.
 change_ports() {
   local values=${1%% *}
   echo "{site: solo, service: {${values//=/: }}}" >solo-chart.yaml
   rm -r solo
-  run <<<"hushwire init-site solo --address 172.29.96.10 ${1#* } >peers/solo.toml
-    $2"
+  run <<<"hushwire init-site solo --address 172.29.96.10 ${1#* } >solo.toml"
+  "${@:2}"
+}
+
+# Prints the option that the guides demand for a change of ports.
+port_option() {
+  if [[ $(helm version --short) == v3.* ]]; then echo --force; else echo --server-side=true; fi
 }
 
 # Prints the type and the ports of the Service in the JSON on standard input.
@@ -1020,14 +1101,32 @@ has_ports() {
   [[ $present == "${rendered:?}" ]] || fail "the chart renders $rendered, but the Service has $present"
 }
 
+has_ports_of_release() {
+  run <<<'helm -n alerting get manifest hushwire >rendered.yaml'
+  has_ports rendered.yaml
+}
+
 # service_ports PATH PATH: installs with the helm of the first path, and upgrades with that of the second.
 service_ports() {
-  local change path=$1
-  for change in "${PORT_CHANGES[@]}"; do
-    PATH=$path change_ports "$change" 'apply_chart; helm -n alerting get manifest hushwire >rendered.yaml'
-    has_ports rendered.yaml
-    path=$2
+  local change
+  PATH=$1 change_ports "${PORT_CHANGES[0]}" guide_part block:kubernetes-install 'install hushwire'
+  has_ports_of_release
+  for change in "${PORT_CHANGES[@]:1}"; do
+    PATH=$2 change_ports "$change" guide block:kubernetes-update-chart "$(PATH=$2 port_option)"
+    has_ports_of_release
   done
+  run <<<'helm -n alerting uninstall hushwire'
+}
+
+# A plain upgrade keeps the ports, unless they change. The chart's test then names the lost port, and the option restores it.
+plain_upgrades() {
+  change_ports "${PORT_CHANGES[2]}" guide_part block:kubernetes-install 'install hushwire'
+  change_ports "${PORT_CHANGES[2]} hushwire-solo-1:51820" guide block:kubernetes-update-chart --set strict=false
+  has_ports_of_release
+  change_ports "${PORT_CHANGES[3]}" guide block:kubernetes-update-chart
+  helm_test_fails 'hushwire-solo-0 lacks the port 31840/'
+  guide block:kubernetes-update-chart "$(port_option)"
+  has_ports_of_release
   run <<<'helm -n alerting uninstall hushwire'
 }
 
@@ -1036,19 +1135,10 @@ service_ports_with_helm_3() {
   [[ $(PATH=$helm_3 helm version --short)/$(helm version --short) == v3.*/v4.* ]] || fail 'not Helm 3 and Helm 4'
   service_ports "$helm_3" "$helm_3"
   service_ports "$helm_3" "$PATH"
-
-  # A plain upgrade loses a port, which the chart's test names and the guide's function restores.
-  for change in "${PORT_CHANGES[@]:2:2}"; do
-    PATH=$helm_3 change_ports "$change" 'helm -n alerting upgrade --install hushwire config/kubernetes/chart \
-      -f hushwire-chart.yaml --set-file peers.west=peers/west.toml'
-  done
-  PATH=$helm_3 helm_test_fails 'hushwire-solo-0 lacks the port 31840/'
-  PATH=$helm_3 run <<<'apply_chart; helm -n alerting get manifest hushwire >rendered.yaml'
-  has_ports rendered.yaml
-  run <<<'helm -n alerting uninstall hushwire'
+  with_helm_3 plain_upgrades
 
   for change in "${PORT_CHANGES[@]}"; do
-    change_ports "$change" "$(block 'GitOps and Service ports' 1)"
+    change_ports "$change" guide block:kubernetes-render
     has_ports rendered.yaml
   done
   if grep '^kind: Pod$' rendered.yaml; then fail 'the test pod was applied'; fi
@@ -1067,7 +1157,7 @@ count_plaintext() {
 }
 
 no_plaintext() {
-  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live)"; then
+  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare)"; then
     fail 'the nodes have seen gossip outside the tunnel'
   fi
 }
@@ -1082,26 +1172,33 @@ migration() {
   local silence
   allow_plaintext
   echo 'replicaCount: 2' >solo-values.yaml
-  run <<<roll_out
+  run <<<'helm -n alerting install alertmanager prometheus-community/alertmanager -f my-values.yaml'
+  rolled_out
   until_true each has_members 2
   add_silence alertmanager-0 'before the migration'
   until_true each has_silence
   [[ $MODE != own ]] || until_true count_plaintext
   copy_files
-  guide 'One cluster' 1
-  guide 'One cluster' 2
+  guide block:kubernetes-migration-chart
+  sed -i 's/exec, /&--migrate=listen, /' solo-sidecar.yaml
+  guide block:kubernetes-community-rollout
   until_true each has_members 2
   until_true each has_silence
-  block 'One cluster' 3 | sed 's/--alert-resend/& 1/' | run
+  pick block:kubernetes-migration-wait /hushwire | sed 's/--alert-resend/& 1/; s/--label .*//' | run
+  sed -i 's/--migrate=listen, //' solo-sidecar.yaml
+  guide block:kubernetes-community-rollout
+  pick block:kubernetes-migration-wait /hushwire | sed 's/--alert-resend/& 1/; s/--label .*//' | run
+  guide block:kubernetes-migration-strict
   until_true each sees 2
   until_true each has_silence
   until_true hush alertmanager-0 doctor
 }
 
 uninstall() {
-  block 'A single rollout' 1 | tail -n 1 | run
-  run <<<'roll_out && silence import < silences.json'
-  guide 'Roll back or uninstall' 3
+  guide block:kubernetes-export
+  guide_block block:kubernetes-community-rollout | sed 's/-f hushwire-sidecar.yaml//' | run
+  guide block:kubernetes-import
+  guide block:kubernetes-uninstall
   until_true each has_members 2
   until_true each has_only_silence 'before the migration'
   clear_site
@@ -1113,6 +1210,7 @@ start_live_stack() {
   edit values 'live: true'
   edit_spec 'replicas: 3'
   install_stack
+  copy_files
   until_true each has_members 3
   add_silence $POD-0 'before hushwire'
   until_true each has_silence
@@ -1121,40 +1219,30 @@ start_live_stack() {
 }
 
 missing_secret() {
-  block 'One cluster' 1 | sed -n '/init-site/s/ >/ hushwire-west-2:51820&/p' | run
-  fails 2.private.key guide 'One cluster' 2
-  [[ $(run <<<'helm -n alerting list --short') == monitoring ]] || fail 'the chart was installed'
-  block 'One cluster' 1 | grep secret | run
+  fails 'Secret live/hushwire is missing' guide block:kubernetes-migration-listen
+  run <<<'helm -n alerting history monitoring --output json' | jq --exit-status 'length == 1'
+}
+
+# wait_between_rollouts SECONDS: types the guide's wait, with a shorter pause for Prometheus.
+wait_between_rollouts() {
+  guide_block block:kubernetes-migration-wait | sed "s/--alert-resend/& $1/" | run
 }
 
 # The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.
 two_rollouts() {
   began=$EPOCHSECONDS
-  guide 'One cluster' 2
-  each has_image "$image" || fail 'roll_out has not waited for the operator'
-  block 'One cluster' 3 | sed 's/--alert-resend/& 40/' | run
+  guide_block block:kubernetes-migration-chart | sed '/init-site/s/ >/ hushwire-west-2:51820&/' | run
+  guide block:kubernetes-migration-listen
+  wait_between_rollouts 40
+  each has_image "$image" || fail 'the wait has not waited for the operator'
+  guide block:kubernetes-migration-move
+  wait_between_rollouts 1
+  guide block:kubernetes-migration-strict
   ended=$EPOCHSECONDS
   each sees 3 || fail 'a member is outside the overlay'
-  [[ $(run <<<cluster_label) == "live/${POD#*-}" ]] || fail 'the cluster label has changed'
+  [[ $(guide block:kubernetes-sites-label) == *"=live/${POD#*-}" ]] || fail 'the cluster label has changed'
   k get configmap hushwire --output yaml | grep 'strict = true'
-  until_true guide 'One cluster' 4
-}
-
-slips() {
-  local before list
-  before=$(stack_manifest && pod_ids)
-  block 'Before you start' 3 | sed -n 's/> hushwire-sidecar/> slip/p' | image='' run
-  fails 'write yours after &image' run <<<'roll_out -f slip.yaml'
-  for list in volumes volumeMounts containers initContainers; do
-    echo "alertmanager: {alertmanagerSpec: {$list: [{name: ca}]}}" >slip.yaml
-    fails "move your $list to the end" run <<<'roll_out -f hushwire-sidecar.yaml -f slip.yaml'
-  done
-  sed '/name: hushwire-run, emptyDir/p' live-sidecar.yaml >slip.yaml
-  fails 'has a name twice' run <<<'roll_out -f slip.yaml'
-  sed '/name: hushwire-run, emptyDir/{p; s/hushwire-run/joined/}' live-sidecar.yaml >joined.yaml
-  run <<<'helm template prometheus-community/kube-prometheus-stack -f joined.yaml' | grep '"name":"joined"'
-  roll_out
-  [[ $(stack_manifest && pod_ids) == "$before" ]] || fail 'the stack has changed'
+  until_true checks
 }
 
 # is_paged_since TIME: succeeds once an alert that began later has been paged. It pauses first, to save CPU time.
@@ -1206,16 +1294,19 @@ stays_encrypted() {
 # The last rollout is also the upgrade of a user who forgets our values file.
 way_back() {
   began=$EPOCHSECONDS
-  block 'Roll back or uninstall' 1 | sed 's/--alert-resend/& 1/' | run
+  guide block:kubernetes-migration-back
+  wait_between_rollouts 1
+  guide block:kubernetes-migration-listen
+  wait_between_rollouts 1
   if is_notified HushwireSidecarsMissing; then fail 'our rule pages while the sidecars run'; fi
-  guide 'Roll back or uninstall' 2
+  guide block:kubernetes-remove-sidecars
   ended=$EPOCHSECONDS
   count_pages
   until_true is_notified HushwireSidecarsMissing
-  guide 'Roll back or uninstall' 3
+  guide block:kubernetes-uninstall
   until_true each has_members 3
 }
 
 created=()
-declare -A queried
+declare -A background=() queried
 main

@@ -123,7 +123,9 @@ spec:
       containers:
         - name: alertmanager
           image: prom/alertmanager
-          command: [/opt/hushwire/hushwire, exec, --wait=5, --, /bin/alertmanager]
+          # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
+          # without its key starts that much later. If you add a liveness probe, give it initialDelaySeconds: 70.
+          command: [/opt/hushwire/hushwire, exec, --wait=60, --, /bin/alertmanager]
           args:
             - --config.file=/etc/alertmanager/alertmanager.yml
             - --storage.path=/alertmanager

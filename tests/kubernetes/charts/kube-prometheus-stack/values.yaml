@@ -4,6 +4,14 @@ alertmanager:
     routePrefix: /
     podMetadata: {labels: {}}
     updateStrategy: {type: RollingUpdate}
+    storage: {}
+    containers: []
+    initContainers: []
+    volumes: []
+    volumeMounts: []
+    clusterAdvertiseAddress: false
+    additionalConfig: {}
+    additionalConfigString: ""
   config:
     # The stack's default grouping and timers.
     route:
@@ -18,6 +26,7 @@ alertmanager:
         - {matchers: [alertname =~ Tick|silenced], group_by: ["..."]}
     receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook"}]}]
 prometheus:
+  enabled: true
   prometheusSpec:
     externalLabels: {}
     additionalAlertManagerConfigs: []

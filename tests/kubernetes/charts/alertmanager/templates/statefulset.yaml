@@ -29,7 +29,7 @@ spec:
             {{- end }}
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-          livenessProbe: {httpGet: {path: /, port: 9093}}
+          livenessProbe: {{ toJson .Values.livenessProbe }}
           readinessProbe: {httpGet: {path: /, port: 9093}, periodSeconds: 2}
           securityContext: {runAsUser: 65534, runAsGroup: 65534, runAsNonRoot: true}
           volumeMounts:

@@ -39,6 +39,7 @@ scrape_configs:
     fallback_scrape_protocol: PrometheusText0.0.4
     static_configs: [{targets: ["receiver:8080"]}]
 {{- end }}
+{{- if .Values.prometheus.enabled }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: prometheus}
@@ -89,3 +90,4 @@ apiVersion: v1
 kind: Service
 metadata: {name: prometheus}
 spec: {selector: {app: prometheus}, ports: [{port: 9090}]}
+{{- end }}

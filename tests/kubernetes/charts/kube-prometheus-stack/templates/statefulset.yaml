@@ -44,6 +44,12 @@ kind: Alertmanager
 metadata: {name: {{ $resource }}}
 spec:
   routePrefix: {{ $spec.routePrefix }}
+  {{- with $spec.clusterAdvertiseAddress }}
+  clusterAdvertiseAddress: {{ . }}
+  {{- end }}
+  {{- with $spec.additionalConfig }}
+  {{- tpl (toYaml .) $ | nindent 2 }}
+  {{- end }}
   {{- with $spec.additionalConfigString }}
   {{- tpl . $ | nindent 2 }}
   {{- end }}
@@ -58,6 +64,9 @@ spec:
       podManagementPolicy: Parallel
       updateStrategy: {{ toJson $spec.updateStrategy }}
       selector: {matchLabels: {app: alertmanager}}
+      {{- with $spec.storage.volumeClaimTemplate }}
+      volumeClaimTemplates: [{metadata: {name: db}, spec: {{ toJson .spec }}}]
+      {{- end }}
       template:
         metadata:
           labels: {{ merge (dict "app" "alertmanager") $spec.podMetadata.labels | toJson }}
@@ -69,7 +78,9 @@ spec:
           containers: {{ toJson $containers }}
           volumes:
             - {name: config-out, configMap: {name: {{ $name }}}}
+            {{- if not $spec.storage }}
             - {name: db, emptyDir: {}}
+            {{- end }}
             {{- range $spec.volumes }}
             - {{ toJson . }}
             {{- end }}

@@ -1,0 +1,85 @@
+# What the guard of stack-sidecar.yaml refuses and accepts, on a running stack in the namespace spare. steps.sh sources this.
+# shellcheck shell=bash disable=SC2154 # steps.sh sets the variables
+
+guard() {
+  local before list
+  before=$(stack_manifest && pod_ids)
+  guard_refuses 'write yours after &image' 's/&image .*/\&image /'
+  for list in volumes volumeMounts containers initContainers; do
+    guard_refuses "move your $list to the end" '' "$list: [{name: ca}]"
+  done
+  guard_refuses 'has a name twice' '/name: hushwire-run, emptyDir/p'
+  sed -i '0,/hushwire-run, emptyDir/s//joined, emptyDir/' ours.yaml
+  guard_accepts | grep '"name":"joined"'
+  guard_beside_own_values
+  guard_with_copied_defaults
+  guard_looks_up
+  guard_below_an_umbrella
+  [[ $(stack_manifest && pod_ids) == "$before" ]] || fail 'the stack has changed'
+}
+
+guard_beside_own_values() {
+  local own='clusterAdvertiseAddress: own, additionalConfig: {baseImage: own}, additionalConfigString: "sha: own"'
+  guard_refuses 'Helm replaces lists' '' "$own, volumes: []"
+  sed -i 's/, volumes: \[]//' own.yaml
+  guard_accepts | grep --extended-regexp "^  '?(baseImage|clusterAdvertiseAddress|sha)'?:" >fields
+  printf '  %s: own\n' clusterAdvertiseAddress baseImage sha | diff - fields || fail "the user's values have changed"
+}
+
+# The user deletes one list after the other. The operator would delete the StatefulSet for most of these states.
+guard_with_copied_defaults() {
+  local list lists='containers, initContainers, volumeMounts, volumes'
+  cp spare-sidecar.yaml ours.yaml
+  run <<<'helm show values prometheus-community/kube-prometheus-stack' | sed 's/replicas: 1/replicas: 2/' >own.yaml
+  for list in ${lists//,/}; do
+    fails "move your $lists to the end" with_values ours.yaml own.yaml
+    sed -i "/ $list: \[]/d" own.yaml
+    lists=${lists#*, }
+  done
+  guard_accepts | grep '"name":"hushwire"'
+}
+
+guard_looks_up() {
+  local items='items: [{key: a, path: 0.private.key}, {key: b, path: 1.private.key}]'
+  guard_refuses 'lacks 2.private.key' '' 'replicas: 3'
+  guard_refuses 'ConfigMap spare/renamed is missing' 's/configMap: {name: hushwire/configMap: {name: renamed/'
+
+  guard_refuses 'Secret spare/renamed is missing' 's/secret: {name: hushwire/secret: {name: renamed/'
+  guard_accepts --set hushwire.skipLookup=true >/dev/null
+  run <<<'helm -n alerting template prometheus-community/kube-prometheus-stack -f ours.yaml' >/dev/null
+  k create secret generic renamed --from-file spare
+  guard_accepts >/dev/null
+
+  guard_refuses 'lacks 0.private.key' "s/secret: {name: hushwire/secret: {$items, name: renamed/"
+  k patch secret renamed --patch 'stringData: {a: key, b: key}'
+  guard_accepts >/dev/null
+  k delete secret renamed
+}
+
+guard_below_an_umbrella() {
+  mkdir -p umbrella/charts
+  cp -r "$ROOT/tests/kubernetes/charts/kube-prometheus-stack" umbrella/charts
+  echo '{apiVersion: v2, name: umbrella, version: 0.0.0}' >umbrella/Chart.yaml
+  { echo kube-prometheus-stack: && sed 's/^./  &/' spare-sidecar.yaml; } >indented.yaml
+  helm template umbrella -f indented.yaml | grep '"name":"hushwire"'
+  fails 'Helm replaces lists' helm template umbrella -f indented.yaml --set-json 'kube-prometheus-stack.alertmanager.alertmanagerSpec.volumes=[]'
+}
+
+# with_values SIDECAR_FILE VALUES_FILE [ARGUMENT...]: updates the stack with other files than the site's.
+with_values() {
+  local commands
+  commands=$(guide_block block:kubernetes-update-stack | sed "s/hushwire-sidecar.yaml/$1/; s/my-values.yaml/& -f $2/")
+  run <<<"$commands ${*:3}"
+}
+
+# guard_refuses TEXT EDIT [SPEC]: expects a refusal, for an edit of our file by sed, and for the user's own alertmanagerSpec.
+guard_refuses() {
+  sed "$2" spare-sidecar.yaml >ours.yaml
+  echo "alertmanager: {alertmanagerSpec: {${3-}}}" >own.yaml
+  fails "$1" with_values ours.yaml own.yaml
+}
+
+# guard_accepts [ARGUMENT...]: expects that the files of the last refusal pass now, and prints the result.
+guard_accepts() {
+  with_values ours.yaml own.yaml --dry-run=server "$@"
+}
