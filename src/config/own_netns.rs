@@ -3,10 +3,12 @@
 //! The configuration is the same on all machines, and their containers need not be. The value is appended to the text of
 //! the configuration as a comment, so the worker and the last good copy get it too, and older versions ignore it.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::error::{ValueError, quoted};
 use super::netns::Netns;
+use super::service::hint_to_open;
 use super::text::{self, OWN_NETNS};
 use crate::sys::file;
 
@@ -25,22 +27,53 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
     whole.extend(parts.filter_map(|part| Some(part.split_once('\n')?.1)));
 
     let path = Netns::path_beside(config);
-    if !path.exists() {
+    // A link without a target is an error, like any other file that cannot be read.
+    if path.symlink_metadata().is_err() {
         return Ok(whole);
     }
 
     let bytes = file::read(&path, file::MAX_LEN).map_err(|error| {
+        let hint = match error.kind() {
+            ErrorKind::PermissionDenied => hint_to_open(&path),
+            _ => None,
+        };
         ValueError::new(format!("{} cannot be read: {error}", path.display()))
-            .hint("it holds no secret, so all users may read it")
+            .hint(hint.unwrap_or_else(|| "make it a file with one line, or delete it".to_owned()))
     })?;
-    for line in text::plain(&text::decode(&bytes)).lines().map(text::plain_value) {
-        if !line.is_empty() && !line.starts_with('#') {
+    for line in text::plain(&text::decode(&bytes)).lines() {
+        let value = value_in(line);
+        if !value.is_empty() {
             whole += OWN_NETNS;
-            whole += &line;
+            whole += &value;
             whole += "\n";
         }
     }
     Ok(whole)
+}
+
+/// Returns the value in a line, without quotes and comment.
+///
+/// A quote opens only where a value begins, and a comment only after a blank or a quote, so a label may have both signs.
+fn value_in(line: &str) -> String {
+    let line: String = line.chars().map(text::ascii).collect();
+    let (mut value, mut rest, mut may_comment) = (String::new(), line.as_str(), true);
+    while let Some(first) = rest.chars().next() {
+        rest = &rest[first.len_utf8()..];
+        let may_quote = value.trim().is_empty() || value.trim_end().ends_with([':', '=']);
+        if first == '#' && may_comment {
+            break;
+        } else if matches!(first, '"' | '\'')
+            && may_quote
+            && let Some((quoted, after)) = rest.split_once(first)
+        {
+            value += quoted;
+            (rest, may_comment) = (after, true);
+        } else {
+            value.push(first);
+            may_comment = first.is_whitespace();
+        }
+    }
+    text::plain_value(&value)
 }
 
 /// Parses the value that [`append`] has added to a text; `None` if there is none.
@@ -92,6 +125,34 @@ mod tests {
         }
         assert_eq!(netns(&read(&SHARED.replace('\n', "\r"), "docker:am")), "docker:am");
         assert_eq!(netns(&read(SHARED, "#docker:am\n")), "pid:1");
+    }
+
+    #[test]
+    fn comment_and_quotes_are_not_part_of_the_value() {
+        for (own, expected) in [
+            ("docker:am # ours", "docker:am"),
+            ("docker:'am'\t# it's ours", "docker:am"),
+            ("\"docker:am\"# ours", "docker:am"),
+            ("\"docker:am", "docker:am"),
+            ("/run/netns/am # ours", "/run/netns/am"),
+            ("docker:label=role=am # ours", "docker:label=role=am"),
+            ("docker:label=role=\"am\"", "docker:label=role=am"),
+            ("docker:label=“role=am”", "docker:label=role=am"),
+            ("docker:label=room='b #1' # ours", "docker:label=room=b #1"),
+            ("docker:label=team=bob's#1", "docker:label=team=bob's#1"),
+        ] {
+            assert_eq!(netns(&read(SHARED, own)), expected, "{own:?}");
+        }
+    }
+
+    #[test]
+    fn link_without_a_target_is_an_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("office.toml");
+        fs::write(&path, SHARED).unwrap();
+        std::os::unix::fs::symlink("missing", Netns::path_beside(&path)).unwrap();
+        let error = config::read(&path).unwrap_err().to_string();
+        assert!(error.contains("office.netns"), "{error}");
     }
 
     #[test]

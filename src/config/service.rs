@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use super::error::{Report, ValueError};
+use super::netns::Netns;
 use crate::text::shell;
 
 /// The user of a systemd service, who can read the files that systemd copies for it.
@@ -25,8 +26,16 @@ impl ServiceUser {
     pub(super) fn check_configuration(&self, report: &Report<'_>) {
         // Text from standard input has no file yet.
         let is_checked = self.is_dynamic && !report.path.starts_with("/dev");
-        if is_checked && let Some(hint) = hint_to_open(report.path) {
+        if !is_checked {
+            return;
+        }
+
+        let netns = Netns::path_beside(report.path);
+        if let Some(hint) = hint_to_open(report.path) {
             let problem = format!("{}.service cannot read this file", self.name);
+            report.add(None, ValueError::new(problem).hint(hint));
+        } else if let Some(hint) = hint_to_open(&netns) {
+            let problem = format!("{}.service cannot read {}", self.name, netns.display());
             report.add(None, ValueError::new(problem).hint(hint));
         }
     }

@@ -84,7 +84,7 @@ fn is_invisible(c: char) -> bool {
 }
 
 /// Returns the ASCII character that looks like this one.
-fn ascii(c: char) -> char {
+pub(super) fn ascii(c: char) -> char {
     match c {
         '\u{201c}'..='\u{201f}' | '«' | '»' | '″' => '"',
         '\u{2018}'..='\u{201b}' | '′' => '\'',

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use super::Unit;
+use crate::config::Netns;
 use crate::sys::accounts;
 use crate::sys::impersonate::Ids;
 
@@ -26,7 +27,8 @@ pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obst
     let credentials = unit.user().credentials;
     let keys = key_files.iter().filter(|file| credentials.iter().all(|(name, _)| name != *file));
     let files = keys.map(|file| configuration.with_file_name(file));
-    let files = [configuration.to_owned()].into_iter().chain(files);
+    let files =
+        [configuration.to_owned(), Netns::path_beside(configuration)].into_iter().chain(files);
     let missing = credentials.iter().map(|(_, source)| source);
     let missing = missing.filter(|it| it.is_absolute() && matches!(it.try_exists(), Ok(false)));
     let missing = missing.map(|source| Obstacle {
