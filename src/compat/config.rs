@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 
+use crate::config::netns::{DOCKER_SOCKET, Netns};
 use crate::config::{Errors, Interface, Keys, Peer, Revoked, Rule, model, parser};
 use crate::container::driver::{Driver, Endpoint, Request, Step};
 use crate::tunnel::Gossip;
@@ -60,7 +61,12 @@ impl Config {
     /// Returns the complete configuration, with defaults for what this one lacks.
     pub(super) fn to_current(&self) -> model::Config {
         let old = self.clone();
+        let docker_socket = match &old.interface.netns {
+            Some(Netns::Container(container)) => container.socket.clone(),
+            _ => DOCKER_SOCKET.into(),
+        };
         model::Config {
+            docker_socket,
             path: old.path,
             interface: old.interface,
             peers: old.peers,

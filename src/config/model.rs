@@ -35,6 +35,8 @@ pub(crate) struct Config {
     pub(crate) key_files: KeyFiles,
     /// True if hushwire runs as Docker's network driver.
     pub(crate) docker_plugin: bool,
+    /// The API socket of Docker or podman.
+    pub(crate) docker_socket: PathBuf,
     /// The TCP address on which metrics are served; `None` disables them.
     pub(crate) metrics: Option<SocketAddr>,
     /// Values that may not have the effect that the operator expects, each with its position in the file.

@@ -41,11 +41,9 @@ pub enum Selector {
     Label(String),
 }
 
-impl Container {
-    /// Returns true if the socket is podman's, by its path.
-    pub(crate) fn is_of_podman(&self) -> bool {
-        self.socket.to_string_lossy().contains("podman")
-    }
+/// Returns true if a socket is podman's, by its path.
+pub(crate) fn is_podman(socket: &Path) -> bool {
+    socket.to_string_lossy().contains("podman")
 }
 
 impl Selector {

@@ -188,6 +188,7 @@ pub(super) fn read_document<'a>(
         strict,
         key_files: key_files(&files, &blocks),
         docker_plugin,
+        docker_socket: socket,
         metrics,
         warnings: Vec::new(),
     });

@@ -91,6 +91,7 @@ fn defaults_come_from_our_own_block() {
         filter: None,
         network: Vec::new(),
         docker_plugin: false,
+        docker_socket: netns::DOCKER_SOCKET.into(),
         metrics: None,
         warnings: Vec::new(),
     };

@@ -13,7 +13,7 @@ use crate::alertmanager::live_cluster;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::cause::Cause;
 use crate::config::Netns;
-use crate::config::netns::Selector;
+use crate::config::netns::{Selector, is_podman};
 use crate::container::driver::{SOCKET, client as docker};
 use crate::health::state::DaemonState;
 use crate::health::status::InterfaceStatus;
@@ -109,7 +109,7 @@ pub(super) fn detached_fix(facts: &Facts, interface: &InterfaceStatus) -> Option
     let Netns::Container(container) = facts.config.as_ref()?.interface.netns.as_ref()? else {
         return None;
     };
-    let engine = if container.is_of_podman() { "podman" } else { "docker" };
+    let engine = if is_podman(&container.socket) { "podman" } else { "docker" };
     let start = match (&container.which, container.which.compose_service()) {
         (_, Some((_, service))) => format!("compose up --detach {service}"),
         (Selector::Name(name), None) => format!("start {name}"),

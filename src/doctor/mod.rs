@@ -98,7 +98,7 @@ pub(crate) fn run_checks(
         let stopped = facts.status.as_ref().err().map(|error| host::check_stopped(facts, error));
         return stopped.into_iter().flatten().chain(launch).collect();
     };
-    let netns = OverlayNetns::of(&status.interface, facts.config.as_ref());
+    let netns = OverlayNetns::of(status, facts.config.as_ref());
     thread::scope(|scope| {
         let alertmanager = scope.spawn(|| {
             let local = LocalAlertmanager::inspect(facts, status, &netns);
@@ -141,7 +141,9 @@ pub(crate) fn run_checks(
         let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
             Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, is_pod),
-            Some(Err(_)) => vec![Check::skipped("not checked: run this as root")],
+            Some(Err(error)) => {
+                vec![Check::skipped(format!("not checked: {}", OverlayNetns::explain(&error)))]
+            }
             None => Vec::from_iter(alertmanager::check_launch()),
         };
         of_alertmanager.extend(container::check_detached(facts, status));

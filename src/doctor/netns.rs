@@ -3,38 +3,43 @@
 use std::path::Path;
 use std::{fs, io};
 
+use rustix::process::geteuid;
+
 use crate::config::Netns;
 use crate::config::model::Config;
 use crate::config::netns::DOCKER_SOCKET;
 use crate::container::driver::SANDBOXES;
 use crate::container::engine;
-use crate::health::status::InterfaceStatus;
+use crate::health::status::Status;
 use crate::overlay;
 use crate::sys::namespace::Namespace;
+use crate::sys::tun;
 
 /// The network namespace of the overlay interface.
 pub(crate) enum OverlayNetns {
     /// That of this process.
     Own,
     Other(Namespace),
-    /// This process lacks the privileges to find it.
+    /// This process lacks the privileges to find it, or its container cannot be found now.
     Unknown,
 }
 
 impl OverlayNetns {
-    pub(crate) fn of(interface: &InterfaceStatus, config: Option<&Config>) -> Self {
+    pub(crate) fn of(status: &Status, config: Option<&Config>) -> Self {
+        let interface = &status.interface;
         let is_here = || {
             let present = overlay::addresses_of_others(|_, _| false);
             interface.address.iter().any(|own| present.iter().any(|(it, _)| *it == own.addr()))
         };
         let opened = match &interface.netns {
             Some(running) => {
+                // Docker may answer late, or name another container than the one that has the interface.
+                let parent = status.parent.as_ref().filter(|_| interface.attached);
+                let held = parent.and_then(|it| tun::namespace_held_by(it.pid, &interface.name));
+                let socket = config.map_or(Path::new(DOCKER_SOCKET), |it| &it.docker_socket);
                 // The files may name another namespace by now, or none.
-                let socket = match config.and_then(|config| config.interface.netns.as_ref()) {
-                    Some(Netns::Container(container)) => &container.socket,
-                    _ => Path::new(DOCKER_SOCKET),
-                };
-                Netns::parse(running, socket).ok().as_ref().and_then(engine::namespace)
+                let named = || engine::namespace(&Netns::parse(running, socket).ok()?);
+                held.map(Namespace::from).or_else(named)
             }
             None if is_here() => return Self::Own,
             // A container on a Docker network has the interface.
@@ -51,7 +56,24 @@ impl OverlayNetns {
         match self {
             Self::Own => Ok(work()),
             Self::Other(there) => there.inside(work),
+            Self::Unknown if geteuid().is_root() => Err(io::ErrorKind::NotFound.into()),
             Self::Unknown => Err(io::ErrorKind::PermissionDenied.into()),
+        }
+    }
+
+    /// Returns true if a later call of [`Self::inside`] may succeed after this error.
+    pub(crate) fn may_return(error: &io::Error) -> bool {
+        error.kind() == io::ErrorKind::NotFound
+    }
+
+    /// Returns the cause of an error of [`Self::inside`], or its fix.
+    pub(crate) fn explain(error: &io::Error) -> &'static str {
+        if Self::may_return(error) {
+            "the container of the interface has just exited, or Docker does not name it"
+        } else if geteuid().is_root() {
+            "this process lacks CAP_SYS_ADMIN to enter the container"
+        } else {
+            "run this as root"
         }
     }
 }

@@ -10,6 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 
 use rustix::io::{FdFlags, retry_on_intr};
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use super::checked;
 use crate::net::vnet::{Offload, VnetHeader};
@@ -80,11 +81,7 @@ impl Tun {
     ///
     /// `EBADFD` if the interface was deleted, `EINVAL` before Linux 5.2.
     pub fn namespace(&self) -> io::Result<OwnedFd> {
-        // SAFETY: TUNGETDEVNETNS takes no argument and returns a new descriptor without another owner.
-        unsafe {
-            let fd = checked(libc::ioctl(self.fd.as_raw_fd(), libc::TUNGETDEVNETNS))?;
-            Ok(OwnedFd::from_raw_fd(fd))
-        }
+        namespace_of(self.fd.as_fd())
     }
 
     /// Adopts a descriptor that another process has opened.
@@ -313,6 +310,29 @@ pub fn owner(name: &str) -> Option<Owner> {
         Some(Owner { pid, command: command.trim_end().to_owned(), here })
     });
     owners.min_by_key(|owner| !owner.here)
+}
+
+/// Opens the network namespace of the TUN with this name that another process holds.
+///
+/// This needs Linux 5.6, `CAP_SYS_PTRACE` and `CAP_NET_ADMIN`.
+pub(crate) fn namespace_held_by(pid: u32, name: &str) -> Option<OwnedFd> {
+    let process = pidfd_open(Pid::from_raw(pid.try_into().ok()?)?, PidfdFlags::empty()).ok()?;
+    fs::read_dir(format!("/proc/{pid}/fdinfo")).ok()?.flatten().find_map(|descriptor| {
+        fs::read_to_string(descriptor.path()).ok().filter(|info| names_interface(info, name))?;
+        let number = descriptor.file_name().to_str()?.parse().ok()?;
+        let copy = pidfd_getfd(&process, number, PidfdGetfdFlags::empty()).ok()?;
+        // The process may have reused the number since.
+        interface_of(copy.as_fd()).ok().filter(|interface| interface.name == name)?;
+        namespace_of(copy.as_fd()).ok()
+    })
+}
+
+fn namespace_of(tun: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    // SAFETY: TUNGETDEVNETNS takes no argument and returns a new descriptor without another owner.
+    unsafe {
+        let fd = checked(libc::ioctl(tun.as_raw_fd(), libc::TUNGETDEVNETNS))?;
+        Ok(OwnedFd::from_raw_fd(fd))
+    }
 }
 
 fn names_interface(fdinfo: &str, name: &str) -> bool {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, spawn};
 
 use crate::names::fake_program;
+use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
 use crate::support::manager::Manager;
@@ -249,6 +250,26 @@ fn interface_stays_in_its_container_when_hushwire_restarts_without_docker() {
     let _first = manager.start(machine, &config);
     manager.wait_for("READY=1", seconds(10));
     ping(machine, &container);
+}
+
+#[test]
+fn commands_find_the_member_while_docker_is_silent() {
+    let (lab, container) = (Lab::new(2), Machine::new("container"));
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let docker = Docker::start(lab.machine(1));
+    docker.says(Answer::Runs(container.pid()));
+    let mut first = Tunnel::start(lab.machine(1), &identities[0], &shared_file(HEAD, &identities));
+    let mut second = Tunnel::start(lab.machine(2), &identities[1], &shared_file("", &identities));
+    first.wait_until_attached();
+    second.wait_until_attached();
+    let _member = Alertmanager::start(&container, &first.alertmanager_flags());
+    let _peer = Alertmanager::start(lab.machine(2), &second.alertmanager_flags());
+
+    docker.says(Answer::None);
+    let waited = first.hushwire("wait", &["--cluster", "--timeout", "90"]);
+    assert!(waited.status.success(), "{waited:?}");
+    let doctor = first.said("doctor");
+    assert!(doctor.contains("it listens on 10.99.0.1:9094"), "{doctor}");
 }
 
 /// The number of a process can get another owner, so a process that has ended is not looked for again.

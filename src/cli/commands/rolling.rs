@@ -43,16 +43,18 @@ pub(super) fn check_joined(
         return Err(NotJoined::Yet(vec![text]));
     }
 
-    let netns = OverlayNetns::of(&status.interface, Some(config));
+    let netns = OverlayNetns::of(status, Some(config));
     let checked = netns.inside(|| check.poll(config, status, left));
-    checked.unwrap_or_else(|error| Err(NotJoined::Never(cannot_enter(&error))))
+    checked.unwrap_or_else(|error| match OverlayNetns::may_return(&error) {
+        true => Err(NotJoined::Yet(vec![cannot_enter(&error)])),
+        false => Err(NotJoined::Never(cannot_enter(&error))),
+    })
 }
 
-/// Returns the error for a process that may not enter the namespace of the interface.
+/// Returns the error for a process that cannot enter the namespace of the interface.
 pub(super) fn cannot_enter(error: &io::Error) -> String {
-    format!(
-        "cannot query Alertmanager in the network namespace of the interface: {error}; run this as root"
-    )
+    let reason = OverlayNetns::explain(error);
+    format!("cannot query Alertmanager in the network namespace of the interface: {reason}")
 }
 
 /// Waits until a service's member can leave its live cluster, and rejoin it through the tunnel.
@@ -131,7 +133,7 @@ pub(super) fn merge_warning(
         .collect();
 
     let label = service.cluster_label();
-    let netns = OverlayNetns::of(&status.interface, Some(&config));
+    let netns = OverlayNetns::of(status, Some(&config));
     let answers = netns.inside(|| census::take(&peers, &label, QUERY_TIMEOUT)).ok()?;
     let mut outside = Vec::new();
     for (peer, answer) in peers.iter().zip(answers) {

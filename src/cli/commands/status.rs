@@ -198,7 +198,7 @@ fn outside_fix(status: &Status) -> Option<String> {
     let path = &status.configuration.as_ref()?.path;
     // Another line of the status reports an invalid file.
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
-    let netns = OverlayNetns::of(&status.interface, config.as_ref());
+    let netns = OverlayNetns::of(status, config.as_ref());
 
     let fix = || container::launcher_fix(&status.interface, &netns).or_else(attach::explain);
     let or_general = || fix().unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned());

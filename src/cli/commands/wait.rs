@@ -214,9 +214,15 @@ fn running_config(
 }
 
 fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Progress, Failure> {
-    let netns = OverlayNetns::of(&status.interface, Some(cluster.config()));
-    let progress = netns.inside(|| cluster.poll(status, left));
-    progress.map_err(|error| Failure::failed(cannot_enter(&error)))?.map_err(Failure::failed)
+    let netns = OverlayNetns::of(status, Some(cluster.config()));
+    match netns.inside(|| cluster.poll(status, left)) {
+        Ok(progress) => progress.map_err(Failure::failed),
+        Err(error) if OverlayNetns::may_return(&error) => {
+            let missing = vec![cannot_enter(&error)];
+            Ok(Progress { missing, pause: JOINED_INTERVAL, ..Progress::default() })
+        }
+        Err(error) => Err(Failure::failed(cannot_enter(&error))),
+    }
 }
 
 /// Returns the conditions that are not met yet: the interface is up, and this many peers are up.

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::config::Netns;
-use crate::config::netns::{Container, Selector};
+use crate::config::netns::{self, Container, Selector};
 use crate::sys::namespace::Namespace;
 use crate::sys::pidfd::PidFd;
 use crate::sys::timed_stream::TimedStream;
@@ -49,7 +49,7 @@ const ONE_OFF: &str = "com.docker.compose.oneoff";
 pub enum Absent {
     /// It is not running.
     NotRunning(String),
-    /// Docker does not respond, so the container may be running.
+    /// Docker does not respond, or several containers match. So the container may be running.
     Unknown(String),
     /// This user has no permission to query Docker.
     Denied(String),
@@ -117,10 +117,7 @@ pub fn namespace(netns: &Netns) -> Option<Namespace> {
 /// # Errors
 /// The container is not running, or Docker does not respond.
 pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
-    if is_stopped_docker(&container.socket) {
-        return Err(Absent::Unknown("Docker is stopped; run `systemctl start docker`".to_owned()));
-    }
-    let docker = Docker { container, end: Instant::now() + limit };
+    let docker = Docker::new(&container.socket, limit)?;
     let number = docker.first_process(&container.which)?;
     let process = PidFd::find(number);
     // The container may have exited in the meantime, and its PID may have been reused.
@@ -210,8 +207,8 @@ fn labels(which: &Selector) -> Vec<String> {
 }
 
 /// Docker or podman, and the deadline for its last response.
-struct Docker<'a> {
-    container: &'a Container,
+pub(crate) struct Docker<'a> {
+    socket: &'a Path,
     end: Instant,
 }
 
@@ -264,7 +261,16 @@ impl Listed {
     }
 }
 
-impl Docker<'_> {
+impl<'a> Docker<'a> {
+    /// Returns a client whose requests must all end within this time. Fails if a request would start Docker.
+    pub(crate) fn new(socket: &'a Path, limit: Duration) -> Result<Self, Absent> {
+        if is_stopped_docker(socket) {
+            let reason = "Docker is stopped; run `systemctl start docker`";
+            return Err(Absent::Unknown(reason.to_owned()));
+        }
+        Ok(Self { socket, end: Instant::now() + limit })
+    }
+
     fn first_process(&self, which: &Selector) -> Result<i32, Absent> {
         let (name, missing) = match which {
             Selector::Name(name) if which.compose_service().is_none() => {
@@ -291,10 +297,7 @@ impl Docker<'_> {
 
     /// Returns the id of the one container with the labels of a selector. Stopped ones do not count.
     fn only_match(&self, which: &Selector) -> Result<String, Absent> {
-        let filters = serde_json::json!({ "label": labels(which) }).to_string();
-        let path = format!("/containers/json?filters={}", http::escape(&filters));
-        let mut found = self.get::<Vec<Listed>>(&path)?.unwrap_or_default();
-        found.retain(|container| !container.is_one_off());
+        let mut found = self.list(&labels(which), false)?;
         // Prefer a running container to a paused or restarting one.
         if found.iter().any(|container| container.state == "running") {
             found.retain(|container| container.state == "running");
@@ -310,7 +313,7 @@ impl Docker<'_> {
                     Selector::Label(label) => format!("have the label {label}"),
                     Selector::Name(service) => format!("belong to {service}"),
                 };
-                Err(Absent::NotRunning(format!(
+                Err(Absent::Unknown(format!(
                     "{} running containers {shared}: {}; stop all but one, or name one in netns",
                     names.len(),
                     names.join(", ")
@@ -319,14 +322,29 @@ impl Docker<'_> {
         }
     }
 
+    /// Returns the containers that have these labels, except for those of `compose run`.
+    fn list(&self, labels: &[String], with_stopped: bool) -> Result<Vec<Listed>, Absent> {
+        let filters = http::escape(&serde_json::json!({ "label": labels }).to_string());
+        let all = if with_stopped { "all=1&" } else { "" };
+        let found = self.get::<Vec<Listed>>(&format!("/containers/json?{all}filters={filters}"))?;
+        let mut found = found.ok_or_else(|| self.wrong_api())?;
+        found.retain(|container| !container.is_one_off());
+        Ok(found)
+    }
+
+    fn wrong_api(&self) -> Absent {
+        let (socket, (program, _)) = (self.socket.display(), self.program());
+        Absent::Unknown(format!(
+            "{socket} does not serve the {program} API; correct socket in [docker]"
+        ))
+    }
+
     /// Returns the response to a request; `None` if there is no such container.
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
         let (program, unit) = self.program();
-        let socket = self.container.socket.display();
-        let stream = TimedStream::unix(
-            &self.container.socket,
-            self.end.saturating_duration_since(Instant::now()),
-        );
+        let socket = self.socket.display();
+        let stream =
+            TimedStream::unix(self.socket, self.end.saturating_duration_since(Instant::now()));
         let reply = stream.and_then(|stream| http::get(stream, "localhost", path));
         let reply = reply.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
@@ -344,11 +362,7 @@ impl Docker<'_> {
         })?;
         match reply.status {
             404 => Ok(None),
-            200 => serde_json::from_slice(&reply.body).map(Some).map_err(|_| {
-                Absent::Unknown(format!(
-                    "{socket} does not serve the {program} API; correct socket in [docker]"
-                ))
-            }),
+            200 => serde_json::from_slice(&reply.body).map(Some).map_err(|_| self.wrong_api()),
             status => {
                 let text = String::from_utf8_lossy(&reply.body);
                 let text: String =
@@ -362,7 +376,7 @@ impl Docker<'_> {
 
     /// Returns the name of the program and its systemd unit.
     fn program(&self) -> (&'static str, &'static str) {
-        match self.container.is_of_podman() {
+        match netns::is_podman(self.socket) {
             true => ("podman", "podman.socket"),
             false => ("Docker", "docker"),
         }

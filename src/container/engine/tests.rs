@@ -80,6 +80,15 @@ fn reason_says_what_to_do() {
     assert!(reason.starts_with("podman is not running (/nonexistent/podman.sock: "), "{reason}");
 }
 
+/// `NotRunning` would take the interface out of a working member.
+#[test]
+fn ambiguous_answer_leaves_open_whether_the_container_runs() {
+    for answer in [reply("200 OK", r#"[{"Id":"1"},{"Id":"2"}]"#), reply("404 Not Found", "")] {
+        let found = find_with(Selector::Name("ours/am".to_owned()), vec![answer]);
+        assert!(matches!(found, Err(Absent::Unknown(_))), "{found:?}");
+    }
+}
+
 #[test]
 fn silent_docker_is_given_up() {
     let directory = tempfile::tempdir().unwrap();
