@@ -17,6 +17,8 @@ pub(crate) const HOW_TO_MOVE: &str =
 /// The advice for a live cluster that meets `strict`.
 pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \"Quick start\" in \
     /usr/share/doc/hushwire/README.md";
+const PORT_ON_HOST: &str =
+    "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Warning {
@@ -93,10 +95,15 @@ impl Warning {
     /// Returns the warning for a gossip port on the host, while the member that belongs into a container is missing.
     pub(crate) fn port_on_host(address: SocketAddr) -> Self {
         let text = format!(
-            "no Alertmanager is on the overlay, and a gossip port is open outside the overlay, on {address}: if the \
-             old container is back, it gossips in plaintext; `hushwire doctor` has the fix"
+            "{PORT_ON_HOST}, on {address}: if the old container is back, it gossips in plaintext; \
+             `hushwire doctor` has the fix"
         );
         Self::new(Kind::Outside(Outside::Plaintext), text)
+    }
+
+    /// Returns true for a [`Self::port_on_host`] of this process.
+    pub(crate) fn is_port_on_host(&self) -> bool {
+        self.text.starts_with(PORT_ON_HOST)
     }
 
     /// Returns true if both warnings are known to be about the same problem.

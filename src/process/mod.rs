@@ -8,6 +8,7 @@ mod bare;
 mod channel;
 mod clock;
 mod error;
+mod lasting;
 mod notifications;
 mod orphaned_netns;
 pub(crate) mod parent;

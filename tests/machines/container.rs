@@ -167,6 +167,19 @@ fn interface_is_in_each_container_of_that_name() {
 }
 
 #[test]
+fn missing_container_is_a_warning_only_if_it_stays_missing() {
+    let machine = Machine::new("machine1");
+    let identities = Identity::all(1, Family::V4, &[Family::V4]);
+    let _docker = Docker::start(&machine);
+    let mut tunnel = Tunnel::start(&machine, &identities[0], &shared_file(HEAD, &identities));
+    let (log, _) = wait_for("a warning", seconds(60), || {
+        Some(tunnel.process().log()).filter(|log| log.contains("WARN detached"))
+    });
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("no container am")).collect();
+    assert!(matches!(lines[..], [info, _] if info.contains("INFO")), "{log}");
+}
+
+#[test]
 fn missing_container_is_awaited_by_events() {
     let machine = Machine::new("machine1");
     let identities = Identity::all(2, Family::V4, &[Family::V4]);

@@ -11,6 +11,7 @@ use super::declared::foreign_addresses;
 use super::managed_overlay::ManagedOverlay;
 use crate::config::model::Config;
 use crate::health::warning::Warning;
+use crate::process::lasting::Lasting;
 
 /// Both lists must fit into one message to the worker.
 const MAX_CONFLICTS: usize = 20;
@@ -21,6 +22,7 @@ pub(super) struct Conflicts {
     warnings: Vec<Warning>,
     /// Overlay addresses of peers that are routed through another interface.
     misrouted: Vec<IpAddr>,
+    port_on_host: Lasting,
 }
 
 impl Conflicts {
@@ -28,12 +30,19 @@ impl Conflicts {
     pub(super) fn update(&mut self, mut warnings: Vec<Warning>, misrouted: &[(IpAddr, String)]) {
         warnings.truncate(MAX_CONFLICTS);
         for new in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
-            // Every setup passes through this state.
-            if *new == Warning::not_attached_yet() {
+            // Every setup passes through these states.
+            if *new == Warning::not_attached_yet() || new.is_port_on_host() {
                 info!("{}", new.text);
             } else {
                 warn!("{}", new.text);
             }
+        }
+
+        let port_on_host = warnings.iter().find(|warning| warning.is_port_on_host());
+        if self.port_on_host.update(port_on_host.is_some())
+            && let Some(lasting) = port_on_host
+        {
+            warn!("{}", lasting.text);
         }
 
         self.warnings = warnings;

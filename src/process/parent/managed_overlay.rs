@@ -15,6 +15,7 @@ use crate::overlay::{self, Confined, NetnsTarget, Overlay, Reconciler, State};
 use crate::process::channel::ToWorker;
 use crate::process::error::Error;
 use crate::process::join;
+use crate::process::lasting::Lasting;
 use crate::sys::tun::Tun;
 
 /// An overlay to put into service.
@@ -38,6 +39,8 @@ pub(super) struct ManagedOverlay {
     reconciler: Reconciler,
     container: Option<Endpoint>,
     status: OverlayStatus,
+    /// The present reason why the interface waits for its container.
+    waiting: Lasting,
 }
 
 impl ManagedOverlay {
@@ -47,7 +50,12 @@ impl ManagedOverlay {
         tun: Option<Tun>,
     ) -> Self {
         let reconciler = Reconciler::new(overlay, target, tun);
-        Self { reconciler, container, status: OverlayStatus::default() }
+        Self {
+            reconciler,
+            container,
+            status: OverlayStatus::default(),
+            waiting: Lasting::default(),
+        }
     }
 
     pub(super) fn reconciler(&self) -> &Reconciler {
@@ -118,9 +126,14 @@ impl ManagedOverlay {
             }
         } else if *detail != before.detail {
             match state {
-                State::Down(_) | State::Waiting(Some(_)) => warn!("{detail}"),
+                State::Down(_) => warn!("{detail}"),
                 _ => info!("{detail}"),
             }
+        }
+
+        let is_same_wait = matches!(state, State::Waiting(_)) && *detail == before.detail;
+        if self.waiting.update(is_same_wait) {
+            warn!("{detail}");
         }
         has_come_up
     }

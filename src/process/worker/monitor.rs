@@ -24,6 +24,7 @@ use crate::health::wire::{self, FullReport, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
+use crate::process::lasting::Lasting;
 use crate::text;
 use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 
@@ -33,6 +34,7 @@ const MAX_UNKNOWN_KEYS: usize = 100;
 const MAX_OUTAGES_LEN: usize = 1000;
 /// How long after a start or reload a peer may stay silent without a warning. A rollout reaches the machines in turn.
 const STARTUP_GRACE: Duration = Duration::from_secs(60);
+const NO_ROUTE: &str = "this machine has no route to any peer: waiting for its network";
 
 pub(super) struct Monitor {
     packets: Arc<Handle>,
@@ -42,6 +44,10 @@ pub(super) struct Monitor {
     awaited: BTreeSet<PublicKey>,
     /// False while the machine has no route to any peer.
     has_route: bool,
+    /// At a boot, hushwire can start before the network.
+    no_route: Lasting,
+    /// A peer answers no connection while its container is being replaced.
+    unanswered: BTreeMap<PublicKey, Lasting>,
     /// `None` while the interface is up, with its address.
     interface_down_since: Option<Instant>,
     /// Unknown keys about which a warning was logged.
@@ -82,6 +88,8 @@ impl Monitor {
             health: BTreeMap::new(),
             awaited: BTreeSet::new(),
             has_route: true,
+            no_route: Lasting::default(),
+            unanswered: BTreeMap::new(),
             interface_down_since: None,
             unknown_keys: BTreeSet::new(),
             outage_log,
@@ -110,7 +118,10 @@ impl Monitor {
         let has_no_route = |(_, health): &(_, Condition)| health.has(Cause::NoRoute);
         let has_route = health.is_empty() || !health.iter().all(has_no_route);
         if std::mem::replace(&mut self.has_route, has_route) && !has_route {
-            warn!("this machine has no route to any peer: waiting for its network");
+            info!("{NO_ROUTE}");
+        }
+        if self.no_route.update(!has_route) {
+            warn!("{NO_ROUTE}");
         }
 
         let is_starting = Clock::now() < clock.started + STARTUP_GRACE;
@@ -143,6 +154,9 @@ impl Monitor {
             self.awaited.insert(key);
         }
 
+        let is_unanswered = now.symptom.is_some_and(|it| it.cause == Cause::ConnectionsUnanswered);
+        let has_lasted = self.unanswered.entry(key).or_default().update(is_unanswered);
+
         let Some(symptom) = now.symptom.filter(|_| self.has_route) else { return };
         let cause = symptom.cause.label();
         let is_new =
@@ -150,9 +164,9 @@ impl Monitor {
         // Any other cause is a fault, whether the peer has started or not.
         let is_silent = symptom.cause == Cause::Silent;
         let is_overdue = is_silent && was_awaited && !is_awaited;
-        if is_new && is_silent && is_awaited {
+        if is_new && (is_silent && is_awaited || is_unanswered) {
             info!(peer, cause, "waiting for peer: {symptom}");
-        } else if is_new || is_overdue {
+        } else if is_new || is_overdue || has_lasted {
             let state = if is_up { "up" } else { "down" };
             warn!(peer, cause, "peer {state}: {symptom}; `hushwire doctor` finds the cause");
         }
@@ -257,6 +271,7 @@ impl Monitor {
     pub(super) fn remove_peer(&mut self, key: &PublicKey) {
         self.health.remove(key);
         self.awaited.remove(key);
+        self.unanswered.remove(key);
     }
 
     /// Returns the peers that were down at the last poll.

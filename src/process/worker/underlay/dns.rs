@@ -16,14 +16,17 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use crate::config::model::Config;
 use crate::config::{self, Host, PeerEndpoint, Protocol};
 use crate::process::channel::{FromWorker, Link, NameOf};
+use crate::process::lasting::Lasting;
 use crate::process::resolver;
 use crate::tunnel::{Candidate, Failing, Origin, PublicKey};
 
+const UNRESOLVED: &str =
+    "endpoint not resolved: it has no address, or no name server answers; trying again";
 /// The delay between the first two lookups of a name. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest backoff. After a power cut, the name server can be the last machine that starts.
@@ -241,10 +244,15 @@ async fn keep_resolved(
     results: UnboundedSender<Resolved>,
 ) {
     let (mut backoff, mut is_reported) = (MIN_BACKOFF, false);
+    // At a boot, hushwire can start before the name server.
+    let mut unresolved = Lasting::default();
     loop {
         let began = Instant::now();
         let addresses = lookup.run().await;
         let is_found = matches!(&addresses, Ok(addresses) if !addresses.is_empty());
+        if unresolved.update(addresses.is_ok() && !is_found) {
+            warn!(name = host, "{UNRESOLVED}");
+        }
         match addresses {
             Ok(addresses) if is_found => {
                 is_reported = false;
@@ -253,10 +261,7 @@ async fn keep_resolved(
                     results.send(Resolved { peer, name: lookup.at, addresses, is_known: false });
             }
             Ok(_) if !std::mem::replace(&mut is_reported, true) => {
-                warn!(
-                    name = host,
-                    "endpoint not resolved: it has no address, or no name server answers; trying again"
-                );
+                info!(name = host, "{UNRESOLVED}")
             }
             Ok(_) => {}
             Err(error) => debug!(name = host, %error, "cannot resolve a host name"),

@@ -1,0 +1,45 @@
+//! Tells a condition that lasts from one that every boot or deploy passes through. Only the first deserves a warning.
+
+use std::time::Duration;
+
+use super::clock::monotonic;
+
+/// By then, a launcher with `--wait=30` has given up on the overlay.
+const THRESHOLD: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Lasting {
+    since: Option<Duration>,
+    is_reported: bool,
+}
+
+impl Lasting {
+    /// Records whether the condition holds. Returns true once, when it has held for 30 s.
+    pub(super) fn update(&mut self, holds: bool) -> bool {
+        self.update_at(holds, monotonic())
+    }
+
+    fn update_at(&mut self, holds: bool, now: Duration) -> bool {
+        if !holds {
+            *self = Self::default();
+            return false;
+        }
+        now >= *self.since.get_or_insert(now) + THRESHOLD
+            && !std::mem::replace(&mut self.is_reported, true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn condition_is_reported_once_each_time_that_it_lasts() {
+        let mut lasting = Lasting::default();
+        let interruptions = [20, 100];
+        let reported: Vec<_> = (0..140)
+            .filter(|at| lasting.update_at(!interruptions.contains(at), Duration::from_secs(*at)))
+            .collect();
+        assert_eq!(reported, [51, 131]);
+    }
+}
