@@ -16,7 +16,7 @@ use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
 use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
-use super::{leave_opt_out, timers};
+use super::{container_hints, leave_opt_out, timers};
 use crate::alertmanager::flags::{self, Migration};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::alertmanager::observe::discover::{ADVICE_VARIABLE, MODE_VARIABLE, REFUSAL_VARIABLE};
@@ -49,6 +49,12 @@ impl Launcher {
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
         let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
         self.wait_for_overlay(wait, &signals);
+        if let Some(hint) = container_hints::missing_overlay(&self.sources) {
+            log(&hint);
+        }
+        if let Some(hint) = container_hints::missing_flags(&self.invocation) {
+            log(hint);
+        }
 
         // Each pass is one start, and ends only if the launcher has stopped Alertmanager for a restart.
         loop {
@@ -95,6 +101,12 @@ impl Launcher {
     #[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
     fn wait_for_overlay(&self, timeout: Duration, signals: &Blocked) {
         let started = Instant::now();
+        if let Err(reason) = self.check().and_then(require_assigned)
+            && !timeout.is_zero()
+        {
+            log(&format!("waiting up to {} s for the overlay ({reason})", timeout.as_secs_f64()));
+        }
+
         while !self.is_live() && started.elapsed() < timeout {
             // A request to reload needs no action: Alertmanager has yet to read its configuration.
             if let Some(signal) = signals.wait(WAIT_INTERVAL)

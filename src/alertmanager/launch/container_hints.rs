@@ -1,0 +1,54 @@
+//! Names the step or line of a container's recipe that is missing, as far as the launcher can see that from inside.
+
+use std::path::Path;
+
+use super::wrapper::Invocation;
+use crate::alertmanager::membership::Sources;
+
+/// The files by which Docker and podman mark a container.
+const MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
+/// The defaults of `--config.file`, in Alertmanager's own build and in Debian's.
+const DEFAULT_CONFIGS: [&str; 2] = ["alertmanager.yml", "/etc/prometheus/alertmanager.yml"];
+const ATTACH: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
+    `hushwire doctor`. With a sidecar, start that";
+
+/// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has its address.
+pub(super) fn missing_overlay(sources: &Sources) -> Option<String> {
+    if !is_in_container() {
+        return None;
+    }
+
+    let directory = sources.published.last()?.parent()?;
+    match sources.find() {
+        Ok(membership) if membership.is_assigned() => None,
+        Ok(_) => Some(format!("hushwire has not put its interface into this container. {ATTACH}")),
+        Err(_) if directory.exists() => Some(format!(
+            "{} has no addresses, so hushwire has never run, or another directory is mounted there. {ATTACH}",
+            directory.display()
+        )),
+        Err(_) => Some(format!(
+            "this container does not mount hushwire's state directory. Add {0}:{0}:ro to its volumes, and deploy it \
+             again",
+            directory.display()
+        )),
+    }
+}
+
+/// Returns a hint if a container gives Alertmanager no configuration.
+pub(super) fn missing_flags(invocation: &Invocation) -> Option<&'static str> {
+    let Invocation { flags, wrapper, .. } = invocation;
+    let is_bare = wrapper.is_none()
+        && flags.value("--config.file").is_none()
+        && !DEFAULT_CONFIGS.iter().any(|path| Path::new(path).exists());
+    (is_bare && is_in_container()).then_some(
+        "Alertmanager has no --config.file: a new entrypoint drops the image's defaults. Pass --config.file and \
+         --storage.path as the container's command",
+    )
+}
+
+/// Returns true in a container of Docker or podman. The hints do not fit a pod of Kubernetes.
+fn is_in_container() -> bool {
+    #[expect(clippy::disallowed_methods, reason = "the launcher has Alertmanager's environment")]
+    let is_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+    !is_pod && MARKERS.iter().any(|marker| Path::new(marker).exists())
+}
