@@ -199,7 +199,10 @@ fn check_firewall(facts: &Facts, interface: &str) -> Check {
 }
 
 fn firewall_not_checked() -> Check {
-    Check::skipped("firewall not checked: run this as root")
+    Check::skipped(match rustix::process::geteuid().is_root() {
+        true => "firewall not checked: this process cannot read it without CAP_NET_ADMIN",
+        false => "firewall not checked: run this as root",
+    })
 }
 
 /// Returns by how much the clock was set back since hushwire read or stored its configuration.

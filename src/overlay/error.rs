@@ -103,7 +103,7 @@ fn namespace_fix(error: &io::Error) -> &'static str {
     match error.raw_os_error() {
         Some(libc::ENOENT) => "create it with `ip netns add`, or correct netns",
         Some(libc::EPERM) => {
-            "CAP_SYS_ADMIN is needed to enter it: run as root, or see \
+            "CAP_SYS_ADMIN is needed to enter it: the service gets it from the drop-in \
              hushwire.service.d/container.conf"
         }
         // A file in /proc needs ptrace access to that process, even for root.

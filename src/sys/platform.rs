@@ -48,16 +48,16 @@ impl Platform {
     }
 
     /// Returns how to get `CAP_NET_ADMIN`.
-    pub(crate) fn net_admin_fix(self) -> &'static str {
-        match self {
+    pub(crate) fn net_admin_fix(self) -> String {
+        let as_root = if rustix::process::geteuid().is_root() { "" } else { "run as root, and " };
+        let fix = match self {
             Self::Lxc => {
-                "run as root, and on the host of this LXC container, check that lxc.cap.drop and lxc.cap.keep leave \
+                "on the host of this LXC container, check that lxc.cap.drop and lxc.cap.keep leave \
                  it net_admin"
             }
-            Self::Nspawn => {
-                "run as root, and on the host, start this container with `--capability=CAP_NET_ADMIN`"
-            }
-            Self::Other => "run as root, or in a container with `docker run --cap-add NET_ADMIN`",
-        }
+            Self::Nspawn => "on the host, start this container with `--capability=CAP_NET_ADMIN`",
+            Self::Other => "give a container that capability with `docker run --cap-add NET_ADMIN`",
+        };
+        format!("{as_root}{fix}")
     }
 }

@@ -118,7 +118,7 @@ fn start_that_cannot_succeed_says_what_to_do() {
     let config = files.path().join("hushwire.toml").display().to_string();
     let up = [HUSHWIRE, "up", "--config", &config];
     for (capability, expected) in [
-        ("net_admin", "without CAP_NET_ADMIN: run as root"),
+        ("net_admin", "without CAP_NET_ADMIN: give a container"),
         ("sys_admin", "another network namespace needs CAP_SYS_ADMIN"),
     ] {
         let without = format!("--bounding-set=-{capability}");
