@@ -424,6 +424,14 @@ causes! {
         message: "no Alertmanager listens on the gossip port of {machine}" + ", {detail}",
         fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`",
     }
+    ContainerSetup = "container_setup", Identified, "Container", Launcher {
+        message: "{detail}",
+        fix: "`hushwire attach docker:NAME` prepares the host, and prints the lines that the container lacks",
+    }
+    VolumesFrom = "volumes_from", Identified, "Container of an earlier guide", Same {
+        message: "{detail}",
+        fix: "create it again without --volumes-from, and mount its volumes by their names",
+    }
     Hung = "hung", Identified, "Gossip port", Same {
         message: "it responds neither on its API nor on its gossip port",
         fix: "restart it if it is frozen, or give it more CPU time and memory",

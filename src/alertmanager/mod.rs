@@ -8,6 +8,7 @@
 //! - [`launch`]: `hushwire exec`, and the flags that it adds
 //! - [`install`]: `attach`, `detach` and the uninstall, which change how a service of [`systemd`] starts
 //! - [`observe`]: what `doctor`, `wait` and `attach` see of the local Alertmanager
+//! - [`container`]: the containers of Alertmanager, and what their definitions lack
 //! - [`convergence`]: whether this member has joined, and whether the next one may restart
 //! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that has yet to move
 //!
@@ -21,6 +22,7 @@
 
 pub(crate) mod census;
 pub(crate) mod command;
+pub(crate) mod container;
 pub(crate) mod convergence;
 pub(crate) mod decoder;
 pub(crate) mod flags;

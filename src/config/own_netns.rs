@@ -17,15 +17,27 @@ impl Netns {
     pub(crate) fn path_beside(config: &Path) -> PathBuf {
         config.with_extension("netns")
     }
+
+    /// Returns true unless that file is missing, or has only comments.
+    pub(crate) fn is_named_beside(config: &Path) -> bool {
+        !append("", config).is_ok_and(|text| text.is_empty())
+    }
+
+    /// Returns the valid value of that file, if it has one.
+    pub(crate) fn read_beside(config: &Path, socket: &Path) -> Option<Self> {
+        parse(&append("", config).ok()?, config, socket).ok()?
+    }
+
+    /// Returns the text of such a file with this value.
+    pub(crate) fn to_file(&self) -> String {
+        let value = self.to_string();
+        if value_in(&value) == value { format!("{value}\n") } else { format!("'{value}'\n") }
+    }
 }
 
 /// Returns the text of the configuration at `config`, with this machine's value.
 pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> {
-    // A last good copy that was copied back has the value of that time.
-    let mut parts = shared.split(OWN_NETNS);
-    let mut whole = parts.next().unwrap_or_default().to_owned();
-    whole.extend(parts.filter_map(|part| Some(part.split_once('\n')?.1)));
-
+    let mut whole = strip(shared);
     let path = Netns::path_beside(config);
     // A link without a target is an error, like any other file that cannot be read.
     if path.symlink_metadata().is_err() {
@@ -49,6 +61,14 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
         }
     }
     Ok(whole)
+}
+
+/// Removes the value from a text. A last good copy that was copied back has that of its time.
+pub(super) fn strip(text: &str) -> String {
+    let mut parts = text.split(OWN_NETNS);
+    let mut shared = parts.next().unwrap_or_default().to_owned();
+    shared.extend(parts.filter_map(|part| Some(part.split_once('\n')?.1)));
+    shared
 }
 
 /// Returns the value in a line, without quotes and comment.

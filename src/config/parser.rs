@@ -39,8 +39,17 @@ const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 /// # Errors
 /// The file cannot be read.
 pub fn read(path: &Path) -> Result<String, Errors> {
+    reported(path, read_text(path).and_then(|shared| own_netns::append(&shared, path)))
+}
+
+/// Like [`read`], without this machine's own `netns`, whose file may be invalid.
+pub(crate) fn read_shared(path: &Path) -> Result<String, Errors> {
+    reported(path, read_text(path).map(|text| own_netns::strip(&text)))
+}
+
+fn reported(path: &Path, text: Result<String, ValueError>) -> Result<String, Errors> {
     let report = Report::new(path, "");
-    match read_text(path) {
+    match text {
         Ok(text) => Ok(text),
         Err(error) => {
             report.add(None, error);
@@ -57,7 +66,7 @@ fn read_text(path: &Path) -> Result<String, ValueError> {
         ValueError::new(format!("cannot be read: {error}")).hint(hint)
     })?;
 
-    own_netns::append(&strict::reveal(&text::decode(&bytes)), path)
+    Ok(strict::reveal(&text::decode(&bytes)))
 }
 
 /// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.

@@ -91,7 +91,6 @@ fn defaults_come_from_our_own_block() {
         filter: None,
         network: Vec::new(),
         docker_plugin: false,
-        docker_socket: netns::DOCKER_SOCKET.into(),
         metrics: None,
         warnings: Vec::new(),
     };

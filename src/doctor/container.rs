@@ -18,6 +18,7 @@ use crate::container::driver::{SOCKET, client as docker};
 use crate::health::state::DaemonState;
 use crate::health::status::InterfaceStatus;
 use crate::health::warning::{DOCKER_GUIDE, Kind};
+use crate::text::shell;
 
 /// The name that the guide gives to the driver's network.
 const NETWORK: &str = "gossip";
@@ -39,7 +40,12 @@ pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) ->
     is_in_container.then(|| match processes.iter().find_map(Process::wrapper_advice) {
         Some(advice) => format!("the launcher's flags have not reached Alertmanager, so {advice}"),
         None if processes.iter().any(|process| process.launch_mode().is_none()) => {
-            format!("its container lacks the launcher: {}", redeploy())
+            let target = interface.netns.as_deref().unwrap_or("docker:NAME");
+            let lines = match is_driver(interface) {
+                true => String::new(),
+                false => format!(". `hushwire attach {}` prints the lines", shell::quote(target)),
+            };
+            format!("its container lacks the launcher: {}{lines}", redeploy())
         }
         None => match processes.iter().find_map(Process::container) {
             Some((engine, id)) => format!(
@@ -60,7 +66,7 @@ fn redeploy() -> String {
     )
 }
 
-fn is_driver(interface: &InterfaceStatus) -> bool {
+pub(super) fn is_driver(interface: &InterfaceStatus) -> bool {
     interface.netns.is_none() && Path::new(SOCKET).exists()
 }
 

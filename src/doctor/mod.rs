@@ -24,10 +24,12 @@ mod paging;
 mod peers;
 mod ping;
 mod pod;
+mod recipe;
 mod redirect;
 mod settle;
 mod stray;
 mod timers;
+mod volumes_from;
 
 use std::thread;
 
@@ -78,8 +80,9 @@ pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Findin
         Ok((facts, checks))
     })?;
 
-    if let Some(pod) = pod {
-        pod.adapt(&facts, &mut checks);
+    match pod {
+        Some(pod) => pod.adapt(&facts, &mut checks),
+        None => recipe::refine(&facts, &mut checks),
     }
     Ok(checks.into_iter().map(Finding::from).collect())
 }

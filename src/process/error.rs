@@ -48,7 +48,8 @@ pub enum Error {
     /// The interface belongs in another network namespace, but a capability for that is missing.
     #[error(
         "another network namespace needs CAP_SYS_ADMIN, and that of a container CAP_SYS_PTRACE as well, which \
-         this hushwire does not have: start it again as root, or see hushwire.service.d/container.conf"
+         this hushwire does not have: `hushwire attach docker:NAME` gives them to the service, as does the \
+         drop-in hushwire.service.d/container.conf"
     )]
     NoRightToEnter,
     /// Docker's network driver needs a capability that is missing.

@@ -33,7 +33,8 @@ EXCEPTIONS = {
 }
 # The advice that can be typed as it is printed.
 ADVICE = re.compile(
-    r"`((?:hushwire (?:attach (?!UNIT)|reload|firewall)|systemctl (?:start|restart|enable) |docker restart )[^`]*)`"
+    r"`((?:hushwire (?:attach (?!UNIT|docker:NAME)|reload|firewall)"
+    r"|systemctl (?:start|restart|enable) |docker restart )[^`]*)`"
 )
 
 

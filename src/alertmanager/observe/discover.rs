@@ -146,6 +146,11 @@ impl Process {
         now.checked_sub(Duration::from_millis(ticks * 10))
     }
 
+    /// Returns its binary and its arguments, as it was started.
+    pub(crate) fn command(&self) -> Vec<OsString> {
+        self.words("cmdline")
+    }
+
     /// Returns its arguments.
     pub(crate) fn flags(&self) -> Flags {
         Flags::parse_in(self.words("cmdline").get(1..).unwrap_or_default(), &self.path("cwd"))
@@ -172,6 +177,12 @@ impl Process {
     pub(crate) fn is_in_this_namespace(&self) -> bool {
         let own = fs::read_link("/proc/thread-self/ns/net").ok();
         own.is_some() && own == fs::read_link(self.path("ns/net")).ok()
+    }
+
+    /// Returns true if both processes are in the same network namespace.
+    pub(crate) fn shares_netns(&self, other: Self) -> bool {
+        let [own, other] = [self, &other].map(|it| fs::read_link(it.path("ns/net")).ok());
+        own.is_some() && own == other
     }
 
     /// Runs `work` in its network namespace; `None` if that cannot be entered.

@@ -1,4 +1,6 @@
 //! `hushwire attach` and `hushwire detach`: put the Alertmanager of a systemd service on the overlay, and take it off.
+//!
+//! [`attach_container`] does the same for `docker:NAME`.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -7,7 +9,8 @@ use std::path::Path;
 use clap::Args;
 
 use super::{
-    Environment, Failure, enable_command, read_or_last_known_good, remark, rolling, running_with,
+    Environment, Failure, attach_container, enable_command, read_or_last_known_good, remark,
+    rolling, running_with,
 };
 use crate::alertmanager::convergence::joined::Joined;
 use crate::alertmanager::flags::Migration;
@@ -24,7 +27,7 @@ use crate::overlay;
 use crate::process::unit::Unit;
 use crate::text::{self, wrap};
 
-/// Put the Alertmanager of a systemd service on the overlay
+/// Put the Alertmanager of a service or container on the overlay
 ///
 /// From now on the service starts through `hushwire exec`. If it is running, it is
 /// restarted. None of its files is edited, and your later changes to them take
@@ -32,16 +35,21 @@ use crate::text::{self, wrap};
 ///
 /// Move a live cluster one machine after the other. Its member is restarted only
 /// if `hushwire wait --joined` passes, and rolled back unless that passes again.
+///
+/// For docker:NAME, this installs the launcher, and enables and restarts hushwire,
+/// which then puts its interface into that container at each start. It changes no
+/// container, and prints what to add to the file that creates it.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
     after_long_help = "\
-Example:
+Examples:
   hushwire attach alertmanager.service
+  hushwire attach docker:alertmanager
 
 Exit codes:
   0  done
-  1  refused, or rolled back because Alertmanager did not come up or join
+  1  refused, or rolled back because a service did not come up or join
   2  the configuration has errors, and there is no last good one"
 )]
 pub(crate) struct AttachArgs {
@@ -53,20 +61,23 @@ pub(crate) struct AttachArgs {
     /// Keep Alertmanager's default timers, and send no leave after a crash
     #[arg(long)]
     no_timers: bool,
-    /// Attach it even if that splits a live cluster
+    /// Attach it even if that splits a live cluster, or cuts off a member
     #[arg(long)]
     force: bool,
     #[command(flatten)]
     file: ConfigFile,
 }
 
-/// Take the Alertmanager of a systemd service off the overlay
+/// Take the Alertmanager of a service or container off the overlay
 ///
 /// It runs alone from now on, with its gossip port closed, also after hushwire is
 /// uninstalled. If it is running, it is restarted.
 ///
 /// With --restore, it warns if strict is still in force, or if the member does not
 /// rejoin its cluster.
+///
+/// For docker:NAME, this undoes attach, except for the launcher's copy. First
+/// deploy the old containers on all machines.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -88,14 +99,37 @@ pub(crate) struct DetachArgs {
 
 #[derive(Debug, Args)]
 struct UnitChoice {
-    /// The service, such as alertmanager or prometheus-alertmanager
+    /// A service such as prometheus-alertmanager, or a container: docker:NAME,
+    /// docker:PROJECT/SERVICE or docker:label=KEY=VALUE
     unit: String,
-    /// Do not restart it; the change takes effect at its next start
+    /// Do not restart the service, or hushwire; the change takes effect at its next start
     #[arg(long)]
     no_restart: bool,
 }
 
 pub(super) fn attach(
+    arguments: &AttachArgs,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let target = &arguments.unit.unit;
+    if !target.starts_with(attach_container::PREFIX) {
+        return attach_unit(arguments, environment, out)
+            .map_err(|failure| attach_container::suggest_prefix(target, "attach", failure));
+    }
+
+    let request = attach_container::Request {
+        target,
+        config: arguments.file.path(),
+        migration: arguments.migrate,
+        no_timers: arguments.no_timers,
+        no_restart: arguments.unit.no_restart,
+        force: arguments.force,
+    };
+    attach_container::attach(&request, environment, out)
+}
+
+fn attach_unit(
     arguments: &AttachArgs,
     environment: &Environment,
     out: &mut dyn Write,
@@ -242,7 +276,20 @@ fn member_address(status: &Status, for_all: &Config) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, for_all.gossip_port()))
 }
 
-pub(super) fn detach(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn detach(
+    arguments: &DetachArgs,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let UnitChoice { unit: target, no_restart } = &arguments.unit;
+    if target.starts_with(attach_container::PREFIX) {
+        return attach_container::detach(target, *no_restart, environment, out);
+    }
+    detach_unit(arguments, out)
+        .map_err(|failure| attach_container::suggest_prefix(target, "detach", failure))
+}
+
+fn detach_unit(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let service = load(&arguments.unit)?;
     let name = service.name();
     let (mode, state) = match arguments.restore {

@@ -241,9 +241,12 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
         false => format!(" --config {}", shell::quote(config)),
     };
     let (container, launch) = match has_service {
-        true => {
-            ("", format!("hushwire attach UNIT{option}\n     For a container, see {DOCKER_GUIDE}"))
-        }
+        true => (
+            "",
+            format!(
+                "hushwire attach UNIT{option}\n     For a container: hushwire attach docker:NAME{option}\n     and see {DOCKER_GUIDE}"
+            ),
+        ),
         false => (" or its container", format!("hushwire exec{option} -- alertmanager FLAGS")),
     };
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod alertmanager_flags;
 mod attach;
+mod attach_container;
 pub(crate) mod check;
 pub(crate) mod container;
 mod decode;
@@ -109,7 +110,7 @@ impl Command {
             Self::Genpsk(arguments) => keys::genpsk(arguments, out),
             Self::Exec(arguments) => exec::run(arguments, environment, out),
             Self::Attach(arguments) => attach::attach(arguments, environment, out),
-            Self::Detach(arguments) => attach::detach(arguments, out),
+            Self::Detach(arguments) => attach::detach(arguments, environment, out),
             Self::InitSite(arguments) => init_site::run(arguments, out),
             Self::MaintainerScript(script) => package::run(script, environment, out),
             Self::DecodeInSandbox(arguments) => decode::run(arguments, out),

@@ -13,8 +13,8 @@ use super::{Environment, Failure, interface_name, read_or_last_known_good, remar
 use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::{Running, seconds};
-use crate::config::loader;
 use crate::config::model::Config;
+use crate::config::{Netns, loader};
 use crate::control::uapi::fetch_state_within;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
@@ -232,6 +232,8 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
         missing.push(format!("the interface is not up: {}", status.interface.detail));
     }
 
+    missing.extend(ignored_netns(status));
+
     let (up, down): (Vec<_>, Vec<_>) = status.peers.iter().partition(|peer| peer.up);
     if up.len() < peers {
         missing.push(format!("{} of {peers} peers are up", up.len()));
@@ -243,6 +245,18 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
         }
     }
     missing
+}
+
+/// Returns a problem if the interface is on the host only because hushwire could not use this machine's `netns`.
+fn ignored_netns(status: &Status) -> Option<String> {
+    let running = status.configuration.as_ref().filter(|running| !running.reload_successful)?;
+    (status.interface.netns.is_none() && Netns::is_named_beside(&running.path)).then(|| {
+        let file = Netns::path_beside(&running.path);
+        format!(
+            "hushwire runs without {}, for which `hushwire doctor` has the reason",
+            file.display()
+        )
+    })
 }
 
 #[cfg(test)]

@@ -12,7 +12,9 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
+mod details;
 mod events;
+pub(crate) mod volumes_from;
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -31,6 +33,8 @@ use crate::sys::namespace::Namespace;
 use crate::sys::pidfd::PidFd;
 use crate::sys::timed_stream::TimedStream;
 use crate::sys::{fd_passing, http};
+pub(crate) use details::{Details, Mount};
+use details::{State, or_default};
 use events::Pauses;
 
 /// How long a command waits for Docker.
@@ -221,26 +225,17 @@ struct Inspected {
     state: State,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct State {
-    #[serde(default)]
-    running: bool,
-    /// 0 while the container is being restarted.
-    #[serde(default)]
-    pid: i32,
-    /// True while Docker waits to apply the restart policy.
-    #[serde(default)]
-    restarting: bool,
-    #[serde(default)]
-    exit_code: i32,
-}
-
 /// One container of `/containers/json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Listed {
-    id: String,
+pub(crate) struct Listed {
+    pub(crate) id: String,
+    #[serde(default)]
+    pub(crate) image: String,
+    #[serde(default, deserialize_with = "or_default")]
+    pub(crate) command: String,
+    #[serde(default, deserialize_with = "or_default")]
+    pub(crate) mounts: Vec<Mount>,
     #[serde(default)]
     names: Vec<String>,
     labels: Option<BTreeMap<String, String>>,
@@ -324,10 +319,12 @@ impl<'a> Docker<'a> {
 
     /// Returns the containers that have these labels, except for those of `compose run`.
     fn list(&self, labels: &[String], with_stopped: bool) -> Result<Vec<Listed>, Absent> {
-        let filters = http::escape(&serde_json::json!({ "label": labels }).to_string());
-        let all = if with_stopped { "all=1&" } else { "" };
-        let found = self.get::<Vec<Listed>>(&format!("/containers/json?{all}filters={filters}"))?;
-        let mut found = found.ok_or_else(|| self.wrong_api())?;
+        let mut path = format!("/containers/json?all={with_stopped}");
+        if !labels.is_empty() {
+            let filters = serde_json::json!({ "label": labels }).to_string();
+            path += &format!("&filters={}", http::escape(&filters));
+        }
+        let mut found = self.get::<Vec<Listed>>(&path)?.ok_or_else(|| self.wrong_api())?;
         found.retain(|container| !container.is_one_off());
         Ok(found)
     }
@@ -351,7 +348,8 @@ impl<'a> Docker<'a> {
                 "{program} is not running ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
             )),
             ErrorKind::PermissionDenied => Absent::Denied(format!(
-                "hushwire has no permission to query {program} ({socket}: {error}); see hushwire.service.d/container.conf"
+                "hushwire has no permission to query {program} ({socket}: {error}); the service needs the drop-in of \
+                 `hushwire attach docker:NAME`"
             )),
             ErrorKind::TimedOut => Absent::Unknown(format!(
                 "{program} does not answer; check `systemctl status {unit}`"

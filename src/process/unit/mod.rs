@@ -1,12 +1,13 @@
 //! The systemd unit that runs hushwire with a configuration file, as `systemctl cat` prints it.
 //!
 //! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read. [`firewall`] protects
-//! gossip before it starts, and [`package`] decides what an upgrade or a removal does.
+//! gossip before it starts, and [`package`] decides what an upgrade or a removal does. A [`transaction`] changes it.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
 pub(crate) mod package;
 pub(crate) mod sandbox;
+pub(crate) mod transaction;
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -74,6 +75,27 @@ impl Unit {
                 || self.settings.value("User") == Some("hushwire"),
             credentials: self.credentials(),
         }
+    }
+
+    /// Returns true if it runs as Docker's network driver.
+    pub(crate) fn is_driver(&self) -> bool {
+        self.settings.words("ExecStart").iter().any(|word| word == "docker-plugin")
+    }
+
+    /// Returns true if it has the privileges of the drop-in `container.conf`.
+    pub(crate) fn may_enter_containers(&self) -> bool {
+        let has =
+            |name: &str| self.capabilities().is_none_or(|all| all.iter().any(|it| it == name));
+        !self.user().is_dynamic && has("CAP_SYS_ADMIN") && has("CAP_SYS_PTRACE")
+    }
+
+    /// Returns the other instances that run. All share their directories, and so need the same user.
+    pub(crate) fn running_siblings(&self) -> Vec<Self> {
+        let arguments = ["list-units", "--plain", "--no-legend", "--state=active,activating"];
+        let patterns = ["hushwire.service", "hushwire@*.service"];
+        let listed = systemctl(&[&arguments[..], &patterns].concat()).unwrap_or_default();
+        let units = listed.lines().filter_map(|line| Self::load(line.split(' ').next()?));
+        units.filter(|unit| unit.name != self.name).collect()
     }
 
     /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.

@@ -3,26 +3,59 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::hooks;
+use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::install::debian;
 use crate::alertmanager::install::uninstall::{self, Plan};
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service, systemctl};
+use crate::config::netns::DOCKER_SOCKET;
 use crate::container::driver::client as docker;
+use crate::container::engine::volumes_from::{self, BadReference};
+use crate::container::engine::{Absent, Docker};
 use crate::sys::command;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
+const DOCKER_DATA: &str = "/var/lib/docker";
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tells the operator of a change, or of a problem that does not stop the script.
 pub(crate) type Warn = fn(&dyn Display);
 
-/// Migrates the directories of older versions, and updates the scripts of attached services.
+/// Migrates the directories of older versions, warns of their containers, and updates the scripts of attached services.
 pub(crate) fn post_install(warn: Warn) -> io::Result<()> {
     if let Err(error) = hooks::leave_private_directories() {
         warn(&error);
     }
+    warn_of_earlier_containers(warn);
     record::update_scripts()
+}
+
+/// Points to the repair of the containers that the Docker guides of 0.6 and 0.7 have created.
+fn warn_of_earlier_containers(warn: Warn) {
+    if !container::is_host()
+        || !Path::new(DOCKER_DATA).exists() && !Path::new(DOCKER_SOCKET).exists()
+    {
+        return;
+    }
+
+    let find = || {
+        let docker = Docker::new(Path::new(DOCKER_SOCKET), DOCKER_TIMEOUT)?;
+        let mut problems = Vec::new();
+        for Inspected { details, .. } in container::find_all(&docker)? {
+            problems
+                .extend(BadReference::of(&details, &docker)?.map(|it| it.describe(details.name())));
+        }
+        Ok::<_, Absent>(problems)
+    };
+    let problems = find().unwrap_or_else(|_| {
+        vec!["Docker does not answer, so its containers were not checked for the --volumes-from of earlier guides".to_owned()]
+    });
+    for problem in problems {
+        warn(&format_args!("{problem}.\nRun `hushwire doctor`, and see {}", volumes_from::GUIDE));
+    }
 }
 
 /// Returns the value of `--config` in the command of a service. A service that cannot be loaded has none.

@@ -1,0 +1,234 @@
+//! The lines that put the launcher into the file that creates a container, for Compose or for `docker run`.
+//!
+//! They hold only what Docker and the running process show. Each value is quoted for the file that it goes into.
+
+use super::{Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
+use crate::container::engine::Mount;
+use crate::health::warning::DOCKER_GUIDE;
+use crate::text::{shell, wrap};
+
+/// The name by which a Compose file refers to a volume that was anonymous.
+const VOLUME_KEY: &str = "alertmanager-storage";
+
+/// What the definition of a container lacks.
+pub(crate) struct Additions<'a> {
+    container: &'a Inspected,
+    /// The launcher's arguments, up to Alertmanager's binary.
+    launcher: &'a [String],
+    /// Alertmanager's binary and flags, if the launcher can simply go in front of them.
+    command: Option<Vec<String>>,
+    /// The host's directories that it does not mount yet.
+    directories: Vec<&'static str>,
+    /// The volume with its storage, if the definition does not name that.
+    volume: Option<&'a Mount>,
+}
+
+impl<'a> Additions<'a> {
+    /// Returns `None` if the container has the launcher and its mounts. `launcher` is `exec`, its options and `--`.
+    pub(crate) fn of(container: &'a Inspected, launcher: &'a [String]) -> Option<Self> {
+        let mut directories = vec![LAUNCHER_DIRECTORY, STATE_DIRECTORY];
+        directories.retain(|directory| !container.mounts_from_host(directory));
+        if container.is_prepared() && directories.is_empty() {
+            return None;
+        }
+
+        // Without flags to read, the stock image's volume is the best guess.
+        let storage = container.storage().unwrap_or_else(|| "/alertmanager".into());
+        let volume = container
+            .anonymous_volume(&storage)
+            .filter(|_| !container.details.host_config.auto_remove);
+        let command = container.direct_command().filter(|_| !container.has_launcher());
+        Some(Self { container, launcher, command, directories, volume })
+    }
+
+    /// Returns the lines with their instructions. `old_port` is a port that it must no longer publish.
+    pub(crate) fn render(&self, old_port: Option<u16>) -> String {
+        let mut text = match self.container.details.service() {
+            Some(service) => self.for_compose(service),
+            None => self.for_run(),
+        };
+
+        text.push('\n');
+        if self.command.is_none() && !self.container.has_launcher() {
+            text += &wrap::lines(&format!(
+                "Its entrypoint is not Alertmanager itself. To add the launcher there, see \"Your own entrypoint\" \
+                 in {DOCKER_GUIDE}"
+            ));
+        }
+        if let Some(port) = old_port.filter(|port| self.container.details.publishes(*port)) {
+            text += &format!("Delete the lines that publish port {port}.\n");
+        }
+        if let Some(storage) = self.container.passing_storage() {
+            text += &wrap::lines(&format!(
+                "Its storage, {}, ends with the container. The next one gets the silences only from another member, \
+                 so mount a named volume there.",
+                shell::quote(storage)
+            ));
+        }
+        text
+    }
+
+    fn for_compose(&self, service: &str) -> String {
+        let mut text =
+            "Merge this into the Compose file, and keep your other lines:\n\n".to_owned();
+        text += &format!("services:\n  {}:\n", yaml(service));
+        if let Some([binary, flags @ ..]) = self.command.as_deref() {
+            let words = self.launcher.iter().chain([binary]).map(|word| yaml_in_list(word));
+            text +=
+                &format!("    entrypoint: [{LAUNCHER}, {}]\n", Vec::from_iter(words).join(", "));
+            text += if flags.is_empty() { "    command: []\n" } else { "    command:\n" };
+            text.extend(flags.iter().map(|flag| format!("      - {}\n", yaml(flag))));
+        }
+        if self.container.stops_too_fast() {
+            text += &format!("    stop_grace_period: {STOP_TIMEOUT}s\n");
+        }
+
+        let volumes = self.volumes(VOLUME_KEY);
+        if !volumes.is_empty() {
+            text += "    volumes:\n";
+            text.extend(volumes.iter().map(|volume| format!("      - {}\n", yaml(volume))));
+        }
+        if let Some(Mount { name, .. }) = self.volume {
+            text +=
+                &format!("volumes:\n  {VOLUME_KEY}:\n    external: true\n    name: \"{name}\"\n");
+        }
+        text
+    }
+
+    fn for_run(&self) -> String {
+        let volumes = self.volumes(self.volume.map_or("", |volume| &volume.name));
+        let mut options: Vec<_> =
+            volumes.iter().map(|volume| format!("--volume {}", shell::quote(volume))).collect();
+        if self.container.stops_too_fast() {
+            options.push(format!("--stop-timeout {STOP_TIMEOUT}"));
+        }
+        options.extend(self.command.as_ref().map(|_| format!("--entrypoint {LAUNCHER}")));
+
+        let lines = |items: &[String]| format!("\n\n    {}\n", items.join(" \\\n    "));
+        let mut text = "Add these options where the container is created:".to_owned();
+        text += &lines(&options);
+        if let Some([binary, flags @ ..]) = self.command.as_deref() {
+            let start: Vec<_> = self.launcher.iter().chain([binary]).map(shell::quote).collect();
+            let words = [start.join(" ")].into_iter().chain(flags.iter().map(shell::quote));
+            text += "\nReplace the words after the image with these:";
+            text += &lines(&Vec::from_iter(words));
+        }
+        text
+    }
+
+    /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the source for the anonymous volume.
+    fn volumes(&self, storage: &str) -> Vec<String> {
+        let directories = self.directories.iter().map(|it| format!("{it}:{it}:ro"));
+        let storage = self.volume.map(|it| format!("{storage}:{}", it.destination.display()));
+        directories.chain(storage).collect()
+    }
+}
+
+/// Returns a text as a YAML string that Compose does not interpolate.
+fn yaml(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=".contains(c))
+        && !text.ends_with(':')
+        // These are no number, date or boolean.
+        && (text.starts_with("--") && !text.starts_with("---")
+            || text.contains('/')
+            || text.len() > 5 && text.starts_with(char::is_alphabetic)
+            || text == "exec");
+    if is_plain { text.to_owned() } else { quoted(text) }
+}
+
+/// Returns the same for a list in brackets, where older parsers take a colon for a key.
+fn yaml_in_list(text: &str) -> String {
+    if text.contains(':') { quoted(text) } else { yaml(text) }
+}
+
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text.replace('$', "$$")).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns the instructions for a stopped container of the stock image, after a change to Docker's report.
+    fn instructions(change: impl FnOnce(&mut Value)) -> Option<String> {
+        let mut report = json!({
+            "Config": {
+                "Entrypoint": ["/bin/alertmanager"],
+                "Cmd": ["--storage.path=/alertmanager", "--web.external-url=http://$x/a b"],
+                "Labels": null,
+            },
+            "HostConfig": {"Binds": null, "PortBindings": {"9094/udp": []}},
+            "Mounts": [{"Type": "volume", "Name": "1e5", "Destination": "/alertmanager"}],
+        });
+        change(&mut report);
+        let container =
+            Inspected { details: serde_json::from_value(report).unwrap(), process: None };
+        let launcher = ["exec", "--wait=30", "--"].map(String::from);
+        Some(Additions::of(&container, &launcher)?.render(Some(9094)))
+    }
+
+    #[test]
+    fn compose_service_keeps_its_flags_and_its_anonymous_volume() {
+        let text =
+            instructions(|it| it["Config"]["Labels"] = json!({"com.docker.compose.service": "no"}));
+        let expected = r#"Merge this into the Compose file, and keep your other lines:
+
+services:
+  "no":
+    entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]
+    command:
+      - --storage.path=/alertmanager
+      - "--web.external-url=http://$$x/a b"
+    stop_grace_period: 30s
+    volumes:
+      - /opt/hushwire:/opt/hushwire:ro
+      - /var/lib/hushwire:/var/lib/hushwire:ro
+      - alertmanager-storage:/alertmanager
+volumes:
+  alertmanager-storage:
+    external: true
+    name: "1e5"
+
+Delete the lines that publish port 9094.
+"#;
+        assert_eq!(text.unwrap(), expected);
+    }
+
+    #[test]
+    fn other_container_gets_options_for_a_shell() {
+        let text = instructions(|_| ()).unwrap();
+        assert!(text.contains("    --volume 1e5:/alertmanager \\\n"), "{text}");
+        assert!(text.contains("\n    '--web.external-url=http://$x/a b'\n"), "{text}");
+    }
+
+    #[test]
+    fn volume_is_named_only_if_the_definition_lacks_it_and_it_outlives_the_container() {
+        let named =
+            instructions(|it| it["HostConfig"]["Binds"] = json!(["1e5:/alertmanager:rw"])).unwrap();
+        assert!(!named.contains("1e5") && !named.contains("Its storage"), "{named}");
+        let removed = instructions(|it| it["HostConfig"]["AutoRemove"] = json!(true)).unwrap();
+        assert!(!removed.contains("1e5") && removed.contains("Its storage"), "{removed}");
+    }
+
+    #[test]
+    fn script_is_not_replaced() {
+        let text = instructions(|it| it["Config"]["Entrypoint"] = json!(["/start.sh"])).unwrap();
+        assert!(
+            text.contains("not Alertmanager itself") && !text.contains("--entrypoint"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn complete_definition_needs_nothing() {
+        let bind = |path| json!({"Type": "bind", "Source": path, "Destination": path});
+        let text = instructions(|it| {
+            it["Config"]["Entrypoint"] =
+                json!(["sh", "-c", "exec /opt/hushwire/hushwire exec -- am"]);
+            it["Mounts"] = json!([bind(LAUNCHER_DIRECTORY), bind(STATE_DIRECTORY)]);
+        });
+        assert_eq!(text, None);
+    }
+}

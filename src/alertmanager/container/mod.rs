@@ -1,0 +1,167 @@
+//! The containers of Alertmanager on this machine, as Docker and `/proc` show them.
+//!
+//! Whatever owns a container stops and replaces it. This module changes none, and reads no script in one.
+
+pub(crate) mod additions;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use super::flags::Flags;
+use super::live_cluster;
+use super::observe::discover::{self, Process};
+use crate::container::engine::{Absent, Details, Docker, Listed, Mount};
+
+/// The two directories that the container mounts from the host, at the same paths.
+pub(crate) const LAUNCHER_DIRECTORY: &str = "/opt/hushwire";
+pub(crate) const STATE_DIRECTORY: &str = "/var/lib/hushwire";
+pub(crate) const LAUNCHER: &str = "/opt/hushwire/hushwire";
+/// The seconds that Alertmanager gets to save its state at a stop.
+pub(crate) const STOP_TIMEOUT: i64 = 30;
+
+/// A container, and the Alertmanager that runs in it.
+pub(crate) struct Inspected {
+    pub(crate) details: Details,
+    pub(crate) process: Option<Process>,
+}
+
+/// Returns true if this machine has, or has had, an Alertmanager in a container. No other needs to ask Docker.
+pub(crate) fn is_host() -> bool {
+    Path::new(LAUNCHER_DIRECTORY).exists()
+        || live_cluster::processes().iter().any(|process| process.other_container().is_some())
+}
+
+/// Returns the containers of Alertmanager, including stopped ones.
+pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<Inspected>, Absent> {
+    let running: Vec<_> = discover::alertmanagers().filter_map(|it| it.container()).collect();
+    let may_match = |listed: &Listed| {
+        [&listed.image, &listed.command].iter().any(|text| text.contains("alertmanager"))
+            || listed.command.contains("hushwire exec")
+            || listed.mounts.iter().any(|mount| mount.destination == Path::new(LAUNCHER_DIRECTORY))
+            || running.iter().any(|(_, id)| *id == listed.id)
+    };
+    let all = docker.find_all(may_match)?.into_iter().map(Inspected::new);
+    Ok(all.filter(Inspected::is_alertmanager).collect())
+}
+
+/// Returns a sentence that names those containers that run; `None` if none does.
+pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
+    let running = all.iter().filter(|it| it.details.state.running);
+    let mut names: Vec<_> = running.map(|it| it.details.name()).collect();
+    names.sort_unstable();
+    match &names[..] {
+        [] => None,
+        [only] => Some(format!("Alertmanager runs in container {only}")),
+        several => Some(format!("Alertmanager runs in the containers {}", several.join(", "))),
+    }
+}
+
+impl Inspected {
+    pub(crate) fn new(details: Details) -> Self {
+        let is_inside = |it: &Process| it.container().is_some_and(|(_, id)| id == details.id);
+        let process = discover::processes().filter(Process::may_gossip).find(is_inside);
+        Self { details, process }
+    }
+
+    /// Returns true if Alertmanager runs in it, or its definition names one.
+    pub(crate) fn is_alertmanager(&self) -> bool {
+        self.process.is_some()
+            || self.is_prepared()
+            || self.image_name().ends_with("alertmanager")
+            || self.details.command().first().is_some_and(|word| word.ends_with("alertmanager"))
+    }
+
+    /// Returns the name of its image, without tag and digest.
+    pub(crate) fn image_name(&self) -> &str {
+        let name = self.details.config.image.split('@').next().unwrap_or_default();
+        name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
+    }
+
+    /// Returns true if its command or its Alertmanager shows the launcher.
+    pub(crate) fn has_launcher(&self) -> bool {
+        self.launcher().is_some() || self.process.is_some_and(|it| it.launch_mode().is_some())
+    }
+
+    /// Returns true if it has the launcher, or mounts it for a script that has yet to start Alertmanager.
+    pub(crate) fn is_prepared(&self) -> bool {
+        let is_mounted = self.details.on_host(Path::new(LAUNCHER)).is_some_and(|it| it.is_file())
+            && self.details.mounts.iter().any(|it| it.destination == Path::new(LAUNCHER_DIRECTORY));
+        self.has_launcher() || is_mounted && self.process.is_none()
+    }
+
+    /// Returns true if it gets the launcher from a sidecar's volume, and so needs no hushwire on the host.
+    pub(crate) fn has_sidecar(&self) -> bool {
+        self.details.mount_of(Path::new(LAUNCHER)).is_some_and(|mount| mount.kind == "volume")
+    }
+
+    /// Returns the launcher's path and options, if the container's command has them, even within a shell line.
+    pub(crate) fn launcher(&self) -> Option<(PathBuf, Vec<String>)> {
+        let line = self.details.command().join(" ");
+        let words: Vec<_> = line.split_whitespace().collect();
+        let at = words.windows(2).position(|it| it[0].ends_with("hushwire") && it[1] == "exec")?;
+        let options = words[at + 2..].iter().take_while(|word| **word != "--");
+        Some((words[at].into(), options.map(|word| (*word).to_owned()).collect()))
+    }
+
+    /// Returns true if its launcher has an option, such as `--wait`.
+    pub(crate) fn has_launcher_option(&self, name: &str) -> bool {
+        let options = self.launcher().map(|(_, options)| options).unwrap_or_default();
+        options.iter().any(|option| option.split('=').next() == Some(name))
+    }
+
+    /// Returns its command if that is Alertmanager's binary with its flags, and no script or other program.
+    pub(crate) fn direct_command(&self) -> Option<Vec<String>> {
+        let command = self.details.command();
+        let is_direct = match self.process {
+            // A script of any name has another command line by now.
+            Some(process) => process.command().iter().eq(command.iter().map(String::as_str)),
+            None => !self.details.state.running && command.first()?.ends_with("alertmanager"),
+        };
+        is_direct.then_some(command)
+    }
+
+    /// Returns Alertmanager's flags, if they can be seen.
+    pub(crate) fn flags(&self) -> Option<Flags> {
+        let defined = || {
+            let words: Vec<_> = self.direct_command()?.iter().map(OsString::from).collect();
+            // An `@file` is in the container, so it must not be looked up on the host.
+            let is_complete = words.iter().all(|word| !word.as_encoded_bytes().starts_with(b"@"));
+            is_complete.then(|| Flags::parse(&words[1..]))
+        };
+        self.process.map(|process| process.flags()).or_else(defined)
+    }
+
+    /// Returns the directory of its silences, if its flags can be seen.
+    pub(crate) fn storage(&self) -> Option<PathBuf> {
+        let path = self.flags()?.value("--storage.path");
+        Some(self.details.resolve(path.as_deref().unwrap_or("data")))
+    }
+
+    /// Returns that directory if it ends with the container.
+    pub(crate) fn passing_storage(&self) -> Option<PathBuf> {
+        self.storage().filter(|storage| match self.details.mount_of(storage) {
+            Some(mount) if mount.kind != "tmpfs" => {
+                self.details.host_config.auto_remove && self.anonymous_volume(storage).is_some()
+            }
+            _ => true,
+        })
+    }
+
+    /// Returns the volume that holds a path, if the container's definition does not name it.
+    pub(crate) fn anonymous_volume(&self, path: &Path) -> Option<&Mount> {
+        let mount = self.details.mount_of(path).filter(|mount| mount.kind == "volume")?;
+        self.details.implicit_mounts().find(|it| it.destination == mount.destination)
+    }
+
+    /// Returns true if it shows a directory of the host at the same path.
+    pub(crate) fn mounts_from_host(&self, directory: &str) -> bool {
+        let Some(source) = self.details.on_host(Path::new(directory)) else { return false };
+        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        real(&source) == real(Path::new(directory))
+    }
+
+    /// Returns true if a stop kills it before [`STOP_TIMEOUT`].
+    pub(crate) fn stops_too_fast(&self) -> bool {
+        self.details.config.stop_timeout.is_none_or(|time| (0..STOP_TIMEOUT).contains(&time))
+    }
+}

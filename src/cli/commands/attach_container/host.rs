@@ -1,0 +1,251 @@
+//! The host's part of the Docker guide: the launcher's copy, `hushwire.netns`, the drop-in, and the service's state.
+
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
+use std::{fs, io};
+
+use super::super::running_with;
+use crate::alertmanager::container::LAUNCHER;
+use crate::config::Netns;
+use crate::config::model::Config;
+use crate::container::engine::{self, Absent};
+use crate::health::state::DaemonState;
+use crate::overlay::{self, NetnsTarget};
+use crate::process::unit::Unit;
+use crate::process::unit::transaction::Transaction;
+use crate::sys::command;
+use crate::sys::namespace::Namespace;
+
+const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
+/// The ending of the file that says whether `attach` has enabled and started the service, so that `detach` can undo that.
+const RECORD: &str = ".attach";
+const ENABLED: &str = "enabled";
+const STARTED: &str = "started";
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_POLLS: usize = 100;
+
+/// hushwire's service, and its configuration without this machine's own `netns`.
+pub(super) struct Host {
+    pub(super) unit: Unit,
+    pub(super) config: Config,
+}
+
+/// What `detach` has done to the service.
+pub(super) enum Detached {
+    Unchanged,
+    Kept,
+    Stopped,
+}
+
+impl Host {
+    /// Makes hushwire follow a container, or stay on the host. Returns false if it does so already.
+    pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<bool> {
+        let before = running_with(&self.config.path).and_then(|it| it.status.interface.netns);
+        let is_new = before != netns.map(Netns::to_string);
+        let result = self.change(|transaction| {
+            transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
+            let has_new_files = self.declare(transaction, netns)?;
+
+            let wanted = netns.or(self.config.interface.netns.as_ref());
+            let is_current =
+                running_with(&self.config.path).is_some_and(|it| has_loaded(&it, wanted));
+            if may_restart {
+                if has_new_files || !is_current {
+                    transaction.restart().map_err(|error| self.with_log(&error))?;
+                }
+                self.verify(wanted)?;
+            } else if has_new_files {
+                command::run("systemctl", &["daemon-reload"])?;
+            }
+
+            transaction.set_enabled(true)?;
+            record(transaction, may_restart)?;
+            Ok(!transaction.is_empty())
+        });
+
+        if result.is_err() && is_new {
+            self.clean_up(netns.and_then(engine::namespace));
+        }
+        result
+    }
+
+    /// Undoes [`Self::attach`], except for the launcher's copy.
+    pub(super) fn detach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Detached> {
+        let detached = self.change(|transaction| {
+            let path = transaction.state_file(RECORD);
+            let record = fs::read_to_string(&path).unwrap_or_default();
+            let has_new_files = self.declare(transaction, None)?;
+            transaction.remove(&path)?;
+
+            // The restart also removes the container from the last good configuration.
+            if has_new_files && may_restart && transaction.was_started() {
+                transaction.restart().map_err(|error| self.with_log(&error))?;
+                self.verify(self.config.interface.netns.as_ref())?;
+            } else if has_new_files {
+                command::run("systemctl", &["daemon-reload"])?;
+            }
+            if record.contains(ENABLED) {
+                transaction.set_enabled(false)?;
+            }
+            if record.contains(STARTED) && may_restart {
+                transaction.stop()?;
+                return Ok(Detached::Stopped);
+            }
+            Ok(if transaction.is_empty() { Detached::Unchanged } else { Detached::Kept })
+        })?;
+
+        if may_restart && self.config.interface.netns.is_none() {
+            self.clean_up(netns.and_then(engine::namespace));
+        }
+        Ok(detached)
+    }
+
+    /// Returns this machine's own `netns`.
+    pub(super) fn own_netns(&self) -> Option<Netns> {
+        Netns::read_beside(&self.config.path, &self.config.docker_socket)
+    }
+
+    /// Runs `steps`, and undoes them if they fail.
+    fn change<T>(
+        &self,
+        steps: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let Self { unit, config } = self;
+        let mut transaction = Transaction::begin(&unit.name, &config.path, &config.interface.name)?;
+        steps(&mut transaction).map_err(|error| {
+            let mut text = error.to_string();
+            let errors = transaction.roll_back();
+            text += if errors.is_empty() {
+                "\nThe host is as it was."
+            } else {
+                "\nThe rollback has failed:"
+            };
+            for error in errors {
+                let _ = write!(text, "\n{error}");
+            }
+            io::Error::other(text)
+        })
+    }
+
+    /// Writes or deletes `hushwire.netns` and the drop-in. Returns true if that has changed a file.
+    fn declare(
+        &self,
+        transaction: &mut Transaction<'_>,
+        netns: Option<&Netns>,
+    ) -> io::Result<bool> {
+        let file = Netns::path_beside(&self.config.path);
+        let drop_in = PathBuf::from(format!(
+            "/etc/systemd/system/{}.service.d/container.conf",
+            self.unit.name
+        ));
+        let Some(netns) = netns else {
+            let has_changed = transaction.remove(&file)?;
+            let is_needed =
+                self.config.interface.netns.is_some() || !self.unit.running_siblings().is_empty();
+            let has_removed = !is_needed && transaction.remove(&drop_in)?;
+            if has_removed && let Some(directory) = drop_in.parent() {
+                // It stays if it has other drop-ins.
+                let _ = fs::remove_dir(directory);
+            }
+            return Ok(has_changed || has_removed);
+        };
+
+        // The operator's comments stay, and so does a drop-in that works.
+        let kept = fs::read(&file).ok().filter(|_| self.own_netns().as_ref() == Some(netns));
+        let has_changed =
+            transaction.write(&file, &kept.unwrap_or_else(|| netns.to_file().into()), 0o644)?;
+        let needs_drop_in = !self.unit.may_enter_containers();
+        Ok(needs_drop_in && transaction.write(&drop_in, DROP_IN.as_bytes(), 0o644)? || has_changed)
+    }
+
+    /// Waits until hushwire runs with its files, and a container that runs has the interface.
+    fn verify(&self, netns: Option<&Netns>) -> io::Result<()> {
+        let mut problem = String::new();
+        for _ in 0..MAX_POLLS {
+            let Some(status) = running_with(&self.config.path) else {
+                problem = "hushwire does not answer".to_owned();
+                sleep(POLL_INTERVAL);
+                continue;
+            };
+            if !has_loaded(&status, netns) {
+                let error = io::Error::other("hushwire has not accepted its files");
+                return Err(self.with_log(&error));
+            }
+            match missing_interface(&status, netns) {
+                Some(reason) => problem = reason,
+                None => return Ok(()),
+            }
+            sleep(POLL_INTERVAL);
+        }
+        Err(io::Error::other(problem))
+    }
+
+    /// Adds the last lines of the service's log to an error.
+    fn with_log(&self, error: &io::Error) -> io::Error {
+        let unit = format!("_SYSTEMD_UNIT={}.service", self.unit.name);
+        let log = command::run(
+            "journalctl",
+            &["--quiet", "--output=cat", "--since=-30s", "--lines=6", &unit],
+        );
+        io::Error::other(format!("{error}\n{}", log.unwrap_or_default()).trim_end().to_owned())
+    }
+
+    /// Removes the firewall table from a container that hushwire has left, where `strict` would go on blocking its gossip.
+    fn clean_up(&self, container: Option<Namespace>) {
+        let own = Namespace::open(Path::new(crate::sys::namespace::OWN));
+        if let Some(container) = container.filter(|it| own.is_ok_and(|own| !own.is(it))) {
+            // It may have exited, and its table with it.
+            let _ = container.inside(|| {
+                overlay::remove_firewall(&self.config.interface.name, &NetnsTarget::Own)
+            });
+        }
+    }
+}
+
+/// Returns true if hushwire runs with its present files, which name this namespace.
+fn has_loaded(status: &DaemonState, netns: Option<&Netns>) -> bool {
+    status.interface.netns == netns.map(Netns::to_string)
+        && status.configuration.as_ref().is_some_and(|running| running.problem.is_none())
+}
+
+/// Returns why the interface is not where it belongs. A container that does not run needs none.
+fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<String> {
+    let interface = &status.interface;
+    let is_up = match netns {
+        Some(Netns::Container(container)) => match engine::find(container, engine::LIMIT) {
+            Ok(process) => {
+                let has_address = || {
+                    let present = overlay::addresses_of_others(|name, _| name != interface.name);
+                    present
+                        .iter()
+                        .any(|(it, _)| interface.address.iter().any(|own| own.addr() == *it))
+                };
+                let namespace = process.namespace().ok().flatten();
+                interface.attached
+                    && namespace.is_some_and(|it| it.inside(has_address).unwrap_or(false))
+            }
+            Err(Absent::NotRunning(_)) => true,
+            Err(absent) => return Some(absent.to_string()),
+        },
+        _ => interface.attached,
+    };
+    (!is_up).then(|| format!("{} has not come up: {}", interface.name, interface.detail))
+}
+
+/// Adds what this run has done to the service to the record for `detach`.
+fn record(transaction: &mut Transaction<'_>, has_started: bool) -> io::Result<()> {
+    let path = transaction.state_file(RECORD);
+    let before = fs::read_to_string(&path).unwrap_or_default();
+    let steps = [
+        (ENABLED, !transaction.was_enabled()),
+        (STARTED, has_started && !transaction.was_started()),
+    ];
+    let done = steps.iter().filter(|(word, is_new)| *is_new || before.contains(word));
+    let text: String = done.map(|(word, _)| format!("{word}\n")).collect();
+    if !text.is_empty() {
+        transaction.write(&path, text.as_bytes(), 0o644)?;
+    }
+    Ok(())
+}

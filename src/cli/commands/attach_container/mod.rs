@@ -1,0 +1,354 @@
+//! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the [`host`] may follow a container.
+//!
+//! They never create, stop or change a container. What its definition lacks is printed, for whatever owns it.
+
+mod host;
+
+use std::fs;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::{Environment, Failure, running_with};
+use crate::alertmanager::container::additions::Additions;
+use crate::alertmanager::container::{self, Inspected};
+use crate::alertmanager::flags::{LISTEN, Migration};
+use crate::alertmanager::install::uninstall::CONFIG_DIRECTORY;
+use crate::alertmanager::live_cluster::{self, LiveCluster};
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::observed::Observed;
+use crate::alertmanager::systemd;
+use crate::cli::DEFAULT_CONFIG;
+use crate::config::model::Config;
+use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
+use crate::config::{Netns, loader, parser};
+use crate::container::engine::{self, Docker};
+use crate::doctor::OverlayNetns;
+use crate::health::warning::DOCKER_GUIDE;
+use crate::process::unit::Unit;
+use crate::text::{shell, wrap};
+use host::{Detached, Host};
+
+/// Begins an argument that names a container instead of a unit.
+pub(super) const PREFIX: &str = "docker:";
+const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
+/// The time for Docker's answers. It gives none about a container while it starts that.
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The arguments of `hushwire attach` for a container.
+pub(super) struct Request<'a> {
+    /// The selector, with its prefix.
+    pub(super) target: &'a str,
+    pub(super) config: &'a Path,
+    pub(super) migration: Option<Migration>,
+    pub(super) no_timers: bool,
+    pub(super) no_restart: bool,
+    pub(super) force: bool,
+}
+
+pub(super) fn attach(
+    request: &Request<'_>,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let host = load(request.config, environment)?;
+    let config = &host.config;
+    let wanted = parse(request.target, config)?;
+
+    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(refusal)?;
+    let found = docker.selected(&wanted.which).map_err(refusal)?.map(Inspected::new);
+    let running = container::name_running(&container::find_all(&docker).map_err(refusal)?);
+    if !request.force {
+        refuse_harm(&host, &wanted, found.as_ref(), running.as_deref())?;
+    }
+
+    let is_on_host = found.as_ref().is_some_and(|it| it.details.is_on_host_network());
+    let netns = (!is_on_host).then_some(Netns::Container(wanted));
+    if netns.is_some() {
+        refuse_other_user(&host.unit)?;
+    }
+    let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(Failure::failed)?;
+
+    let mut text = wrap::lines(&describe(request, &host, found.as_ref(), has_changed));
+    match &found {
+        Some(container) => text += &instructions(request, config, container),
+        None => text.extend(
+            running.map(|it| wrap::lines(&format!("{it}: if you meant that, attach it instead."))),
+        ),
+    }
+    Ok(out.write_all(text.as_bytes())?)
+}
+
+pub(super) fn detach(
+    target: &str,
+    no_restart: bool,
+    environment: &Environment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let host = load(&config_with(target), environment)?;
+    let (config, unit) = (&host.config, &host.unit.name);
+    let netns = Netns::Container(parse(target, config)?);
+    if let Some(other) = host.own_netns().filter(|own| *own != netns) {
+        return Err(refusal(format_args!("hushwire follows {other}, not {netns}")));
+    }
+    if let Some(member) = Member::find(config).filter(|member| member.needs_overlay) {
+        return Err(refusal(format_args!(
+            "{} is in a cluster that gossips over the overlay, and would page on its own without it. First deploy \
+             the old file on all machines, or stop this member",
+            member.describe()
+        )));
+    }
+
+    let text = match host.detach(Some(&netns), !no_restart).map_err(Failure::failed)? {
+        Detached::Unchanged => format!("{netns} is not attached; nothing was changed"),
+        Detached::Kept if no_restart => {
+            format!("{netns} is detached, from `systemctl restart {unit}` on")
+        }
+        Detached::Kept => format!("{netns} is detached"),
+        Detached::Stopped => {
+            format!("{netns} is detached, and {unit}.service is stopped, as before `attach`")
+        }
+    };
+    Ok(out.write_all(wrap::lines(&text).as_bytes())?)
+}
+
+/// Adds the command for a container to the failure for a unit, if the name may be a container's.
+pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failure {
+    let Failure::Failed(text) = failure else { return failure };
+    let target = format!("{PREFIX}{}", name.trim_end_matches(".service"));
+    let configured = parser::read_shared(Path::new(DEFAULT_CONFIG))
+        .and_then(|text| parser::parse_for_all(&text, Path::new(DEFAULT_CONFIG)));
+    let socket = configured.map_or_else(|_| DOCKER_SOCKET.into(), |config| config.docker_socket);
+
+    let found = match Netns::parse(&target, &socket) {
+        Ok(Netns::Container(Container { which, .. })) => {
+            Docker::new(&socket, engine::LIMIT).and_then(|docker| docker.selected(&which)).ok()
+        }
+        _ => None,
+    };
+    let command = format!("`hushwire {verb} {}`", shell::quote(&target));
+    Failure::Failed(match found {
+        Some(Some(container)) => {
+            format!("{text}\nFor the container {}, run {command}.", container.name())
+        }
+        Some(None) if systemd::Service::load(name).is_err() => {
+            format!("{text}\nFor a container, even a future one, run {command}.")
+        }
+        _ => text,
+    })
+}
+
+/// Returns the service for a configuration file, unless it cannot follow a container.
+fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(Failure::failed("only root can change hushwire's service"));
+    }
+    // The operator may just have changed a drop-in.
+    let is_loaded = systemd::is_booted() && systemd::systemctl(&["daemon-reload"]).is_ok();
+    let Some(unit) = is_loaded.then(|| Unit::find(path)).flatten() else {
+        return Err(refusal(format_args!(
+            "no systemd service runs hushwire with {}. Install the package, or see \"Without attach\" in {DOCKER_GUIDE}",
+            path.display()
+        )));
+    };
+
+    // With an invalid file, hushwire would restart with its last good one, and ignore the container.
+    let path = std::path::absolute(path).map_err(refusal)?;
+    let (config, _) = loader::parse(&parser::read_shared(&path)?, &path, &environment.config)?;
+    if unit.is_driver() || config.docker_plugin {
+        return Err(refusal(format_args!(
+            "this machine uses the network driver. To follow the container instead, see \"Leave the driver\" in \
+             {DRIVER_GUIDE}"
+        )));
+    }
+    Ok(Host { unit, config })
+}
+
+/// Returns the configuration file whose own `netns` is this one, or else the default.
+fn config_with(target: &str) -> PathBuf {
+    let socket = Path::new(DOCKER_SOCKET);
+    let wanted = Netns::parse(target, socket).ok();
+    let files =
+        fs::read_dir(CONFIG_DIRECTORY).into_iter().flatten().flatten().map(|file| file.path());
+    let mut configs = files.filter(|path| path.extension().is_some_and(|it| it == "toml"));
+    let found = configs.find(|path| wanted.is_some() && Netns::read_beside(path, socket) == wanted);
+    found.unwrap_or_else(|| DEFAULT_CONFIG.into())
+}
+
+fn parse(target: &str, config: &Config) -> Result<Container, Failure> {
+    match Netns::parse(target, &config.docker_socket) {
+        Ok(Netns::Container(container)) => Ok(container),
+        _ => Err(refusal(format_args!(
+            "{target:?} names no container; write docker:NAME, docker:PROJECT/SERVICE or docker:label=KEY=VALUE"
+        ))),
+    }
+}
+
+/// Fails if following this container would cost a member its cluster, or is an evident mistake.
+fn refuse_harm(
+    host: &Host,
+    wanted: &Container,
+    found: Option<&Inspected>,
+    running: Option<&str>,
+) -> Result<(), Failure> {
+    let first =
+        found.and_then(|it| it.details.pid()).map(|pid| Process { pid: pid.cast_unsigned() });
+    let is_on_host = found.is_some_and(|it| it.details.is_on_host_network());
+    let gets_interface = |process: &Process| {
+        first.is_some_and(|first| process.shares_netns(first))
+            || is_on_host && process.is_in_this_namespace()
+    };
+    let running = running.map(|it| format!(". {it}")).unwrap_or_default();
+
+    if let Some(member) = Member::find(&host.config).filter(|it| !gets_interface(&it.process)) {
+        let other = match found {
+            Some(container) => format!("container {}", container.details.name()),
+            None => format!("{}, which matches no container,", Netns::Container(wanted.clone())),
+        };
+        return Err(refusal(format_args!(
+            "{} uses the overlay, and {other} would take the interface away. A machine has one member: stop that \
+             one first, or use --force{running}",
+            member.describe()
+        )));
+    }
+
+    let Some(container) = found else { return Ok(()) };
+    let name = container.details.name();
+    if matches!(&wanted.which, Selector::Name(given) if given != name && container.details.id.starts_with(given))
+    {
+        return Err(refusal(format_args!(
+            "an ID would not match the next container; run `hushwire attach {PREFIX}{name}`"
+        )));
+    }
+    let inside: Vec<_> = live_cluster::processes().into_iter().filter(gets_interface).collect();
+    if !container.is_alertmanager() && (inside.is_empty() || is_on_host) {
+        return Err(refusal(format_args!(
+            "container {name} runs no Alertmanager; if it will, use --force{running}"
+        )));
+    }
+
+    let is_live = || inside.iter().any(|it| LiveCluster::of(*it, &host.config).is_some());
+    if host.config.is_strict() && is_live() {
+        return Err(refusal(format_args!(
+            "container {name} is in a live cluster, and strict would cut it off. Leave strict out of the file until \
+             all members have moved: see \"A live cluster\" in {DOCKER_GUIDE}"
+        )));
+    }
+    Ok(())
+}
+
+/// Fails if the drop-in would give the directories of another instance to root.
+fn refuse_other_user(unit: &Unit) -> Result<(), Failure> {
+    match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
+        Some(sibling) => Err(refusal(format_args!(
+            "a container needs {}.service to run as root, and {1}.service shares its directories. First give that \
+             one User=root, with `systemctl edit {1}`",
+            unit.name, sibling.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The Alertmanager that has the overlay address.
+struct Member {
+    process: Process,
+    /// True if it lists another member, and one of them is on the overlay.
+    needs_overlay: bool,
+}
+
+impl Member {
+    /// Finds one that was started with that address, or that answers there and is in a cluster.
+    fn find(config: &Config) -> Option<Self> {
+        let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+        let observe = || {
+            let observed = Observed::at(&[own.ip()], own.port());
+            let members =
+                observed.members(&observed.label().unwrap_or_default()).unwrap_or_default();
+            let has_moved = members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
+            let is_member = observed.gossip == Some(own) || members.len() > 1;
+            let process = observed.process.filter(|_| is_member)?;
+            Some(Self { process, needs_overlay: members.len() > 1 && has_moved })
+        };
+
+        match running_with(&config.path) {
+            Some(status) if status.interface.attached => {
+                OverlayNetns::of(&status, Some(config)).inside(observe).ok()?
+            }
+            Some(_) => None,
+            // It gets its interface back when hushwire starts.
+            None => {
+                let is_waiting = |it: &Process| it.flags().value(LISTEN) == Some(own.to_string());
+                let process = live_cluster::processes().into_iter().find(is_waiting)?;
+                Some(Self { process, needs_overlay: false })
+            }
+        }
+    }
+
+    fn describe(&self) -> String {
+        match (self.process.other_container(), self.process.unit()) {
+            (Some((_, id)), _) => format!("the Alertmanager in container {id:.12}"),
+            (None, Some(unit)) => format!("the Alertmanager of {unit}"),
+            (None, None) => format!("the Alertmanager with PID {}", self.process.pid),
+        }
+    }
+}
+
+/// Returns the result in one sentence.
+fn describe(
+    request: &Request<'_>,
+    host: &Host,
+    found: Option<&Inspected>,
+    has_changed: bool,
+) -> String {
+    let (target, interface) = (request.target, &host.config.interface.name);
+    let result = match (has_changed, request.no_restart) {
+        (false, _) => format!("{target} is already attached"),
+        (true, false) => format!("attached {target}"),
+        (true, true) => {
+            return format!("attached {target}, from `systemctl restart {}` on", host.unit.name);
+        }
+    };
+    let state = match found.map(|it| &it.details) {
+        _ if request.no_restart => return result,
+        Some(it) if it.is_on_host_network() => format!("it shares {interface} with the host"),
+        Some(it) if it.pid().is_some() => format!("{interface} is in container {}", it.name()),
+        Some(_) => format!("it is not running, and gets {interface} when it starts"),
+        None => format!("it does not exist yet, and gets {interface} when it starts"),
+    };
+    format!("{result}: {state}")
+}
+
+/// Returns what to add to the container's definition, and when to deploy that; empty if it has everything.
+fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
+    let mut launcher = vec!["exec".to_owned()];
+    if !container.details.is_on_host_network() {
+        launcher.push("--wait=30".to_owned());
+    }
+    if config.path != Path::new(DEFAULT_CONFIG) {
+        launcher.push(format!("--config={}", config.path.display()));
+    }
+    launcher.extend(request.migration.map(|step| format!("--migrate={}", step.name())));
+    launcher.extend(request.no_timers.then(|| "--no-timers".to_owned()));
+    launcher.push("--".to_owned());
+
+    let Some(additions) = Additions::of(container, &launcher) else { return String::new() };
+    let lines = additions.render(request.migration.is_none().then(|| config.gossip_port()));
+    let cluster = container.process.and_then(|process| LiveCluster::of(process, config));
+    let order = match cluster.map(|cluster| cluster.exception) {
+        Some(Some(exception)) if request.migration.is_none() => {
+            format!("Do not deploy that yet. {}", exception.advice(&shell::quote(request.target)))
+        }
+        Some(None) if request.migration.is_none() => {
+            "It is in a live cluster. Attach the containers on all machines first. Then deploy on one after the \
+             other, and only if `hushwire wait --joined` passes."
+                .to_owned()
+        }
+        _ => "Then deploy it, and run `hushwire doctor`.".to_owned(),
+    };
+    format!("\n{lines}{}", wrap::lines(&order))
+}
+
+fn refusal(reason: impl std::fmt::Display) -> Failure {
+    Failure::failed(format_args!("{reason}\nNothing was changed."))
+}

@@ -1,0 +1,195 @@
+//! Changes the files and the state of hushwire's own service, so that a failure can leave the host as it was.
+
+use std::ffi::OsString;
+use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use crate::alertmanager::systemd::systemctl;
+use crate::overlay::{self, NetnsTarget};
+use crate::process::LastKnownGood;
+use crate::sys::file;
+
+/// The endings of the files that a start adds to the state directory, after the name of the last good configuration.
+const STATE_FILES: [&str; 4] = ["", ".verbatim", ".member", ".record"];
+
+pub(crate) struct Transaction<'a> {
+    unit: &'a str,
+    interface: &'a str,
+    last_good: PathBuf,
+    /// The service's `ActiveState` at the beginning.
+    state: String,
+    was_enabled: bool,
+    had_firewall: bool,
+    /// The former contents of the changed files, in the order of the changes.
+    saved: Vec<(PathBuf, Saved)>,
+    has_restarted: bool,
+    has_changed_enablement: bool,
+}
+
+enum Saved {
+    /// There was no file, and this was the nearest existing directory.
+    Absent(PathBuf),
+    File(Vec<u8>, Metadata),
+    Link(PathBuf),
+}
+
+impl<'a> Transaction<'a> {
+    /// Notes the state of the service with this configuration file and interface.
+    pub(crate) fn begin(unit: &'a str, config: &Path, interface: &'a str) -> io::Result<Self> {
+        let show = |name| systemctl(&["show", "--value", "--property", name, unit]);
+        Ok(Self {
+            unit,
+            interface,
+            last_good: LastKnownGood::of(config, None).path().to_owned(),
+            state: show("ActiveState")?.trim().to_owned(),
+            was_enabled: show("UnitFileState")?.trim() == "enabled",
+            had_firewall: overlay::has_firewall(interface).unwrap_or(true),
+            saved: Vec::new(),
+            has_restarted: false,
+            has_changed_enablement: false,
+        })
+    }
+
+    pub(crate) fn was_enabled(&self) -> bool {
+        self.was_enabled
+    }
+
+    /// Returns true if the service was running, or trying to.
+    pub(crate) fn was_started(&self) -> bool {
+        !["inactive", "failed"].contains(&self.state.as_str())
+    }
+
+    /// Returns true if nothing has been changed.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.saved.is_empty() && !self.has_restarted && !self.has_changed_enablement
+    }
+
+    /// Returns the path of a file beside the last good configuration.
+    pub(crate) fn state_file(&self, ending: &str) -> PathBuf {
+        let mut path = OsString::from(&self.last_good);
+        path.push(ending);
+        path.into()
+    }
+
+    /// Gives a file this content and mode. Returns false if it has both already.
+    pub(crate) fn write(&mut self, path: &Path, content: &[u8], mode: u32) -> io::Result<bool> {
+        let is_same_kind = |it: Metadata| it.is_file() && it.permissions().mode() & 0o777 == mode;
+        if fs::metadata(path).is_ok_and(is_same_kind)
+            && fs::read(path).is_ok_and(|it| it == content)
+        {
+            return Ok(false);
+        }
+        self.change(path, || file::replace(path, content, mode)).map(|()| true)
+    }
+
+    /// Deletes a file. Returns false if there is none.
+    pub(crate) fn remove(&mut self, path: &Path) -> io::Result<bool> {
+        if path.symlink_metadata().is_err() {
+            return Ok(false);
+        }
+        self.change(path, || fs::remove_file(path)).map(|()| true)
+    }
+
+    fn change(&mut self, path: &Path, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let failed = |error| io::Error::other(format!("cannot change {}: {error}", path.display()));
+        let saved = Saved::read(path).map_err(failed)?;
+        let result = act().map_err(failed);
+        // A failed write leaves a file as it is, but may have created its directory.
+        if result.is_ok() || matches!(saved, Saved::Absent(_)) {
+            self.saved.push((path.to_owned(), saved));
+        }
+        result
+    }
+
+    /// Restarts the service with its present files.
+    pub(crate) fn restart(&mut self) -> io::Result<()> {
+        if !self.was_started() {
+            for path in STATE_FILES.map(|ending| self.state_file(ending)) {
+                self.change(&path, || Ok(()))?;
+            }
+        }
+        self.has_restarted = true;
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["restart", self.unit]).map(drop)
+    }
+
+    pub(crate) fn stop(&mut self) -> io::Result<()> {
+        self.has_restarted = true;
+        systemctl(&["stop", self.unit]).map(drop)
+    }
+
+    /// Sets whether the service starts at each boot.
+    pub(crate) fn set_enabled(&mut self, is_enabled: bool) -> io::Result<()> {
+        if is_enabled != self.was_enabled {
+            systemctl(&[if is_enabled { "enable" } else { "disable" }, self.unit])?;
+            self.has_changed_enablement = true;
+        }
+        Ok(())
+    }
+
+    /// Undoes all changes. Returns the steps that have failed.
+    pub(crate) fn roll_back(self) -> Vec<io::Error> {
+        let mut errors = Vec::new();
+        let mut run = |arguments: &[&str]| errors.extend(systemctl(arguments).err());
+        if self.has_changed_enablement {
+            run(&[if self.was_enabled { "enable" } else { "disable" }, self.unit]);
+        }
+        if self.has_restarted && !self.was_started() {
+            run(&["stop", self.unit]);
+            // This fails for a unit that systemd has unloaded, which has not failed either.
+            let _ = systemctl(&["reset-failed", self.unit]);
+            if !self.had_firewall {
+                run(&["stop", &self.unit.replacen("hushwire", "hushwire-firewall", 1)]);
+                overlay::remove_firewall(self.interface, &NetnsTarget::Own);
+            }
+        }
+
+        for (path, saved) in self.saved.iter().rev() {
+            let failed =
+                |error| io::Error::other(format!("cannot restore {}: {error}", path.display()));
+            errors.extend(saved.restore(path).map_err(failed).err());
+        }
+
+        errors.extend(systemctl(&["daemon-reload"]).err());
+        if self.has_restarted && self.was_started() {
+            // A service that was failing to start would fail again.
+            let wait = if self.state == "activating" { "--no-block" } else { "--quiet" };
+            errors.extend(systemctl(&["restart", wait, self.unit]).err());
+        }
+        errors
+    }
+}
+
+impl Saved {
+    fn read(path: &Path) -> io::Result<Self> {
+        match path.symlink_metadata() {
+            Ok(metadata) if metadata.is_symlink() => Ok(Self::Link(fs::read_link(path)?)),
+            Ok(metadata) if metadata.is_file() => Ok(Self::File(fs::read(path)?, metadata)),
+            Ok(_) => Err(io::Error::other("it is not a regular file")),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                let existing = path.ancestors().find(|directory| directory.exists());
+                Ok(Self::Absent(existing.unwrap_or(path).to_owned()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn restore(&self, path: &Path) -> io::Result<()> {
+        let remove =
+            || if path.symlink_metadata().is_ok() { fs::remove_file(path) } else { Ok(()) };
+        match self {
+            Self::File(content, metadata) => file::replace_like(path, content, metadata),
+            Self::Link(target) => remove().and_then(|()| symlink(target, path)),
+            Self::Absent(existing) => {
+                remove()?;
+                for created in path.ancestors().skip(1).take_while(|it| it != existing) {
+                    // A directory stays if it has other files by now.
+                    let _ = fs::remove_dir(created);
+                }
+                Ok(())
+            }
+        }
+    }
+}
