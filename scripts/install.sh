@@ -106,7 +106,7 @@ collect_pages() {
   local file
   # Only these types of files: a user may have put a package or a key next to an example.
   (cd config && find -L "${TOPICS[@]}" -name molecule -prune -o -type f -regextype posix-extended \
-    -regex '.*\.(md|ya?ml|json|j2|tpl|txt|sh|py|pod|container)' -print) |
+    -regex '.*\.(md|ya?ml|json|j2|tpl|txt|sh|py|pod|container|service)' -print) |
     while read -r file; do
       install -D -m 644 "config/$file" "$1/$file"
     done

@@ -116,6 +116,19 @@ fn quick_start_creates_the_shown_file() {
     }
 }
 
+/// The boot test types the guide, and deploys the shipped file.
+#[test]
+fn readme_and_docker_guide_show_the_same_recipe_as_the_shipped_file() {
+    let lines = include_str!("../config/docker/compose.yml").split_inclusive('\n');
+    let shipped: String = lines.filter(|line| !line.trim_start().starts_with('#')).collect();
+    assert_eq!(guides::block("block:docker-compose-file"), shipped);
+    assert_eq!(guides::block("block:docker-compose-in-readme"), shipped);
+    assert_eq!(
+        guides::block("block:docker-attach-in-readme"),
+        guides::block("block:docker-attach")
+    );
+}
+
 #[test]
 fn every_dependency_is_explained() {
     let (_, manifest) = include_str!("../Cargo.toml").split_once("\n[dependencies]\n").unwrap();

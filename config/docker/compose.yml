@@ -1,21 +1,26 @@
-# The stock Alertmanager image, started through `hushwire exec`. hushwire runs on the host, and puts its interface into
-# the container: /etc/hushwire/hushwire.netns says docker:PROJECT/alertmanager. README.md has the steps.
+# The stock Alertmanager image, started through hushwire's launcher. Put your alertmanager.yml beside this file, and run:
+#
+#   hushwire attach docker:alertmanager
+#   docker compose up --detach
 services:
   alertmanager:
     image: prom/alertmanager
+    # hushwire runs on the host, and puts its interface into the container with this name.
+    container_name: alertmanager
     restart: unless-stopped
-    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
-    stop_grace_period: 30s
     ports: ["9093:9093"]
     # At a boot, Docker tells hushwire of this container only after it has started all others.
     entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]
-    # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.
+    # An entrypoint drops the image's default flags. The launcher adds those of the cluster.
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
-    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
+    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
+    stop_grace_period: 30s
     volumes:
-      # Silences and sent notifications. Without this line, docker-compose 1 loses them when it replaces the container.
-      - /alertmanager
+      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - alertmanager:/alertmanager
       - /opt/hushwire:/opt/hushwire:ro
       - /var/lib/hushwire:/var/lib/hushwire:ro
+volumes:
+  alertmanager: {}

@@ -1,4 +1,5 @@
 # The stock Alertmanager image on the host's network, started through `hushwire exec`. hushwire runs on the host.
+# Put your alertmanager.yml beside this file, and run:
 #
 #   hushwire install-launcher /opt/hushwire   # once
 #   docker compose -f launcher.yml up --detach
@@ -14,9 +15,10 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
-    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
     volumes:
-      # Silences and sent notifications. Without this line, docker-compose 1 loses them when it replaces the container.
-      - /alertmanager
+      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - alertmanager:/alertmanager
       - /opt/hushwire:/opt/hushwire:ro
       - /var/lib/hushwire:/var/lib/hushwire:ro
+volumes:
+  alertmanager: {}

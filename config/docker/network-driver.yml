@@ -1,7 +1,7 @@
 # Alertmanager in its own network namespace, connected to the overlay by hushwire's Docker network driver.
 #
-# hushwire runs on the host as the network driver, see README.md. On every start, the container has its overlay
-# address before its first process runs.
+# hushwire runs on the host as the network driver, see driver/README.md. On every start, the container has its overlay
+# address before its first process runs. Put your alertmanager.yml beside this file, and run:
 #
 #   hushwire install-launcher /opt/hushwire   # once
 #   docker compose -f network-driver.yml up --detach
@@ -18,13 +18,13 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
-    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
     volumes:
-      # Silences and sent notifications. Without this line, docker-compose 1 loses them when it replaces the container.
-      - /alertmanager
+      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - alertmanager:/alertmanager
       - /opt/hushwire:/opt/hushwire:ro
       - /var/lib/hushwire:/var/lib/hushwire:ro
-
+volumes:
+  alertmanager: {}
 networks:
   default: {}
   # If you have created this network with `docker network create`, write `gossip: {external: true}` instead.

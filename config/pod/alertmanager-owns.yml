@@ -2,7 +2,8 @@
 # the sidecar can stop it or cut it off. After Alertmanager's container restarts, the sidecar exits, and its restart policy
 # moves it to the new namespace.
 #
-# A reboot or a new container of Alertmanager can leave the sidecar stopped: README.md has the commands for both.
+# A start of Docker or a new container of Alertmanager can leave the sidecar stopped: alertmanager-sidecar.service and
+# README.md have the commands for both. Put your alertmanager.yml beside this file.
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:
@@ -26,8 +27,11 @@ services:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
     ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
-    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
-    volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
+    volumes:
+      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - data:/alertmanager
+      - launcher:/opt/hushwire:ro
+      - hushwire:/var/lib/hushwire:ro
 
   hushwire:
     image: hushwire

@@ -1,6 +1,6 @@
 # Alertmanager and hushwire on the host network, see README.md. They share only hushwire's state directory, so they can
 # start, restart and be upgraded in any order. Other containers cannot reach Alertmanager by name here: to keep that, take
-# alertmanager-owns.yml.
+# alertmanager-owns.yml. Put your alertmanager.yml beside this file.
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:
@@ -24,8 +24,11 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
-    # Also mount your /etc/alertmanager/alertmanager.yml, or nobody is paged.
-    volumes: ["launcher:/opt/hushwire:ro", "hushwire:/var/lib/hushwire:ro", "data:/alertmanager"]
+    volumes:
+      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - data:/alertmanager
+      - launcher:/opt/hushwire:ro
+      - hushwire:/var/lib/hushwire:ro
 
   hushwire:
     image: hushwire

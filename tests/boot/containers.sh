@@ -10,8 +10,7 @@ docker_and_compose() {
   succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
   refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
   succeeds hushwire install-launcher /opt/hushwire
-  succeeds sh -ec "$(successor '--network host' "$IMAGE_FLAGS" | sed 's/--volumes-from "[^"]*" //')"
-  succeeds sh -ec "$(block docker 'swap them' | tail -n 2)"
+  succeeds sh -ec "docker run --detach --name alertmanager --network host $LAUNCHER_OPTIONS prom/alertmanager $LAUNCHED"
   is_member
   succeeds docker rm --force alertmanager fragile
   compose_up
@@ -88,12 +87,14 @@ import_stock_image() {
     install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
     install -d -o nobody alertmanager
     tar --create . | "$0" import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
-      --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' "$engine"
+      --change "CMD $1" --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' \
+    "$engine" "[\"${IMAGE_FLAGS/ /\", \"}\"]"
 }
 
 compose_up() {
   sed 's/.*- --storage.path.*/&\n      - --cluster.peer-timeout=1s\n      - --cluster.settle-timeout=1s/' \
     config/docker/launcher.yml >"$tree/root/launcher.yml"
+  cp "$tree/etc/prometheus/alertmanager.yml" "$tree/root/"
   succeeds docker-compose -f /root/launcher.yml up --detach
   is_member
 }
@@ -168,14 +169,71 @@ copy_image_files() {
 
 # The guide for Compose and podman pods
 
+# Docker starts the two containers in any order, so it restarts several times.
+sidecar_new_cluster() {
+  with_two_machines
+  on_both prepare_sidecar_host
+  create_sidecar_keys
+  on_both type_in "$(guide_block block:sidecar-up)"
+  on_both install_sidecar_unit
+  on_both type_in "$(guide_block block:sidecar-check)"
+  start_prometheus 2
+  start_alerts
+
+  for _ in {1..10}; do
+    restart docker
+    on_both counts_members 2
+  done
+  # Docker leaves this one stopped in any order.
+  type_in 'docker compose rm --stop --force hushwire'
+  restart docker
+  on_both counts_members 2
+  power_off
+  boot
+  on_both counts_members 2
+  on_both type_in "$(guide_block block:sidecar-check)"
+  on_both gets_silence earlier
+
+  # The unit leaves a stopped member alone.
+  type_in 'docker compose stop; systemctl reset-failed; systemctl restart docker; ! systemctl start alertmanager-sidecar'
+  [[ -z $(alertmanager_container) ]] || fail 'the unit has started Alertmanager'
+}
+
+prepare_sidecar_host() {
+  start_docker
+  build_hushwire_image
+  cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
+  cp config/pod/alertmanager-owns.yml "$tree$COMPOSE_FILE"
+}
+
+build_hushwire_image() {
+  install -D -t "$tree/root/context" "$hushwire" config/docker/Dockerfile
+  touch "$tree/root/context/copyright"
+  succeeds env BUILDAH_FORMAT=docker "$engine" build --tag hushwire /root/context
+}
+
+create_sidecar_keys() {
+  on_workstation "$(guide_block block:sidecar-keys | sed "s/docker run/$engine run/")"
+  on_both replace_host_names
+}
+
+replace_host_names() {
+  with_addresses <"$work/hushwire.toml" >"$tree/etc/hushwire/hushwire.toml"
+}
+
+install_sidecar_unit() {
+  cp config/pod/alertmanager-sidecar.service "$tree$PROJECT/"
+  type_in "$(guide_block block:sidecar-unit)"
+}
+
 sidecar_switch() {
   with_live_projects pod
-  shrink_without_package 'Now stop the other members'
+  shrink_without_package "$(guide_block block:stop-compose-service)"
   on_both move_to_sidecar
-  check_sidecars 'Run `doctor`'
+  check_sidecars "$(guide_block block:sidecar-check)"
   on_both keeps_ports
   nothing_is_lost
-  silences_survive_replacing_all "$(block pod 'and at boot')"
+  silences_survive_replacing_all "$(guide_block block:sidecar-deploy)"
 }
 
 podman_quadlet() {
@@ -185,9 +243,9 @@ podman_quadlet() {
   killed_quadlet_is_noticed
   on_both start_quadlets
   cluster_is_live
-  shrink_without_package 'Stop a Quadlet'
+  shrink_without_package "$(guide_block block:stop-quadlet)"
   on_both move_to_pod
-  check_sidecars 'In a pod:'
+  check_sidecars "$(guide_block block:pod-check)"
   nothing_is_lost
 
   on_both tunnel_outlasts_slow_stop
@@ -195,56 +253,55 @@ podman_quadlet() {
   pod_starts_while_sidecar_hangs
 }
 
-# shrink_without_package TEXT: steps 1 and 2. The block after this text stops a member.
+# shrink_without_package COMMANDS: creates the shared file, tests the tunnel, and stops machine2's member with these commands.
 shrink_without_package() {
+  local command
   on_both build_hushwire_image
   use_machine 1
-  type_in_turn "$(block pod 'Look up' | with_container_name)"
+  type_in "$(guide_block block:sidecar-top | sed "s/ alertmanager / $(alertmanager_container) /")"
   said '65534 /bin/alertmanager'
-  type_in "$(block pod 'create the key')"
-  use_machine 2
-  type_in "$(block pod 'create that of machine2')"
-  on_workstation "$(block pod 'Put both outputs into one file')"
-  type_line_by_line "$(block pod 'check the tunnels')"
-  type_in_turn "$(block pod 'export the silences')"
+  create_sidecar_keys
+  while read -r command; do on_both type_in "$command"; done < <(guide_block block:sidecar-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
   use_machine 2
   stops_with 0 "$1"
 }
 
-# stops_with STATUS TEXT
+# stops_with STATUS COMMANDS
 stops_with() {
-  type_in_turn "$(block pod "$2" | with_container_name)"
+  type_in "$2"
   [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the exit status is not $1: $(<"$work/said")"
 }
 
 move_to_sidecar() {
-  change_project pod
+  project pod '[+ ]' >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:sidecar-trial)"
+  type_in "$(guide_block block:sidecar-deploy)"
   check_moved_member
+  install_sidecar_unit
 }
 
 # machine1 changes its own unit, and machine2 takes the shipped one.
 move_to_pod() {
-  type_in "$(block pod 'Install the launcher' | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
+  type_in "$(guide_block block:pod-trial | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
   said 'alertmanager, version'
   cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
   ((machine == 2)) || write_quadlet '[+ ]'
-  type_in "$(block pod 'Check the units')"
-  forget_plaintext
+  type_in "$(guide_block block:quadlet-start)"
   check_moved_member
 }
 
+# Once machine1 has restarted, no packet at all may use the gossip port.
 check_moved_member() {
-  type_in "$(block pod '### Check the member')"
-  said "alertmanager_cluster_members $machine"
+  ((machine == 2)) || : >"$work/clear"
+  counts_members "$machine"
 }
 
-# check_sidecars TEXT: step 4. The block after this text runs `doctor`.
+# check_sidecars COMMANDS
 check_sidecars() {
-  on_both type_in "$(block pod "$1")"
-  on_both prometheus_reaches_sidecars
+  on_both type_in "$1"
+  on_both prometheus_reaches_members
   on_both sidecar_is_healthy
-  type_in_turn "$(block pod 'send a test alert')"
-  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
+  test_alert_arrives
 }
 
 # The files keep the image's check, at a longer interval.
@@ -254,18 +311,11 @@ sidecar_is_healthy() {
   said 30s
 }
 
-prometheus_reaches_sidecars() {
-  local command container
-  container=$(on "$engine" ps --quiet --filter name=prometheus)
-  command=$(block pod 'which Alertmanagers it uses' | sed "s/docker exec prometheus/$engine exec $container/")
-  until_true 90 lists_two_members "$command" || fail "Prometheus on machine$machine: $(<"$work/said")"
-}
-
 # write_quadlet MARKS: writes the lines of the guide's diff with these marks, and the reader's own lines.
 write_quadlet() {
   install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
   {
-    block pod '**With Quadlet**' | sed -n "s/ + / /; s#FLAGS#$IMAGE_FLAGS $(old_cluster_flags)#; s/^$1//p"
+    guide_block block:quadlet-change | sed -n "s/ + / /; s#FLAGS#$IMAGE_FLAGS $(old_cluster_flags)#; s/^$1//p"
     printf '%s\n' Restart=always '[Install]' WantedBy=multi-user.target '[Container]' Image=docker.io/prom/alertmanager \
       Volume=/etc/alertmanager:/etc/alertmanager:ro Volume=alertmanager:/alertmanager
   } | install -D -m 644 /dev/stdin "$tree$QUADLETS/alertmanager.container"
@@ -273,7 +323,7 @@ write_quadlet() {
 
 start_quadlets() {
   write_quadlet '[- ]'
-  prometheus_files "$tree$PROJECT" "${HOSTS[@]}"
+  prometheus_files "$tree$PROJECT" "${HOSTS[@]:1:2}"
   printf '%s\n' '[Container]' Image=neighbour Network=host "Volume=$PROJECT:/monitoring:ro" \
     'Exec=/bin/prometheus --config.file=/monitoring/prometheus.yml' >"$tree$QUADLETS/prometheus.container"
   succeeds systemctl daemon-reload
@@ -285,7 +335,7 @@ killed_quadlet_is_noticed() {
   write_quadlet '[- ]'
   sed -i "/^PublishPort/d; s#^Exec=\(.*\)#Entrypoint=/bin/sh\nExec=-c '/bin/alertmanager \1; true'#" "$tree$QUADLETS/alertmanager.container"
   type_in 'systemctl daemon-reload; systemctl start alertmanager'
-  stops_with 137 'Stop a Quadlet'
+  stops_with 137 "$(guide_block block:stop-quadlet)"
   succeeds systemctl unmask alertmanager
 }
 

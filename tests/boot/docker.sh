@@ -1,55 +1,158 @@
-# Steps for the Docker guide: its switch on two machines, and what happens to such a container afterwards.
+# Steps that type the Docker guide on two machines, while Prometheus fires alerts as in switch.sh.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
-compose_switch() {
-  with_live_projects docker
-  shrink_cluster
-  on_both move_service
-  check_docker_cluster
-  warns_only_of_the_container
+readonly COMPOSE_FILE=$PROJECT/compose.yml
+# Alertmanager's own default for the storage is not that of our recipes.
+readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
+# The reader's container engine, and what each machine attaches.
+engine=docker
+declare -A selectors=([machine1]=monitoring/alertmanager [machine2]=monitoring/alertmanager)
+
+docker_new_cluster() {
+  with_docker_hosts
+  on_both save_compose_file
+  on_workstation "$(guide_block block:docker-new-keys)"
+  on_workstation "$(guide_block block:docker-attach)" >"$work/said"
+  said 'it does not exist yet'
+  on_both type_in "$(guide_block block:docker-up)"
+  on_both type_in "$(guide_block block:docker-check)"
+  on_both logs_no_warning
+
+  start_prometheus 2
+  start_alerts
+  on_both type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
+  on_both logs_no_warning
+  on_both reboot_member
+  on_both type_in "$(guide_block block:docker-check)"
+  test_alert_arrives
   nothing_is_lost
-  silences_survive_replacing_all "$(block docker '**With Compose**')"
 }
 
-# machine1 has a Compose service without `container_name`, and machine2 a container from `docker run`.
-docker_switch() {
+# On machine1, a unit owns the container, kills it, and keeps no storage. machine2 has a Compose service with an anonymous
+# volume. Both get the lines that `attach` prints.
+docker_live_cluster() {
+  local volume
   with_two_machines
   on_both make_images
-  use_machine 1 && start_project docker
-  use_machine 2 && start_container
+  use_machine 1 && start_container_unit
+  use_machine 2 && start_project docker
+  selectors[machine1]=alertmanager
   cluster_is_live
   on_both remember_ports
+  volume=$(storage_volume)
+  attach_live_containers
 
-  shrink_cluster
-  use_machine 1 && move_service
-  use_machine 2 && move_container
+  use_machine 1
+  refuses 'run `hushwire attach docker:alertmanager`' hushwire attach alertmanager
+  move_container_unit
+  use_machine 2 && move_project_as_printed
+  add_strict
   check_docker_cluster
-  warns_only_of_the_container
 
   on_both reboot_member
-  use_machine 1
+  update_container
+  [[ $(storage_volume) == "$volume" ]] || fail 'the container has another volume'
+  on_both type_in "$(guide_block block:docker-check)"
+  stays_encrypted
+}
+
+# The guide's own diff, a prune, and the rollback.
+compose_live_cluster() {
+  local storage=data:/alertmanager
+  with_live_projects docker
+  attach_live_containers
+  on_both move_project
+  add_strict
+  check_docker_cluster
+  silences_survive_replacing_all 'docker compose up --detach'
   type_in 'docker compose stop alertmanager; docker system prune --force; docker compose up --detach'
+  type_in "$(guide_block block:docker-joined)"
+  refuses 'First deploy the old file on all machines' hushwire detach docker:monitoring/alertmanager
+  no_payload
+
+  sed -i '/^strict/d' "$work/hushwire.toml"
+  on_workstation "$(guide_block block:docker-roll-out)"
+  on_both restore_project
+  on_both type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
   on_both counts_members 2
-  on_both type_in 'docker system prune --force; hushwire doctor'
   nothing_is_lost
-  on_both prometheus_reaches_members
+}
+
+compose_migration() {
+  local step number
+  with_live_projects docker
+  attach_live_containers
+  for step in listen advertise last; do
+    for number in 1 2; do
+      use_machine "$number"
+      migrate_project "$step"
+      on_both counts_members 2
+      use_machine "$number"
+      type_in "$(guide_block block:migration-wait)"
+    done
+  done
+  add_strict
+  check_docker_cluster
+  stays_encrypted
+}
+
+# migrate_project STEP: until the last step, the gossip port stays published.
+migrate_project() {
+  local entrypoint
+  [[ $1 != last ]] || { move_project && return; }
+  entrypoint=$(guide_block block:migration-entrypoint | sed "s/listen/$1/")
+  project docker '[-+ ]' | sed "s#entrypoint: .*/opt/hushwire.*#$entrypoint#" >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-up)"
+}
+
+# One Alertmanager with the image's flags and an anonymous volume gets a peer, and then a third machine joins.
+growing_cluster() {
+  with_docker_hosts
+  use_machine 1
+  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+    '    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-up)"
+  counts_members 1
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
+
+  on_workstation "$(guide_block block:docker-new-keys)"
+  on_workstation "$(guide_block block:docker-attach)"
+  use_machine 1
+  merge_printed_lines docker:alertmanager
+  type_in "$(guide_block block:docker-trial)"
+  gets_silence earlier
+
+  use_machine 2
+  save_compose_file
+  type_in "$(guide_block block:docker-up)"
+  on_both type_in "$(guide_block block:docker-check)"
+  gets_silence earlier
+
+  add_machine 3
+  prepare_machine
+  prepare_docker_host
+  save_compose_file
+  on_workstation "$(guide_block block:docker-add-machine)"
+  type_in "$(guide_block block:docker-up)"
+  type_in "$(guide_block block:docker-check)"
+  gets_silence earlier
+  on_both counts_members 3
+  on_both type_in "$(guide_block block:docker-check)"
 }
 
 # Both machines have the same file and the same gossip, so their CPU times compare the recipe with the quick start.
 container_and_service() {
   local before after
-  with_two_machines
-  on_both install_package
-  start_tunnel_of_hosts
-  add_strict '[65534, "prometheus"]'
+  with_docker_hosts
+  on_workstation "$(guide_block block:docker-live-keys)"
+  sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
+  on_both copy_shared_file
   use_machine 1
-  start_docker
-  name_container monitoring/alertmanager
-  cp config/docker/compose.yml "$tree$PROJECT/docker-compose.yml"
-  type_in "$(block docker '**With Compose**')"
+  save_compose_file
+  type_in 'hushwire attach docker:alertmanager; docker compose up --detach'
   use_machine 2
-  type_in "hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
+  type_in "systemctl enable --now hushwire; hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
   on_both counts_members 2
   on_both type_in 'hushwire wait --cluster --timeout 90; hushwire doctor'
 
@@ -62,219 +165,106 @@ container_and_service() {
   done
 }
 
+copy_shared_file() {
+  cp "$work/hushwire.toml" "$tree/etc/hushwire/"
+}
+
 # The control group has all of hushwire's processes, and the threads that have exited.
 cpu_microseconds() {
   on sed -n 's/^usage_usec //p' /sys/fs/cgroup/system.slice/hushwire.service/cpu.stat
 }
 
-container_lifecycle() {
-  local started
-  with_named_container
-  # The entrypoint of the guide that writes the configuration first.
-  { sed '/^    entrypoint:/,/--storage.path/d' config/docker/compose.yml && block docker 'have an entrypoint already'; } |
-    deploy
-  is_whole_within 60
-
-  started=$(container_process)
-  reinstall
-  is_whole_within 30
-  [[ $(container_process) == "$started" ]] || fail 'an upgrade of hushwire has restarted the container'
-  restart docker
-  is_whole_within 60
-
-  # After this typo, the boot needs the last good configuration.
-  echo alertmanager >"$tree/etc/hushwire/hushwire.netns"
-  refuses 'hushwire.netns: "alertmanager" is not a valid namespace' hushwire check
-  power_off
-  until_true 2 is_peer_alone || fail 'the peer still lists the member after a shutdown'
-  boot
-  is_whole_within 90
-  succeeds docker logs "$(alertmanager_container)"
-  ! grep 'runs alone' "$work/said" || fail 'Alertmanager has started alone'
-}
-
-# `--mount`, unlike `--volume`, creates no missing directory.
-container_without_package() {
-  with_named_container
-  sed 's#- /var/lib/hushwire:.*#- {type: bind, source: /var/lib/hushwire, target: /var/lib/hushwire}#' config/docker/compose.yml | deploy
-  is_whole_within 60
-  type_in 'docker compose stop; dpkg --remove hushwire; docker compose start'
-  until_true 90 api /-/ready || fail 'Alertmanager does not start without the package'
-  alert uninstalled
-  reinstall
-  is_whole_within 60
-}
-
-old_container() {
-  with_named_container
-  deploy <config/docker/compose.yml
-  is_whole_within 60
-  old_file | deploy
-  is_reported 'Alertmanager is outside the overlay'
-  said 'its container lacks the launcher'
-
-  sed 's#/bin/alertmanager#/bin/missing#' config/docker/compose.yml >"$tree$PROJECT/docker-compose.yml"
-  refuses 'cannot run /bin/missing: No such file' docker-compose --file "$PROJECT/docker-compose.yml" run --rm -T alertmanager --version
-  type_in 'docker compose up --detach'
-  doctor_says 'has exited with status 1, and waits for its restart'
-}
-
-driver_faults() {
-  with_project_directory
-  type_in "$(block docker '## The network driver')"
-  doctor_says 'Docker has no network of hushwire'
-  succeeds docker network create gossip
-  doctor_says 'the network gossip has the driver bridge'
-  type_in "$(grep '^ *docker network' "$work/said")"
-  doctor_says 'no container is on the network gossip'
-  succeeds docker run --detach --name broken --restart always --network gossip prom/alertmanager --no-such-flag
-  doctor_says 'container broken is restarting, with exit status 1'
-  succeeds docker rm --force broken
-
-  old_file | deploy
-  is_reported 'if the old container is back'
-  said 'port 9094 is open on this host, outside the overlay'
-
-  cp config/docker/network-driver.yml "$tree$PROJECT/docker-compose.yml"
-  type_in 'docker network rm gossip; docker compose up --detach'
-  is_whole_within 60
-  reinstall
-  refuses 'needs the network driver' dpkg --remove hushwire
-  is_whole_within 30
-  type_in "$(block docker '### Leave the driver' | with_container_name | sed 's/gossip/monitoring_&/')"
-  name_container monitoring/alertmanager
-  deploy <config/docker/compose.yml
-  is_whole_within 60
-}
-
-rollback_to_0_6() {
-  local started package
-  with_named_container
-  deploy <config/docker/compose.yml
-  is_whole_within 60
-  started=$(container_process)
-  succeeds /var/lib/dpkg/info/hushwire.prerm upgrade 0.6.0-1
-  said 'ignores /etc/hushwire/hushwire.netns'
-  printf '[interface]\nnetns = "docker:%s"\n' "$(alertmanager_container)" >>"$tree/etc/hushwire/hushwire.toml"
-  succeeds systemctl reload hushwire
-  for package in 0.6 new; do
-    succeeds dpkg --install "/root/$package.deb"
-    ! grep ignores "$work/said" || fail 'the package warns although netns is set'
-    is_whole_within 30
-  done
-  [[ $(container_process) == "$started" ]] || fail 'the container was restarted'
-}
-
-container_of_0_6() {
-  local by_id by_name
-  with_project_directory
-  type_in "$(block docker '## The network driver')"
-  type_in "$(block docker 'create the network yourself' | head -n 1)"
-  by_id=$(
-    successor '--restart always --publish 9093:9093' "$IMAGE_FLAGS" | sed 's/--wait=30 //'
-    block docker 'create the network yourself' | tail -n 1
-    block docker 'swap them'
-  )
-  by_name=${by_id/--volumes-from \"*\"/--volumes-from alertmanager}
-  type_in "docker run --detach --name alertmanager prom/alertmanager $IMAGE_FLAGS"
-  succeeds docker exec alertmanager sh -c ': >/alertmanager/marker'
-
-  type_in "$by_name"
-  type_in "$(guide_block block:find-self-reference)"
-  said '[alertmanager]'
-  type_in "$by_id"
-  is_whole_within 60
-  succeeds timeout 120 systemctl restart docker
-  is_whole_within 60
-
-  type_in "$by_name"
-  is_whole_within 60
-  succeeds systemctl stop docker
-  if [[ $(on dockerd --version) == *' 20.10.'* ]]; then
-    ! on timeout 20 systemctl start docker || fail 'Docker 20.10 starts, although the guide says that it hangs'
-    type_in "$(guide_block block:delete-self-reference)"
-  else
-    succeeds timeout 120 systemctl start docker
-  fi
-  is_whole_within 60
-  succeeds docker exec alertmanager sh -c 'test -e /alertmanager/marker'
-}
-
 # The guide
 
-# Steps 1 to 3.
-shrink_cluster() {
+save_compose_file() {
+  guide_block block:docker-compose-file >"$tree$COMPOSE_FILE"
+}
+
+# Steps 1 to 3 for a live cluster, which must leave the old containers as they are.
+attach_live_containers() {
+  local before
   on_both install_package
-  start_tunnel_of_hosts
-  use_machine 1
-  type_in_turn "$(block docker '## 2. Stop the other members' | with_container_name)"
-  said '65534 /bin/alertmanager'
-  use_machine 2
-  type_in_turn "$(block docker 'Now stop the other members' | with_container_name)"
-  [[ $(tail -n 1 "$work/said") == 0 ]] || fail "machine2 has not stopped cleanly: $(<"$work/said")"
-  add_strict
+  before=$(on_both inspect_member)
+  on_workstation "$(guide_block block:docker-live-keys)"
+  on_workstation "$(guide_block block:docker-attach | sed 's/docker:alertmanager/docker:${selectors[$m]}/')"
+  on_both type_in "$(guide_block block:docker-joined)"
+  [[ $(on_both inspect_member) == "$before" ]] || fail 'attach has changed a container'
 }
 
-start_tunnel_of_hosts() {
-  type_in_turn "$(block docker 'Create a key on each machine')"
-  on_workstation "$(block docker 'Put both outputs into one file')"
+inspect_member() {
+  on docker inspect --format '{{.Id}} {{.State.StartedAt}} {{json .Config}} {{json .HostConfig}}' "$(alertmanager_container)"
 }
 
-# add_strict [VALUE]
+move_project() {
+  project docker '[+ ]' >"$tree$COMPOSE_FILE"
+  deploy_and_join "$(guide_block block:docker-up)"
+}
+
+restore_project() {
+  project docker '[- ]' >"$tree$COMPOSE_FILE"
+  deploy_and_join "$(guide_block block:docker-up)"
+}
+
+move_project_as_printed() {
+  merge_printed_lines docker:monitoring/alertmanager
+  said 'Delete the lines that publish port 9094'
+  sed -i '/- 9094:9094/d' "$tree$COMPOSE_FILE"
+  deploy_and_join "$(guide_block block:docker-up)"
+}
+
+# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints into the reader's file.
+merge_printed_lines() {
+  type_in "hushwire attach $1"
+  sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
+}
+
+move_container_unit() {
+  local options words
+  type_in 'hushwire attach docker:alertmanager'
+  said 'ends with the container'
+  options=$(sed -n '/^Add these options/,/^Replace/s/^    //p' "$work/said")
+  words=$(sed -n '/^Replace/,$s/^    //p' "$work/said")
+  write_container_unit "$options" "$words"
+  deploy_and_join 'systemctl daemon-reload; systemctl restart alertmanager'
+}
+
+# deploy_and_join COMMANDS
+deploy_and_join() {
+  type_in "$1"
+  type_in "$(guide_block block:docker-joined)"
+}
+
+# Step 5. The last member has moved, so no payload may use the gossip port any more.
 add_strict() {
   local line
-  line=$(block docker 'set `strict`' | sed -n "s/65534/${1:-&}/; s/^+//p")
+  : >"$work/clear"
+  line=$(guide_block block:docker-strict | sed -n 's/^+//p')
+  until_true 90 offers_line "$line" || fail "doctor does not offer \"$line\": $(<"$work/said")"
   sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
-  on_workstation "$(block docker 'roll the file out')"
+  on_workstation "$(guide_block block:docker-roll-out)"
 }
 
-with_container_name() {
-  sed -E "s/ alertmanager( |$)/ $(alertmanager_container)\1/"
+offers_line() {
+  on hushwire doctor >"$work/said" 2>&1 && grep --fixed-strings -e "$1" "$work/said"
 }
 
-# name_container SELECTOR: the beginning of step 4.
-name_container() {
-  type_in "$(block docker '## 4. Move each member')"
-  type_in "$(block docker '### Tell hushwire the container' | sed "s#docker:alertmanager#docker:$1#")"
-}
-
-move_service() {
-  name_container monitoring/alertmanager
-  ((machine == 2)) || type_in_turn "$(block docker 'check that hushwire has found it')"
-  change_project docker
-  check_member
-}
-
-move_container() {
-  name_container alertmanager
-  replace_container
-  check_member
-}
-
-check_member() {
-  type_in "$(block docker '### Check the member')"
-  said "alertmanager_cluster_members $machine"
-}
-
-# Step 5.
 check_docker_cluster() {
   on_both type_in 'hushwire doctor'
   on_both prometheus_reaches_members
   on_both keeps_ports
-  type_in_turn "$(block docker 'send a test alert')"
-  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
+  test_alert_arrives
 }
 
-# While the container is stopped, or still the old one, the log has to say so. So does the peer's, after a few seconds.
-warns_only_of_the_container() {
-  local stopped='WARN detached: |peer="machine2" cause="connections_unanswered"'
-  expected_warnings="$stopped|$OPEN_PORT|WARN Alertmanager is outside the overlay" prints_no_warning
+test_alert_arrives() {
+  type_in "$(guide_block block:docker-test-alert)"
+  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
 }
 
 # Prometheus asks Docker once a minute.
 prometheus_reaches_members() {
-  local command
-  command=$(block docker 'which Alertmanagers it uses' | sed "s/exec prometheus/exec $(on docker ps --quiet --filter name=prometheus)/")
+  local command container
+  container=$(on "$engine" ps --quiet --filter name=prometheus)
+  command=$(guide_block block:prometheus-reaches-members | sed "s/docker exec prometheus/$engine exec $container/")
   until_true 90 lists_two_members "$command" || fail "Prometheus on machine$machine: $(<"$work/said")"
   cat "$work/said"
 }
@@ -285,59 +275,176 @@ lists_two_members() {
 
 # Afterwards
 
-# The other member must know of the shutdown long before its probes would fail.
+# The other member must know of the shutdown long before its probes would fail, and the boot must log no warning.
 reboot_member() {
   local rebooted=$machine
-  succeeds hushwire wait --cluster --alert-resend --timeout 300
+  succeeds hushwire wait --cluster --timeout 120
   power_off
   use_machine $((3 - rebooted))
   until_true 2 has_members 1 || fail "machine$rebooted has not announced its shutdown"
   use_machine "$rebooted"
   boot
   on_both counts_members 2
+  use_machine "$rebooted"
+  on journalctl --boot --unit hushwire --quiet --output cat >"$work/said"
+  said 'overlay up'
+  ! grep -E 'WARN|ERROR' "$work/said" >"$work/warnings" || fail "machine$machine has logged at its boot: $(<"$work/warnings")"
 }
 
-with_project_directory() {
-  prometheus=127.0.0.1
-  with_docker
-  mkdir "$tree$PROJECT"
+# Deletes the member's container, and creates it again from Docker's report, as Watchtower does.
+update_container() {
+  type_in "name=$(alertmanager_container)"'
+    config=$(docker inspect --format "{{json .Config}}" $name)
+    host=$(docker inspect --format "{{json .HostConfig}}" $name)
+    docker stop $name
+    docker rm $name
+    curl -sS --fail-with-body --unix-socket /run/docker.sock -H Content-Type:application/json \
+      -d "${config%\}}, \"HostConfig\": $host}" "localhost/containers/create?name=$name"
+    docker start $name'
 }
 
-with_named_container() {
-  with_project_directory
-  name_container monitoring/alertmanager
+storage_volume() {
+  on docker inspect --format '{{range .Mounts}}{{if eq .Destination "/alertmanager"}}{{.Name}}{{end}}{{end}}' \
+    "$(alertmanager_container)" | grep . || fail 'the storage is in no volume'
 }
 
-# deploy <COMPOSE_FILE
-deploy() {
-  cat >"$tree$PROJECT/docker-compose.yml"
-  type_in "$(block docker '**With Compose**')"
+# silences_survive_replacing_all COMMANDS: both machines get a changed Compose file at the same moment.
+silences_survive_replacing_all() {
+  local number replacements=()
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment unsaved alertname=none
+  on_both gets_silence unsaved
+  for number in 1 2; do
+    use_machine "$number"
+    sed -i 's/^    command: --config.file/    labels: [changed]\n&/' "$tree$COMPOSE_FILE"
+    type_in "$1" &
+    replacements+=($!)
+  done
+  for number in "${replacements[@]}"; do wait "$number"; done
+  on_both counts_members 2
+  [[ $(on docker ps --quiet --filter label=changed) ]] || fail 'the container was not replaced'
+  on_both gets_silence unsaved
 }
 
-# Prints the Compose file as it was before hushwire.
-old_file() {
-  sed '/hushwire/d; s#"9093:9093"#&, "9094:9094", "9094:9094/udp"#' config/docker/compose.yml
+# The reader's machines
+
+with_docker_hosts() {
+  with_two_machines
+  on_both prepare_docker_host
 }
 
-container_process() {
-  on docker inspect --format '{{.State.Pid}}' "$(alertmanager_container)"
+prepare_docker_host() {
+  install_package
+  start_docker
+  cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
 }
 
-# is_reported WARNING: the log and the status have it. Neither they nor `doctor` advise `attach`.
-is_reported() {
-  until_true 60 on sh -c "journalctl --unit hushwire | grep 'WARN.*$1'" || fail "the log lacks: $1"
-  succeeds hushwire status
-  said "$1"
-  ! grep --word-regexp attach "$work/said" || fail 'status advises attach'
-  doctor_says 'put `hushwire exec` into the Compose file'
+# with_live_projects GUIDE: each machine has a Compose project, as the diff of that guide shows it before the change.
+with_live_projects() {
+  with_two_machines
+  on_both make_images
+  on_both start_project "$1"
+  cluster_is_live
+  on_both remember_ports
 }
 
-doctor_says() {
-  until_true 60 has_finding "$1" || fail "doctor does not say \"$1\": $(<"$work/said")"
-  cat "$work/said"
-  ! grep -E 'hushwire attach|retries by itself' "$work/said" || fail 'that advice does not help a container'
+make_images() {
+  local program
+  "start_$engine"
+  sed 's/192.0.2.1/receiver/' "$tree/etc/prometheus/alertmanager.yml" >"$tree$PROJECT/alertmanager.yml"
+  install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
+  for program in grep sed sh wget; do ln -s busybox "$tree/root/neighbour/bin/$program"; done
+  # shellcheck disable=SC2046 # a list of files
+  cp --parents --dereference $(ldd "$tree"/root/neighbour/bin/* 2>/dev/null | grep -o '/lib[^ ]*' | sort -u) "$tree/root/neighbour"
+  succeeds sh -c "tar --create --directory /root/neighbour . | $engine import - neighbour"
 }
 
-has_finding() {
-  ! on hushwire doctor >"$work/said" 2>&1 && tr -s ' \n' ' ' <"$work/said" | grep --fixed-strings -e "$1"
+start_project() {
+  prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
+  project "$1" '[- ]' >"$tree$COMPOSE_FILE"
+  type_in 'docker compose up --detach'
+}
+
+# The neighbours are in a Compose project, and Alertmanager joins its network.
+start_container_unit() {
+  prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
+  { echo services: && neighbours; } >"$tree$COMPOSE_FILE"
+  write_container_unit '--publish 9094:9094 --publish 9094:9094/udp' "$READER_FLAGS $(old_cluster_flags)"
+  type_in 'docker compose up --detach; systemctl enable --now alertmanager'
+}
+
+# write_container_unit OPTIONS WORDS
+write_container_unit() {
+  cat >"$tree$UNITS/alertmanager.service" <<END
+[Unit]
+Requires=docker.service
+After=docker.service
+[Service]
+ExecStartPre=-docker rm --force alertmanager
+ExecStart=docker run --rm --name alertmanager --network monitoring_default --publish 127.0.0.1:9093:9093 \\
+  --publish ${HOSTS[machine]}:9093:9093 --volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml \\
+  $1 prom/alertmanager $2
+ExecStop=-docker kill alertmanager
+Restart=always
+RestartSec=1
+[Install]
+WantedBy=multi-user.target
+END
+}
+
+# project GUIDE MARKS: prints a Compose file: the lines of that guide's diff with these marks, and the reader's own lines.
+project() {
+  local line change flags sidecar=config/pod/alertmanager-owns.yml
+  case $1 in
+    docker) change=$(guide_block block:docker-live-change) ;;
+    pod) change=$(guide_block block:sidecar-change) ;;
+  esac
+  flags="$READER_FLAGS $(old_cluster_flags)"
+  while IFS= read -r line; do
+    echo "$line"
+    case $line in
+      services:)
+        neighbours
+        [[ $1$2 != 'pod[+ ]' ]] || sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' "$sidecar"
+        ;;
+      '  alertmanager:') printf '    %s\n' 'image: prom/alertmanager' 'restart: always' "command: $flags" ;;
+      '    ports:') printf '      - %s:9093:9093\n' 127.0.0.1 "${HOSTS[machine]}" ;;
+      '    volumes:') printf '      - %s\n' ./alertmanager.yml:/etc/alertmanager/alertmanager.yml ${storage:+"$storage"} ;;
+    esac
+  done < <(sed -n "s/^$2//p" <<<"$change")
+  [[ $1$2 != 'pod[+ ]' ]] || echo 'volumes: {launcher: {}, hushwire: {}}'
+  [[ -z ${storage-} ]] || echo 'volumes: {data: {}}'
+}
+
+# The receiver has a service name, and passes each request on to this host.
+neighbours() {
+  cat <<'END'
+  prometheus:
+    image: neighbour
+    restart: always
+    command: /bin/prometheus --config.file=/monitoring/prometheus.yml --storage.tsdb.path=/data
+    ports: ["127.0.0.1:9090:9090"]
+    volumes: [".:/monitoring:ro", "/run/docker.sock:/run/docker.sock"]
+  receiver:
+    image: neighbour
+    restart: always
+    command: /bin/busybox nc -ll -p 9099 -e /bin/busybox nc 192.0.2.1 9099
+END
+}
+
+alertmanager_container() {
+  on "$engine" ps --filter name=alertmanager --format '{{.Names}}'
+}
+
+# Prints the published ports of Alertmanager's API, with their bind addresses.
+published_api() {
+  on docker port "$(alertmanager_container)" 9093 | sort
+}
+
+remember_ports() {
+  published_api >"$disk/ports"
+  [[ -s $disk/ports ]] || fail 'the API is not published'
+}
+
+keeps_ports() {
+  published_api | diff "$disk/ports" - || fail "machine$machine publishes other ports"
 }

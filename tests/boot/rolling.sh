@@ -391,8 +391,7 @@ with_live_services() {
   on_both install_package
   on_both "${3:-true}"
   on_both start_service "$2"
-  prometheus_files "$work" "${HOSTS[@]:1:$1}"
-  prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" >"$work/prometheus.log" 2>&1 &
+  start_prometheus "$1"
   cluster_is_live
 }
 

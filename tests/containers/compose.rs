@@ -1,19 +1,19 @@
 //! The commands and Compose files of config/pod/README.md, as printed, on a machine without the hushwire binary.
 
-use crate::operator::{Operator, block_after};
+use crate::operator::Operator;
 use crate::support::docker::{ALERTMANAGER, Docker};
+use crate::support::guides::block;
 use crate::support::lab::{Family, Lab};
 use crate::support::seconds;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
-const PAGE: &str = include_str!("../../config/pod/README.md");
 const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
 const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
 
-/// The texts before the page's commands that start or upgrade the containers.
-const UP: &str = "To start or upgrade";
-const RECREATE: &str = "for each upgrade or change, and at boot";
+/// The guide's commands that start or upgrade the containers.
+const UP: &str = "block:sidecar-host-network";
+const RECREATE: &str = "block:sidecar-deploy";
 
 /// machine1 with a key and a configuration, with a Compose file.
 struct Host<'lab> {
@@ -24,14 +24,14 @@ struct Host<'lab> {
 impl<'lab> Host<'lab> {
     /// Returns the host, and the member on machine2 that has the same configuration.
     fn prepare(lab: &'lab Lab, compose_file: &str) -> (Self, Member<'lab>) {
-        let mut operator = Operator::new(lab.machine(1));
+        let operator = Operator::new(lab.machine(1));
         let docker = Docker::start(lab.machine(1), &[]);
         docker.alertmanager_image();
         docker.cli(&["tag", ALERTMANAGER, "prom/alertmanager"]);
         let context = concat!(env!("CARGO_MANIFEST_DIR"), "/target/image");
         docker.cli(&["build", "--tag", "hushwire", context]);
 
-        let printed = operator.type_in(block_after(PAGE, "create the key"));
+        let printed = operator.create_sidecar_key("docker");
         let other = [Identity::new(2, Family::V4, &[Family::V4])];
         let file = shared_file(&printed, &other);
         operator.write("/etc/hushwire/hushwire.toml", &file);
@@ -39,10 +39,10 @@ impl<'lab> Host<'lab> {
         (Self { docker, operator }, Member::start_with(lab, &other[0], &file))
     }
 
-    /// Types the block after this text of the page.
+    /// Types a block of the guide.
     #[track_caller]
-    fn follow(&mut self, text: &str) {
-        self.operator.type_in(block_after(PAGE, text));
+    fn follow(&mut self, name: &str) {
+        self.operator.type_in(&block(name));
     }
 
     /// Runs a command of Docker, such as `restart`, for the container of one service.
@@ -84,7 +84,7 @@ fn host_network_survives_any_order_of_starts() {
     let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
     member.sees_joining("docker compose up", || host.follow(UP));
     assert_has_timers(host.pid("alertmanager"));
-    host.operator.retry(block_after(PAGE, "Run `doctor`"));
+    host.operator.retry(&block("block:sidecar-check"));
 
     member.sees_staying(&lab, "a restart of hushwire", || host.run("restart", "hushwire"));
     member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
@@ -127,7 +127,7 @@ fn host_network_survives_upgrades_and_leaves_only_its_data() {
     assert_eq!(host.pid("alertmanager"), alertmanager);
     assert_has_timers(alertmanager);
 
-    host.follow("To uninstall");
+    host.follow("block:sidecar-remove-table");
     assert!(!host.tables().contains("hushwire"), "{}", host.tables());
     assert_eq!(rules(), rules_before);
     // Without a peer, the silence can come only from the volume.
@@ -182,7 +182,7 @@ fn page_upgrades_and_repairs_the_sidecar() {
 #[test]
 fn silences_survive_the_replacement_of_a_file_without_a_data_volume() {
     let lab = Lab::new(2);
-    let old_file = ISOLATED.replace(r#", "data:/alertmanager""#, "");
+    let old_file = ISOLATED.replace("      - data:/alertmanager\n", "");
     assert_ne!(old_file, ISOLATED);
     let (mut host, member) = Host::prepare(&lab, &old_file);
     // Without a peer, the silence can come only from the volume.

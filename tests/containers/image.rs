@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use crate::support::docker::Docker;
+use crate::support::guides::block;
 use crate::support::lab::Family;
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
-const PAGE: &str = include_str!("../../config/pod/README.md");
 /// The largest allowed size of the program.
 const MAX_BYTES: u64 = 6_000_000;
 
@@ -83,9 +83,7 @@ fn image_makes_a_bare_device() {
 fn image_of_a_release_has_the_names_of_the_recipes() {
     let machine = Machine::new("machine1");
     let docker = Docker::start(&machine, &[]);
-    let (_, block) = PAGE.split_once("\n```sh\n").expect("the page has a command");
-    let (command, _) = block.split_once("\n```").expect("it ends");
-    let command = command.replace("x86_64", std::env::consts::ARCH);
+    let command = block("block:sidecar-load-image").replace("x86_64", std::env::consts::ARCH);
     let packages = concat!("cd '", env!("CARGO_MANIFEST_DIR"), "/target/packages' && ");
     machine.run("sh", &["-ec", &format!("{packages}{command}")]);
     let version = env!("CARGO_PKG_VERSION");

@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use crate::support::alertmanager::CONFIGURATION;
 use crate::support::docker::static_binary;
+use crate::support::guides::block;
 use crate::support::machine::Machine;
 use crate::support::process::Process;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
@@ -43,7 +45,11 @@ impl<'lab> Operator<'lab> {
     /// Prepares a machine that has no hushwire. Start Docker afterwards.
     pub(crate) fn new(machine: &'lab Machine) -> Self {
         machine.run("sh", &["-ec", ISOLATE, HOME]);
-        Self { machine, service: None }
+        let this = Self { machine, service: None };
+        // The Compose files mount it.
+        this.write("alertmanager.yml", CONFIGURATION);
+        this.type_line("chmod 644 alertmanager.yml");
+        this
     }
 
     /// Prepares a machine on which hushwire runs as the first of these identities.
@@ -64,10 +70,26 @@ impl<'lab> Operator<'lab> {
             match command {
                 "systemctl daemon-reload" => {}
                 "systemctl restart hushwire" => self.restart_service(),
-                _ => output += &self.machine.run("sh", &["-ec", &script(command)]),
+                _ => output += &self.type_line(command),
             }
         }
         output
+    }
+
+    #[track_caller]
+    fn type_line(&self, command: &str) -> String {
+        self.machine.run("sh", &["-ec", &script(command)])
+    }
+
+    /// Creates this machine's key as the sidecar guide does for machine1, and returns what that prints.
+    #[track_caller]
+    pub(crate) fn create_sidecar_key(&self, engine: &str) -> String {
+        let steps = block("block:sidecar-keys").replace("docker run", &format!("{engine} run"));
+        let first: Vec<_> = steps.lines().take_while(|line| !line.contains("machine2")).collect();
+        self.type_line(&format!(
+            "ssh() {{ sh -ec \"$2\"; }}\n{}\ncat hushwire.toml",
+            first.join("\n")
+        ))
     }
 
     /// Repeats a command until it succeeds.
@@ -100,14 +122,6 @@ impl<'lab> Operator<'lab> {
             status.status.success().then_some(())
         });
     }
-}
-
-/// Returns the code block after this text of a page.
-pub(crate) fn block_after(page: &'static str, text: &str) -> &'static str {
-    let (_, rest) = page.split_once(text).unwrap_or_else(|| panic!("the page has no {text:?}"));
-    let (_, rest) = rest.split_once("\n```").expect("a code block follows");
-    let (_language, rest) = rest.split_once('\n').expect("it has lines");
-    rest.split_once("```").expect("it ends").0
 }
 
 /// Adapts a command to Debian's Compose and to a shell without a terminal.

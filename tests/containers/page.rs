@@ -1,40 +1,25 @@
-//! The commands and files of config/docker/README.md, as printed.
+//! The commands and files of the guides in config/docker, as printed. `attach` needs systemd, and is in tests/boot.
 
-use crate::operator::{Operator, block_after};
+use crate::operator::Operator;
 use crate::pod::Podman;
 use crate::support::docker::{ALERTMANAGER, Docker};
+use crate::support::guides::block;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, shared_file};
 use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
-const PAGE: &str = include_str!("../../config/docker/README.md");
 const IMAGE: &str = "prom/alertmanager";
-const PUBLISHED: &str = "--publish 9093:9093 --restart always";
+const START: &str = "docker start alertmanager";
 
-fn block(after: &str) -> &'static str {
-    block_after(PAGE, after)
-}
-
-/// Returns the page's commands that create the successor of the container `alertmanager`, with these options of the reader.
-fn create(options: &str, image: &str) -> String {
-    let flags = "--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager";
-    let commands = block("create the successor").replace("OPTIONS", options);
-    commands.replace("IMAGE", image).replace("FLAGS", flags)
-}
-
-/// Returns the page's commands for a first container.
-fn first_container(options: &str, image: &str) -> String {
-    let (_, start) = block("swap them").split_once("docker rm alertmanager\n").expect("it removes");
-    let create = create(options, image);
-    let lines = create.split_inclusive('\n').filter(|line| !line.contains("--volumes-from"));
-    lines.chain([start]).collect()
-}
-
-/// Returns the same with the page's commands that create and connect the driver's network.
-fn on_the_driver(commands: &str) -> String {
-    commands
-        .replace("docker rename", &format!("{}docker rename", block("create the network yourself")))
+/// Returns the command that creates a container with the launcher and these options of it.
+fn create(image: &str, launcher_options: &str) -> String {
+    format!(
+        "docker create --name alertmanager --publish 9093:9093 --restart always --stop-timeout 30 \
+         --volume /opt/hushwire:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro \
+         --entrypoint /opt/hushwire/hushwire {image} exec {launcher_options} -- /bin/alertmanager \
+         --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager\n"
+    )
 }
 
 /// Returns the commands in the header of a Compose file.
@@ -50,18 +35,12 @@ fn docker(machine: &Machine) -> Docker<'_> {
 }
 
 #[test]
-fn page_and_compose_file_lead_to_a_member_on_the_host_network() {
+fn compose_file_leads_to_a_member_on_the_host_network() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in("hushwire install-launcher /opt/hushwire");
-    let commands = first_container("--network host", IMAGE);
-    member.sees_joining("docker start", || operator.type_in(&commands));
-    assert_has_timers(docker.pid("alertmanager"));
-    operator.type_in("docker stop alertmanager");
-
     let file = include_str!("../../config/docker/launcher.yml");
     operator.write("launcher.yml", file);
     member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
@@ -77,7 +56,7 @@ fn drop_in_makes_hushwire_the_driver_with_the_file_of_all_machines() {
     let has_driver = || machine.attempt("test", &["-S", "/run/docker/plugins/hushwire.sock"]);
     assert!(!has_driver().status.success());
     let _docker = docker(&machine);
-    operator.type_in(block("## The network driver"));
+    operator.type_in(&block("block:driver-enable"));
     assert!(has_driver().status.success());
 }
 
@@ -88,8 +67,8 @@ fn page_leads_to_a_member_on_the_driver() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("## The network driver"));
-    let commands = on_the_driver(&first_container(PUBLISHED, IMAGE));
+    operator.type_in(&block("block:driver-enable"));
+    let commands = create(IMAGE, "") + &block("block:driver-network") + START;
     member.sees_joining("docker start", || operator.type_in(&commands));
     assert_has_timers(docker.pid("alertmanager"));
     operator.retry("hushwire doctor");
@@ -102,7 +81,7 @@ fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("## The network driver"));
+    operator.type_in(&block("block:driver-enable"));
     // The file of version 0.6 needed this network, which is still there.
     operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
     let file = include_str!("../../config/docker/network-driver.yml");
@@ -114,36 +93,24 @@ fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
     });
     operator.type_in("docker compose -f network-driver.yml stop\ndocker system prune --force");
     member.sees_joining("a prune", || operator.type_in(&commands_in(file)));
+    assert_has_silence(lab.machine(1));
     let container = operator.type_in("docker ps --quiet");
     assert_has_timers(docker.pid(container.trim()));
 }
 
 #[test]
-fn running_container_is_replaced_or_connected() {
+fn running_container_is_connected_to_the_driver() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("## The network driver"));
-
-    operator
-        .type_in("docker run --detach --name alertmanager --publish 9093:9093 prom/alertmanager");
-    add_silence(lab.machine(1));
-    operator.type_in(&create(PUBLISHED, IMAGE));
-    operator.type_in(block("create the network yourself"));
-    member.sees_joining("a replacement", || operator.type_in(block("swap them")));
-    assert_has_timers(docker.pid("alertmanager"));
-    assert_has_silence(lab.machine(1));
-    let sources = operator.type_in("docker inspect -f '{{.HostConfig.VolumesFrom}}' alertmanager");
-    assert!(!sources.contains("alertmanager"), "Docker 20.10 would hang at its next start");
-    operator.type_in("docker stop alertmanager; docker rm alertmanager");
-
-    operator.type_in(&first_container(PUBLISHED, IMAGE).replace("--wait=30 ", ""));
+    operator.type_in(&block("block:driver-enable"));
+    operator.type_in(&(create(IMAGE, "") + START));
     wait_until_alone(lab.machine(1));
     let pid = docker.pid("alertmanager");
     member.sees_joining("docker network connect", || {
-        operator.type_in("docker network connect gossip alertmanager")
+        operator.type_in(&block("block:driver-network"))
     });
     assert_eq!(docker.pid("alertmanager"), pid);
     assert_has_timers(pid);
@@ -157,9 +124,11 @@ fn page_leads_to_a_member_in_a_named_container_of_docker() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(block("## 4. Move each member"));
-    operator.type_in(block("### Tell hushwire the container"));
-    let commands = first_container(PUBLISHED, IMAGE);
+    operator.type_in(&block("block:docker-by-hand"));
+    let trial =
+        operator.type_in(&(block("block:docker-run-trial").trim_end().to_owned() + " 2>&1"));
+    assert!(trial.contains(", version "), "{trial}");
+    let commands = create(IMAGE, "--wait=30") + START;
     member.sees_joining("docker start", || operator.type_in(&commands));
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
     assert_has_timers(docker.pid("alertmanager"));
@@ -175,13 +144,15 @@ fn page_leads_to_a_member_in_a_named_container_of_podman() {
     let podman = Podman::with_images(machine, &[ALERTMANAGER]);
     podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
     let _socket = podman.serve();
-    let file = shared_file(block("## podman and Swarm"), &identities);
+    let file = shared_file(&block("block:podman-socket"), &identities);
     operator.write("/etc/hushwire/hushwire.toml", &file);
-    operator.type_in(block("## 4. Move each member"));
-    operator.type_in(block("### Tell hushwire the container"));
-    let commands = first_container(PUBLISHED, "docker.io/prom/alertmanager");
+    operator.type_in(&block("block:docker-by-hand"));
+    let commands = create("docker.io/prom/alertmanager", "--wait=30") + START;
     let commands = commands.replace("docker ", &format!("{} ", podman.path("podman")));
     member.sees_joining("podman start", || operator.type_in(&commands));
     member.sees_joining("podman restart", || podman.run(&["restart", "alertmanager"]));
     assert_has_timers(podman.pid("alertmanager"));
+    // This takes podman's report of the container's definition.
+    operator
+        .retry("hushwire doctor | grep 'container alertmanager has its storage in an anonymous'");
 }

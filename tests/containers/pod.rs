@@ -3,17 +3,16 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::operator::{Operator, block_after};
+use crate::operator::Operator;
 use crate::support::alertmanager::members;
 use crate::support::docker::{ALERTMANAGER, Docker};
+use crate::support::guides::block;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::{Process, need};
 use crate::support::tunnel::{Identity, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
-
-const PAGE: &str = include_str!("../../config/pod/README.md");
 
 /// Settings of podman for a namespace without systemd, with limits that every host allows.
 const SETTINGS: &str = "[containers]\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=4096:4096\"]\n\
@@ -103,9 +102,8 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     let podman = Podman::with_images(machine, &[ALERTMANAGER, "localhost/hushwire"]);
     podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
 
-    let init = block_after(PAGE, "create the key").replace("docker", &podman.path("podman"));
     let other = [Identity::new(2, Family::V4, &[Family::V4])];
-    let file = shared_file(&operator.type_in(&init), &other);
+    let file = shared_file(&operator.create_sidecar_key(&podman.path("podman")), &other);
     operator.write("/etc/hushwire/hushwire.toml", &file);
     let member = Member::start_with(&lab, &other[0], &file);
 
@@ -151,7 +149,7 @@ fn silences_survive_the_replacement_of_a_pod_with_an_anonymous_volume() {
     type_in(&old_script);
     add_silence(machine);
 
-    let copy = block_after(PAGE, "copy it:").replace("30 alertmanager", "30 alertmanager-app");
+    let copy = block("block:pod-copy-storage").replace("30 alertmanager", "30 alertmanager-app");
     type_in(&copy.replace("cp alertmanager", "cp alertmanager-app"));
     // The second replacement needs no copy.
     for _ in 0..2 {

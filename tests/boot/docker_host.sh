@@ -1,0 +1,406 @@
+# Steps for one Docker host: `attach docker:NAME`, the reader's mistakes, and what happens to such a container afterwards.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+
+readonly NETNS_FILE=/etc/hushwire/hushwire.netns DROP_INS=$UNITS/hushwire.service.d
+# The options and the words after the image for a container with the launcher.
+readonly LAUNCHER_OPTIONS='--volume /opt/hushwire:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro --entrypoint /opt/hushwire/hushwire'
+# An Alertmanager that the peer cannot join.
+readonly ALONE="$IMAGE_FLAGS --cluster.listen-address="
+readonly LAUNCHED="exec --wait=30 -- /bin/alertmanager $IMAGE_FLAGS"
+
+container_attach() {
+  local before
+  with_project_directory
+  succeeds sh -c "docker run --detach --name old --label role=am prom/alertmanager $ALONE"
+  succeeds docker run --detach --name other --interactive --entrypoint /bin/sh prom/alertmanager -c 'read line'
+  succeeds docker tag prom/alertmanager shell
+  succeeds docker create --name shell --entrypoint /bin/sh shell
+  refuses 'For the container old, run `hushwire attach docker:old`' hushwire attach old
+  changes_nothing refuses 'names no container' hushwire attach 'docker:a b'
+  changes_nothing refuses 'runs no Alertmanager' hushwire attach docker:shell
+  changes_nothing refuses 'run `hushwire attach docker:old`' hushwire attach "docker:$(on docker ps --quiet --filter name=old)"
+  attach_rolls_back
+
+  # A stopped and disabled hushwire is so again after `detach`.
+  succeeds systemctl disable --now hushwire
+  attach_rolls_back
+  succeeds hushwire install-launcher /opt/hushwire
+  before=$(host_state)
+  succeeds hushwire attach docker:label=role=am
+  said 'hush0 is in container old'
+  said 'exec --wait=30 -- /bin/alertmanager \ --config.file=/etc/alertmanager/alertmanager.yml'
+  succeeds systemctl is-enabled hushwire
+  keeps_service succeeds hushwire attach docker:label=role=am
+  said 'already attached'
+  refuses 'follows docker:label=role=am' hushwire detach docker:other
+  succeeds hushwire detach docker:label=role=am
+  [[ $(host_state) == "$before" ]] || fail "detach leaves: $(diff <(echo "$before") <(host_state))"
+  succeeds nsenter --target "$(container_process old)" --net nft list tables
+  ! grep hushwire "$work/said" || fail 'the container keeps the rules of strict'
+
+  succeeds hushwire attach docker:other
+  said 'Its entrypoint is not Alertmanager itself'
+  succeeds hushwire attach docker:monitoring/alertmanager
+  said 'it does not exist yet'
+  said 'Alertmanager runs in the containers old, other'
+  deploy <config/docker/compose.yml
+  is_whole_within 60
+  keeps_service refuses 'would take the interface away' hushwire attach docker:alertmanger
+  keeps_service refuses 'would take the interface away' hushwire attach docker:old
+  keeps_service refuses 'First deploy the old file' hushwire detach docker:monitoring/alertmanager
+  member_survives_ambiguity
+  attach_on_host_network
+}
+
+# The service fails at its start, and then it starts but cannot ask Docker.
+attach_rolls_back() {
+  printf '[Service]\nExecStartPre=+/bin/sh -c "! test -e %s"\n' "$NETNS_FILE" | with_broken_service 'failed'
+  printf '[Service]\nInaccessiblePaths=/run/docker.sock\n' | with_broken_service 'hush0 has not come up'
+}
+
+# with_broken_service TEXT <DROP_IN
+with_broken_service() {
+  install -D -m 644 /dev/stdin "$tree$DROP_INS/broken.conf"
+  changes_nothing refuses "$1" hushwire attach docker:old
+  said 'The host is as it was'
+  rm -r "$tree$DROP_INS"
+}
+
+member_survives_ambiguity() {
+  local label=com.docker.compose.service=alertmanager
+  succeeds hushwire attach "docker:label=$label"
+  succeeds docker run --detach --name twin --label "$label" prom/alertmanager
+  restart hushwire
+  succeeds hushwire wait --joined
+  changes_nothing refuses '2 running containers have the label' hushwire attach "docker:label=$label"
+  is_whole_within 10
+  succeeds docker rm --force twin
+}
+
+attach_on_host_network() {
+  type_in "docker compose down; docker run --detach --name on-host --network host prom/alertmanager $ALONE"
+  succeeds hushwire attach docker:on-host
+  said 'it shares hush0 with the host'
+  said ' exec -- /bin/alertmanager'
+  [[ ! -e $tree$NETNS_FILE && ! -e $tree$DROP_INS ]] || fail 'the selector or the drop-in stays'
+  succeeds docker rm --force on-host
+
+  succeeds systemctl disable --now hushwire
+  type_in "$(guide_block block:docker-host-network)"
+  deploy <config/docker/launcher.yml
+  is_member
+  type_in "$(guide_block block:docker-check)"
+}
+
+host_state() {
+  on sh -c 'find /etc/hushwire /etc/systemd/system /opt -printf "%p %m %l\n" -type f -exec md5sum {} \; | sort
+    systemctl show --property ActiveState,UnitFileState hushwire; nft list tables | sort'
+}
+
+# changes_nothing COMMAND...
+changes_nothing() {
+  local before
+  before=$(host_state)
+  "$@"
+  [[ $(host_state) == "$before" ]] || fail "$*: $(diff <(echo "$before") <(host_state))"
+}
+
+# keeps_service COMMAND...: it does not even restart hushwire.
+keeps_service() {
+  local before
+  before=$(main_pid)
+  changes_nothing "$@"
+  [[ $(main_pid) == "$before" ]] || fail "$*: hushwire was restarted"
+}
+
+# Each step and each line of the guide's first recipe is left out in turn.
+container_slips() {
+  with_project_directory
+  deploy_without '' || true
+  doctor_says 'starts through the launcher, but the interface is on the host'
+  said '`hushwire attach docker:alertmanager`, and deploy the container again'
+  succeeds hushwire install-launcher /opt/hushwire
+  deploy_without ''
+  launcher_says 'waiting up to 1 s for the overlay'
+  launcher_says 'On the host, run `hushwire attach docker:NAME`'
+  slips_by_hand
+
+  succeeds hushwire attach docker:alertmanager
+  is_whole_within 60
+  deploy_without container_name
+  doctor_says 'starts through the launcher, but hushwire follows docker:alertmanager'
+  said "hushwire attach docker:$(alertmanager_container)"
+  said 'add `container_name: alertmanager`'
+  deploy_without '- .opt.hushwire' || true
+  doctor_says 'it does not mount the launcher'
+  said '- /opt/hushwire:/opt/hushwire:ro'
+  deploy_without '- .var.lib.hushwire'
+  doctor_says "does not mount the host's /var/lib/hushwire"
+  launcher_says 'Add /var/lib/hushwire:/var/lib/hushwire:ro to its volumes'
+  deploy_without 'command:\|- --'
+  doctor_says 'gives Alertmanager no --config.file'
+  launcher_says "a new entrypoint drops the image's defaults"
+  mv "$tree$PROJECT"/alertmanager.yml{,.away}
+  deploy_without '' || true
+  doctor_says 'container alertmanager cannot start:'
+  said alertmanager.yml
+  rmdir "$tree$PROJECT/alertmanager.yml"
+  mv "$tree$PROJECT"/alertmanager.yml{.away,}
+  succeeds docker rm alertmanager
+
+  sed '/restart:\|ports:\|stop_grace\|- alertmanager:\|- ..alertmanager.yml/d; s/ --wait=30,//' config/docker/compose.yml | deploy
+  until_true 60 offers_line 'add --wait=30' || fail "doctor misses --wait: $(<"$work/said")"
+  for text in 'publishes no port' 'restart: unless-stopped' 'stop_grace_period: 30s' 'in an anonymous volume' "the image's own"; do
+    said "$text"
+  done
+  sed 's/"9093:9093"/&, "9094:9094"/' config/docker/compose.yml | deploy
+  doctor_says 'still publishes port 9094'
+
+  succeeds docker tag prom/alertmanager shell
+  succeeds docker create --name shell --entrypoint /bin/sh shell
+  succeeds hushwire attach --force docker:shell
+  doctor_says 'starts through the launcher, but hushwire follows docker:shell'
+  type_in 'docker compose down'
+  doctor_says 'follows container shell, which runs no Alertmanager'
+}
+
+# The commands without `attach`: a typo, an unreadable file, and no drop-in.
+slips_by_hand() {
+  echo alertmanager >"$tree$NETNS_FILE"
+  restart hushwire
+  refuses 'hushwire.netns' hushwire wait --timeout 1
+  echo docker:alertmanager >"$tree$NETNS_FILE"
+  chmod 600 "$tree$NETNS_FILE"
+  refuses "cannot read $NETNS_FILE" hushwire check
+  chmod 644 "$tree$NETNS_FILE"
+
+  restart hushwire
+  refuses 'hushwire.netns' hushwire wait --timeout 1
+  doctor_says 'lacks the drop-in container.conf'
+  # Without a last good configuration, the service does not start at all.
+  rm "$tree"/var/lib/hushwire/*.toml
+  refuses failed systemctl restart hushwire
+  doctor_says 'lacks the drop-in container.conf'
+  said '`hushwire attach docker:alertmanager`'
+  said '1 of 1 checks failed'
+}
+
+# deploy_without PATTERN: deploys the shipped file without the matching lines, and with a short wait.
+deploy_without() {
+  on docker ps --all --quiet --filter label=com.docker.compose.project | on xargs -r docker rm --force >/dev/null
+  sed "${1:+/$1/d;} s/wait=30/wait=1/" config/docker/compose.yml >"$tree$COMPOSE_FILE"
+  on docker-compose --file "$COMPOSE_FILE" up --detach
+}
+
+launcher_says() {
+  until_true 30 container_has_logged "$1" || fail "the launcher does not say \"$1\": $(<"$work/said")"
+}
+
+container_has_logged() {
+  on docker logs "$(alertmanager_container)" >"$work/said" 2>&1 && grep --fixed-strings -e "$1" "$work/said"
+}
+
+container_lifecycle() {
+  local started
+  with_named_container
+  # The entrypoint of the guide that writes the configuration first.
+  guide_block block:docker-own-entrypoint >"$work/entrypoint"
+  sed -e "/stop_grace_period/r $work/entrypoint" -e '/^    entrypoint:/,/--storage.path/d' config/docker/compose.yml | deploy
+  is_whole_within 60
+
+  started=$(container_process)
+  reinstall
+  is_whole_within 30
+  [[ $(container_process) == "$started" ]] || fail 'an upgrade of hushwire has restarted the container'
+  restart docker
+  is_whole_within 60
+
+  # After this typo, the boot needs the last good configuration.
+  echo alertmanager >"$tree$NETNS_FILE"
+  refuses 'hushwire.netns: "alertmanager" is not a valid namespace' hushwire check
+  power_off
+  until_true 2 is_peer_alone || fail 'the peer still lists the member after a shutdown'
+  boot
+  is_whole_within 90
+  succeeds hushwire wait
+  succeeds docker logs alertmanager
+  ! grep 'runs alone' "$work/said" || fail 'Alertmanager has started alone'
+}
+
+# `--mount`, unlike `--volume`, creates no missing directory.
+container_without_package() {
+  with_named_container
+  sed 's#- /var/lib/hushwire:.*#- {type: bind, source: /var/lib/hushwire, target: /var/lib/hushwire}#' config/docker/compose.yml | deploy
+  is_whole_within 60
+  type_in 'docker compose stop; dpkg --remove hushwire; docker compose start'
+  until_true 90 api /-/ready || fail 'Alertmanager does not start without the package'
+  alert uninstalled
+  reinstall
+  is_whole_within 60
+}
+
+old_container() {
+  with_named_container
+  deploy <config/docker/compose.yml
+  is_whole_within 60
+  old_file | deploy
+  is_reported 'Alertmanager is outside the overlay'
+  said 'its container lacks the launcher'
+
+  sed 's#/bin/alertmanager#/bin/missing#' config/docker/compose.yml >"$tree$COMPOSE_FILE"
+  refuses 'cannot run /bin/missing: No such file' docker-compose --file "$COMPOSE_FILE" run --rm -T alertmanager --version
+  type_in 'docker compose up --detach'
+  doctor_says 'has exited with status 1, and waits for its restart'
+}
+
+driver_faults() {
+  with_project_directory
+  type_in "$(guide_block block:driver-enable)"
+  changes_nothing refuses 'see "Leave the driver"' hushwire attach docker:alertmanager
+  doctor_says 'Docker has no network of hushwire'
+  succeeds docker network create gossip
+  doctor_says 'the network gossip has the driver bridge'
+  type_in "$(grep '^ *docker network' "$work/said")"
+  doctor_says 'no container is on the network gossip'
+  succeeds docker run --detach --name broken --restart always --network gossip prom/alertmanager --no-such-flag
+  doctor_says 'container broken is restarting, with exit status 1'
+  succeeds docker rm --force broken
+
+  old_file | deploy
+  is_reported 'if the old container is back'
+  said 'port 9094 is open on this host, outside the overlay'
+
+  succeeds docker network rm gossip
+  sed 's/^    image: .*/&\n    container_name: alertmanager/' config/docker/network-driver.yml | deploy
+  is_whole_within 60
+  reinstall
+  refuses 'needs the network driver' dpkg --remove hushwire
+  is_whole_within 30
+  type_in 'docker compose stop alertmanager'
+  type_in "$(guide_block block:driver-leave | sed 's/gossip/monitoring_&/')"
+  deploy <config/docker/compose.yml
+  type_in "$(guide_block block:docker-joined)"
+  is_whole_within 60
+}
+
+rollback_to_0_6() {
+  local started package
+  with_named_container
+  deploy <config/docker/compose.yml
+  is_whole_within 60
+  started=$(container_process)
+  succeeds /var/lib/dpkg/info/hushwire.prerm upgrade 0.6.0-1
+  said 'ignores /etc/hushwire/hushwire.netns'
+  printf '[interface]\nnetns = "docker:alertmanager"\n' >>"$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  for package in 0.6 new; do
+    succeeds dpkg --install "/root/$package.deb"
+    ! grep ignores "$work/said" || fail 'the package warns although netns is set'
+    is_whole_within 30
+  done
+  [[ $(container_process) == "$started" ]] || fail 'the container was restarted'
+}
+
+# The guide of 0.7 passed the predecessor's ID to --volumes-from, and that of 0.6 its name.
+earlier_containers() {
+  with_project_directory
+  succeeds hushwire attach docker:alertmanager
+  type_in "docker run --detach --name alertmanager --volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro \\
+    prom/alertmanager $ALONE"
+  succeeds docker exec alertmanager sh -c ': >/alertmanager/marker'
+
+  swap_container alertmanager
+  succeeds systemctl stop docker
+  if [[ $(on dockerd --version) == *' 20.10.'* ]]; then
+    ! on timeout 20 systemctl start docker || fail 'Docker 20.10 starts, although the guide says that it hangs'
+    doctor_says 'Loading containers: start'
+    type_in "$(guide_block block:delete-self-reference)"
+  else
+    succeeds timeout 120 systemctl start docker
+  fi
+  is_whole_within 60
+
+  swap_container alertmanager
+  succeeds dpkg --install /root/new.deb
+  said 'refers to itself with --volumes-from'
+  said 'Repair a container of 0.6 or 0.7'
+  doctor_says 'refers to itself'
+  repair_container
+  succeeds timeout 120 systemctl restart docker
+  is_whole_within 60
+
+  swap_container "$(on docker container inspect --format '{{.Id}}' alertmanager)"
+  succeeds dpkg --install /root/new.deb
+  said 'refers to a deleted container with --volumes-from'
+  until_true 60 offers_line 'refers to a deleted container' || fail "doctor does not warn: $(<"$work/said")"
+  repair_container
+  update_container
+  is_whole_within 60
+  succeeds docker exec alertmanager sh -c 'test -e /alertmanager/marker'
+}
+
+# swap_container SOURCE: replaces the container as those guides did.
+swap_container() {
+  type_in "docker create --name new --volumes-from $1 --restart always --publish 9093:9093 $LAUNCHER_OPTIONS prom/alertmanager $LAUNCHED
+    docker stop alertmanager; docker rm alertmanager; docker rename new alertmanager; docker start alertmanager"
+  is_whole_within 60
+}
+
+# Types the repair with the options that `doctor` has just printed.
+repair_container() {
+  local mounts
+  mounts=$(grep --only-matching -e '--volume [^ ]*:[^ ]*' "$work/said" | xargs)
+  [[ $mounts == *"$PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro"* ]] || fail "a mount is missing: $mounts"
+  type_in "$(guide_block block:recreate-container | sed "s#MOUNTS#$mounts#; s#IMAGE ARGUMENTS#prom/alertmanager $LAUNCHED#
+    s#OPTIONS#--restart always --publish 9093:9093 $LAUNCHER_OPTIONS#")"
+  is_whole_within 60
+  succeeds docker exec alertmanager sh -c 'test -e /alertmanager/marker'
+  succeeds dpkg --install /root/new.deb
+  ! grep -e --volumes-from "$work/said" || fail 'the package still warns'
+}
+
+with_project_directory() {
+  prometheus=127.0.0.1
+  with_docker
+  install -D -m 644 -t "$tree$PROJECT" "$tree/etc/prometheus/alertmanager.yml"
+}
+
+with_named_container() {
+  with_project_directory
+  succeeds hushwire attach docker:monitoring/alertmanager
+}
+
+# deploy <COMPOSE_FILE
+deploy() {
+  cat >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-up)"
+}
+
+# Prints the Compose file as it was before hushwire.
+old_file() {
+  sed '/hushwire/d; s#"9093:9093"#&, "9094:9094", "9094:9094/udp"#' config/docker/compose.yml
+}
+
+# container_process [NAME]
+container_process() {
+  on docker inspect --format '{{.State.Pid}}' "${1:-alertmanager}"
+}
+
+# is_reported WARNING: the log and the status have it, and `doctor` has the fix for a container.
+is_reported() {
+  until_true 90 on sh -c "journalctl --unit hushwire | grep 'WARN.*$1'" || fail "the log lacks: $1"
+  succeeds hushwire status
+  said "$1"
+  doctor_says 'put `hushwire exec` into the Compose file'
+}
+
+doctor_says() {
+  until_true 60 has_finding "$1" || fail "doctor does not say \"$1\": $(<"$work/said")"
+  cat "$work/said"
+  ! grep -E 'attach UNIT|retries by itself|as root' "$work/said" || fail 'that advice does not help here'
+}
+
+has_finding() {
+  ! on hushwire doctor >"$work/said" 2>&1 && tr -s ' \n' ' ' <"$work/said" | grep --fixed-strings -e "$1"
+}
