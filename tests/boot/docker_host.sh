@@ -26,6 +26,7 @@ container_attach() {
   succeeds systemctl disable --now hushwire
   attach_rolls_back
   succeeds hushwire install-launcher /opt/hushwire
+  succeeds sh -ec 'systemctl stop hushwire-firewall; hushwire firewall --remove'
   before=$(host_state)
   succeeds hushwire attach docker:label=role=am
   said 'hush0 is in container old'
@@ -43,12 +44,15 @@ container_attach() {
   said 'Its entrypoint is not Alertmanager itself'
   succeeds hushwire attach docker:monitoring/alertmanager
   said 'it does not exist yet'
+  on nsenter --target "$(container_process other)" --net nft list tables >"$work/tables"
+  ! grep hushwire "$work/tables" || fail 'the former container keeps the rules of strict'
   said 'Alertmanager runs in the containers old, other'
   deploy <config/docker/compose.yml
   is_whole_within 60
   keeps_service refuses 'would take the interface away' hushwire attach docker:alertmanger
   keeps_service refuses 'would take the interface away' hushwire attach docker:old
   keeps_service refuses 'First deploy the old file' hushwire detach docker:monitoring/alertmanager
+  failed_attach_keeps_the_table
   member_survives_ambiguity
   attach_on_host_network
 }
@@ -65,6 +69,18 @@ with_broken_service() {
   changes_nothing refuses "$1" hushwire attach docker:old
   said 'The host is as it was'
   rm -r "$tree$DROP_INS"
+}
+
+# The member is attached already, and hushwire cannot start.
+failed_attach_keeps_the_table() {
+  succeeds systemctl stop hushwire
+  printf '[Service]\nExecStartPre=/bin/false\n' >"$tree$DROP_INS/broken.conf"
+  refuses 'The host is as it was' hushwire attach docker:monitoring/alertmanager
+  succeeds nsenter --target "$(container_process alertmanager)" --net nft list table inet hushwire_hush0
+  rm "$tree$DROP_INS/broken.conf"
+  succeeds systemctl daemon-reload
+  restart hushwire
+  is_whole_within 60
 }
 
 member_survives_ambiguity() {
@@ -84,6 +100,8 @@ attach_on_host_network() {
   said 'it shares hush0 with the host'
   said ' exec -- /bin/alertmanager'
   [[ ! -e $tree$NETNS_FILE && ! -e $tree$DROP_INS ]] || fail 'the selector or the drop-in stays'
+  keeps_service succeeds hushwire detach docker:typo
+  said 'is not attached'
   succeeds docker rm --force on-host
 
   succeeds systemctl disable --now hushwire

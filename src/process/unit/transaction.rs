@@ -56,6 +56,10 @@ impl<'a> Transaction<'a> {
         self.was_enabled
     }
 
+    pub(crate) fn had_firewall(&self) -> bool {
+        self.had_firewall
+    }
+
     /// Returns true if the service was running, or trying to.
     pub(crate) fn was_started(&self) -> bool {
         !["inactive", "failed"].contains(&self.state.as_str())
@@ -120,6 +124,13 @@ impl<'a> Transaction<'a> {
         systemctl(&["stop", self.unit]).map(drop)
     }
 
+    /// Removes the table that a start of the service has installed on the host.
+    pub(crate) fn remove_firewall(&self) -> io::Result<()> {
+        let stopped = systemctl(&["stop", &self.unit.replacen("hushwire", "hushwire-firewall", 1)]);
+        overlay::remove_firewall(self.interface, &NetnsTarget::Own);
+        stopped.map(drop)
+    }
+
     /// Sets whether the service starts at each boot.
     pub(crate) fn set_enabled(&mut self, is_enabled: bool) -> io::Result<()> {
         if is_enabled != self.was_enabled {
@@ -141,8 +152,7 @@ impl<'a> Transaction<'a> {
             // This fails for a unit that systemd has unloaded, which has not failed either.
             let _ = systemctl(&["reset-failed", self.unit]);
             if !self.had_firewall {
-                run(&["stop", &self.unit.replacen("hushwire", "hushwire-firewall", 1)]);
-                overlay::remove_firewall(self.interface, &NetnsTarget::Own);
+                errors.extend(self.remove_firewall().err());
             }
         }
 

@@ -19,10 +19,11 @@ use crate::sys::command;
 use crate::sys::namespace::Namespace;
 
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
-/// The ending of the file that says whether `attach` has enabled and started the service, so that `detach` can undo that.
+/// The ending of the file that says whether `attach` has enabled and started the service and its firewall, so that `detach` can undo that.
 const RECORD: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
+const INSTALLED_FIREWALL: &str = "firewall";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_POLLS: usize = 100;
 
@@ -42,13 +43,14 @@ pub(super) enum Detached {
 impl Host {
     /// Makes hushwire follow a container, or stay on the host. Returns false if it does so already.
     pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<bool> {
-        let before = running_with(&self.config.path).and_then(|it| it.status.interface.netns);
-        let is_new = before != netns.map(Netns::to_string);
+        // The files count too, because hushwire may be down.
+        let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
+        let running = running_with(&self.config.path).and_then(|it| it.status.interface.netns);
+        let wanted = netns.or(self.config.interface.netns.as_ref());
         let result = self.change(|transaction| {
             transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
             let has_new_files = self.declare(transaction, netns)?;
 
-            let wanted = netns.or(self.config.interface.netns.as_ref());
             let is_current =
                 running_with(&self.config.path).is_some_and(|it| has_loaded(&it, wanted));
             if may_restart {
@@ -65,8 +67,12 @@ impl Host {
             Ok(!transaction.is_empty())
         });
 
-        if result.is_err() && is_new {
-            self.clean_up(netns.and_then(engine::namespace));
+        match &result {
+            Ok(_) if may_restart => self.clean_up(former.as_ref(), wanted),
+            Err(_) if running != netns.map(Netns::to_string) => {
+                self.clean_up(netns, former.as_ref())
+            }
+            _ => {}
         }
         result
     }
@@ -91,13 +97,16 @@ impl Host {
             }
             if record.contains(STARTED) && may_restart {
                 transaction.stop()?;
+                if record.contains(INSTALLED_FIREWALL) {
+                    transaction.remove_firewall()?;
+                }
                 return Ok(Detached::Stopped);
             }
             Ok(if transaction.is_empty() { Detached::Unchanged } else { Detached::Kept })
         })?;
 
-        if may_restart && self.config.interface.netns.is_none() {
-            self.clean_up(netns.and_then(engine::namespace));
+        if may_restart {
+            self.clean_up(netns, self.config.interface.netns.as_ref());
         }
         Ok(detached)
     }
@@ -193,9 +202,16 @@ impl Host {
     }
 
     /// Removes the firewall table from a container that hushwire has left, where `strict` would go on blocking its gossip.
-    fn clean_up(&self, container: Option<Namespace>) {
-        let own = Namespace::open(Path::new(crate::sys::namespace::OWN));
-        if let Some(container) = container.filter(|it| own.is_ok_and(|own| !own.is(it))) {
+    ///
+    /// `followed` is what hushwire follows now, which may be the same container under another selector.
+    fn clean_up(&self, left: Option<&Netns>, followed: Option<&Netns>) {
+        let Ok(own) = Namespace::open(Path::new(crate::sys::namespace::OWN)) else { return };
+        let in_use = followed.and_then(engine::namespace);
+        let is_unused =
+            |it: &Namespace| !own.is(it) && !in_use.as_ref().is_some_and(|used| used.is(it));
+        if let Some(container) =
+            left.filter(|_| left != followed).and_then(engine::namespace).filter(is_unused)
+        {
             // It may have exited, and its table with it.
             let _ = container.inside(|| {
                 overlay::remove_firewall(&self.config.interface.name, &NetnsTarget::Own)
@@ -241,6 +257,10 @@ fn record(transaction: &mut Transaction<'_>, has_started: bool) -> io::Result<()
     let steps = [
         (ENABLED, !transaction.was_enabled()),
         (STARTED, has_started && !transaction.was_started()),
+        (
+            INSTALLED_FIREWALL,
+            has_started && !transaction.was_started() && !transaction.had_firewall(),
+        ),
     ];
     let done = steps.iter().filter(|(word, is_new)| *is_new || before.contains(word));
     let text: String = done.map(|(word, _)| format!("{word}\n")).collect();

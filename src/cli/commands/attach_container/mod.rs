@@ -92,6 +92,20 @@ pub(super) fn detach(
     if let Some(other) = host.own_netns().filter(|own| *own != netns) {
         return Err(refusal(format_args!("hushwire follows {other}, not {netns}")));
     }
+    if host.own_netns().is_none() {
+        if let Some(shared) = &config.interface.netns {
+            return Err(refusal(format_args!(
+                "hushwire follows {shared} because of `netns` in {}; remove that line from your copy, and roll it out",
+                config.path.display()
+            )));
+        }
+        // Without a selector, only a container on the host network can have been attached.
+        let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(refusal)?;
+        let found = docker.selected(&parse(target, config)?.which).map_err(refusal)?;
+        if !found.is_some_and(|details| details.is_on_host_network()) {
+            return Ok(writeln!(out, "{netns} is not attached; nothing was changed")?);
+        }
+    }
     if let Some(member) = Member::find(config).filter(|member| member.needs_overlay) {
         return Err(refusal(format_args!(
             "{} is in a cluster that gossips over the overlay, and would page on its own without it. First deploy \
@@ -201,7 +215,8 @@ fn refuse_harm(
     };
     let running = running.map(|it| format!(". {it}")).unwrap_or_default();
 
-    if let Some(member) = Member::find(&host.config).filter(|it| !gets_interface(&it.process)) {
+    let member = Member::find(&host.config).filter(|it| it.needs_overlay || it.has_overlay_address);
+    if let Some(member) = member.filter(|it| !gets_interface(&it.process)) {
         let other = match found {
             Some(container) => format!("container {}", container.details.name()),
             None => format!("{}, which matches no container,", Netns::Container(wanted.clone())),
@@ -255,6 +270,8 @@ struct Member {
     process: Process,
     /// True if it lists another member, and one of them is on the overlay.
     needs_overlay: bool,
+    /// True if it was started with that address. Otherwise, it only listens on all addresses.
+    has_overlay_address: bool,
 }
 
 impl Member {
@@ -266,9 +283,14 @@ impl Member {
             let members =
                 observed.members(&observed.label().unwrap_or_default()).unwrap_or_default();
             let has_moved = members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-            let is_member = observed.gossip == Some(own) || members.len() > 1;
+            let has_overlay_address = observed.gossip == Some(own);
+            let is_member = has_overlay_address || members.len() > 1;
             let process = observed.process.filter(|_| is_member)?;
-            Some(Self { process, needs_overlay: members.len() > 1 && has_moved })
+            Some(Self {
+                process,
+                needs_overlay: members.len() > 1 && has_moved,
+                has_overlay_address,
+            })
         };
 
         match running_with(&config.path) {
@@ -280,7 +302,7 @@ impl Member {
             None => {
                 let is_waiting = |it: &Process| it.flags().value(LISTEN) == Some(own.to_string());
                 let process = live_cluster::processes().into_iter().find(is_waiting)?;
-                Some(Self { process, needs_overlay: false })
+                Some(Self { process, needs_overlay: false, has_overlay_address: true })
             }
         }
     }
