@@ -36,6 +36,9 @@ impl<'a> Additions<'a> {
         let storage = container.storage().unwrap_or_else(|| "/alertmanager".into());
         let volume = container
             .anonymous_volume(&storage)
+            .or_else(|| {
+                container.details.mount_of(&storage).filter(|it| is_inherited(container, it))
+            })
             .filter(|_| !container.details.host_config.auto_remove);
         let command = container.direct_command().filter(|_| !container.has_launcher());
         Some(Self { container, launcher, command, directories, volume })
@@ -54,6 +57,12 @@ impl<'a> Additions<'a> {
                 "Its entrypoint is not Alertmanager itself. To add the launcher there, see \"Your own entrypoint\" \
                  in {DOCKER_GUIDE}"
             ));
+        }
+        if let Some(volume) = self.volume {
+            text += &format!(
+                "Delete any other line that mounts {}.\n",
+                shell::quote(&volume.destination)
+            );
         }
         if let Some(port) = old_port.filter(|port| self.container.details.publishes(*port)) {
             text += &format!("Delete the lines that publish port {port}.\n");
@@ -112,6 +121,9 @@ impl<'a> Additions<'a> {
             let words = [start.join(" ")].into_iter().chain(flags.iter().map(shell::quote));
             text += "\nReplace the words after the image with these:";
             text += &lines(&Vec::from_iter(words));
+            if flags.iter().any(|flag| flag.contains(['%', '$'])) {
+                text += "\nIn a systemd unit, write each % and $ twice.\n";
+            }
         }
         text
     }
@@ -122,6 +134,13 @@ impl<'a> Additions<'a> {
         let storage = self.volume.map(|it| format!("{storage}:{}", it.destination.display()));
         directories.chain(storage).collect()
     }
+}
+
+/// Returns true for an anonymous volume of an earlier container, which Compose passes on by its generated name.
+fn is_inherited(container: &Inspected, mount: &Mount) -> bool {
+    container.details.service().is_some()
+        && mount.name.len() == 64
+        && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Returns a text as a YAML string that Compose does not interpolate.
@@ -191,6 +210,7 @@ volumes:
     external: true
     name: "1e5"
 
+Delete any other line that mounts /alertmanager.
 Delete the lines that publish port 9094.
 "#;
         assert_eq!(text.unwrap(), expected);
@@ -201,6 +221,18 @@ Delete the lines that publish port 9094.
         let text = instructions(|_| ()).unwrap();
         assert!(text.contains("    --volume 1e5:/alertmanager \\\n"), "{text}");
         assert!(text.contains("\n    '--web.external-url=http://$x/a b'\n"), "{text}");
+        assert!(text.contains("write each % and $ twice"), "{text}");
+    }
+
+    #[test]
+    fn volume_that_compose_has_passed_on_is_still_anonymous() {
+        let name = "1e".repeat(32);
+        let text = instructions(|it| {
+            it["Config"]["Labels"] = json!({"com.docker.compose.service": "a"});
+            it["HostConfig"]["Binds"] = json!([format!("{name}:/alertmanager:rw")]);
+            it["Mounts"][0]["Name"] = json!(name);
+        });
+        assert!(text.unwrap().contains(&format!("name: \"{name}\"")));
     }
 
     #[test]

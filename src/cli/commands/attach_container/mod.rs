@@ -350,11 +350,22 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
     if config.path != Path::new(DEFAULT_CONFIG) {
         launcher.push(format!("--config={}", config.path.display()));
     }
-    launcher.extend(request.migration.map(|step| format!("--migrate={}", step.name())));
-    launcher.extend(request.no_timers.then(|| "--no-timers".to_owned()));
+    let mut options =
+        Vec::from_iter(request.migration.map(|step| format!("--migrate={}", step.name())));
+    options.extend(request.no_timers.then(|| "--no-timers".to_owned()));
+    launcher.extend(options.iter().cloned());
     launcher.push("--".to_owned());
 
-    let Some(additions) = Additions::of(container, &launcher) else { return String::new() };
+    let Some(additions) = Additions::of(container, &launcher) else {
+        if options.is_empty() {
+            return String::new();
+        }
+        return wrap::lines(&format!(
+            "The launcher's options are in the file that creates the container: put {} after `exec` there, in place \
+             of an earlier step, and deploy it.",
+            options.join(" ")
+        ));
+    };
     let lines = additions.render(request.migration.is_none().then(|| config.gossip_port()));
     let cluster = container.process.and_then(|process| LiveCluster::of(process, config));
     let order = match cluster.map(|cluster| cluster.exception) {
