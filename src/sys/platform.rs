@@ -49,15 +49,22 @@ impl Platform {
 
     /// Returns how to get `CAP_NET_ADMIN`.
     pub(crate) fn net_admin_fix(self) -> String {
-        let as_root = if rustix::process::geteuid().is_root() { "" } else { "run as root, and " };
-        let fix = match self {
-            Self::Lxc => {
-                "on the host of this LXC container, check that lxc.cap.drop and lxc.cap.keep leave \
-                 it net_admin"
+        let is_root = rustix::process::geteuid().is_root();
+        let (as_root, or_as_root) =
+            if is_root { ("", "") } else { ("run as root, and ", "run as root, or ") };
+        match self {
+            Self::Lxc => format!(
+                "{as_root}on the host of this LXC container, check that lxc.cap.drop and lxc.cap.keep leave it \
+                 net_admin"
+            ),
+            Self::Nspawn => format!(
+                "{as_root}on the host, start this container with `--capability=CAP_NET_ADMIN`"
+            ),
+            Self::Other => {
+                format!(
+                    "{or_as_root}give a container that capability with `docker run --cap-add NET_ADMIN`"
+                )
             }
-            Self::Nspawn => "on the host, start this container with `--capability=CAP_NET_ADMIN`",
-            Self::Other => "give a container that capability with `docker run --cap-add NET_ADMIN`",
-        };
-        format!("{as_root}{fix}")
+        }
     }
 }

@@ -151,10 +151,10 @@ fn endpoint(text: &str) -> Result<String, ValueError> {
 pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
     let config = arguments.file.path();
     let directory = parent_directory(config);
+    let as_root = if rustix::process::geteuid().is_root() { "" } else { "run this as root, or " };
     create_readable_directory(directory).map_err(|error| {
         Failure::failed(format_args!(
-            "cannot create the directory {}: {error}; run this as root, or choose another directory \
-             with --config",
+            "cannot create the directory {}: {error}; {as_root}choose another directory with --config",
             directory.display()
         ))
     })?;
@@ -166,7 +166,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         Err(NotWritten::Exists) => return repeat(&path, arguments, out),
         Err(NotWritten::Failed(error)) => {
             return Err(Failure::failed(format_args!(
-                "cannot write {}: {error}; run this as root, or choose another directory with --config",
+                "cannot write {}: {error}; {as_root}choose another directory with --config",
                 path.display()
             )));
         }
