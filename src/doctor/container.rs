@@ -27,7 +27,9 @@ const NETWORK: &str = "gossip";
 pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) -> Option<String> {
     let beside_interface =
         || Vec::from_iter(discover::alertmanagers().filter(Process::is_in_this_namespace));
+    // Without a namespace to enter, the advice is the general one.
     let processes = netns.inside(beside_interface).unwrap_or_default();
+
     let is_in_container = match (&interface.netns, netns) {
         (Some(netns), _) => netns.starts_with("docker:"),
         // On the host network, only the process tells.
@@ -37,26 +39,33 @@ pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) ->
         }
         (None, _) => is_driver(interface),
     };
-    is_in_container.then(|| match processes.iter().find_map(Process::wrapper_advice) {
-        Some(advice) => format!("the launcher's flags have not reached Alertmanager, so {advice}"),
-        None if processes.iter().any(|process| process.launch_mode().is_none()) => {
+    is_in_container.then(|| fix_in_container(interface, &processes))
+}
+
+/// Returns the fix for a container that runs these Alertmanagers, if any.
+fn fix_in_container(interface: &InterfaceStatus, processes: &[Process]) -> String {
+    if let Some(advice) = processes.iter().find_map(Process::wrapper_advice) {
+        return format!("the launcher's flags have not reached Alertmanager, so {advice}");
+    }
+
+    if processes.iter().any(|process| process.launch_mode().is_none()) {
+        let mut fix = format!("its container lacks the launcher: {}", redeploy());
+        if !is_driver(interface) {
             let target = interface.netns.as_deref().unwrap_or("docker:NAME");
-            let lines = match is_driver(interface) {
-                true => String::new(),
-                false => format!(". `hushwire attach {}` prints the lines", shell::quote(target)),
-            };
-            format!("its container lacks the launcher: {}{lines}", redeploy())
+            fix += &format!(". `hushwire attach {}` prints the lines", shell::quote(target));
         }
-        None => match processes.iter().find_map(Process::container) {
-            Some((engine, id)) => format!(
-                "run `{engine} restart {id:.12}`, and the launcher gives it the present addresses"
-            ),
-            None => format!(
-                "read the container's log, as with `docker logs`. If it lacks the launcher, {}",
-                redeploy()
-            ),
-        },
-    })
+        return fix;
+    }
+
+    match processes.iter().find_map(Process::container) {
+        Some((engine, id)) => format!(
+            "run `{engine} restart {id:.12}`, and the launcher gives it the present addresses"
+        ),
+        None => format!(
+            "read the container's log, as with `docker logs`. If it lacks the launcher, {}",
+            redeploy()
+        ),
+    }
 }
 
 fn redeploy() -> String {
@@ -73,13 +82,13 @@ pub(super) fn is_driver(interface: &InterfaceStatus) -> bool {
 /// Returns the Alertmanagers that gossip outside the overlay, while no container has the interface.
 pub(super) fn check_detached(facts: &Facts, status: &DaemonState) -> Vec<Check> {
     let expects_container = status.interface.netns.is_some() || is_driver(&status.interface);
-    let Some(config) = facts.config.as_ref().filter(|config| {
-        expects_container && !status.interface.attached && config.interface.has_alertmanager
-    }) else {
+    let Some(config) = &facts.config else { return Vec::new() };
+    if !expects_container || status.interface.attached || !config.interface.has_alertmanager {
         return Vec::new();
-    };
+    }
 
-    let (port, mut checks) = (config.gossip_port(), Vec::new());
+    let port = config.gossip_port();
+    let mut checks = Vec::new();
     if status.warnings.iter().any(|warning| matches!(warning.kind, Kind::Outside(_))) {
         let detail = format!(
             "port {port} is open on this host, outside the overlay, where gossip is in plaintext"
@@ -90,6 +99,7 @@ pub(super) fn check_detached(facts: &Facts, status: &DaemonState) -> Vec<Check> 
         );
         checks.push(Check::failed_here(Cause::OpenPort, &detail).with_fix(fix));
     }
+
     for process in live_cluster::processes() {
         if let Some((_, id)) = process.other_container()
             && process.launch_mode().is_none()
@@ -112,6 +122,7 @@ pub(super) fn detached_fix(facts: &Facts, interface: &InterfaceStatus) -> Option
                 .unwrap_or_else(|error| format!("cannot ask Docker for the reason: {error}")),
         );
     }
+
     let Netns::Container(container) = facts.config.as_ref()?.interface.netns.as_ref()? else {
         return None;
     };

@@ -33,6 +33,7 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
     if let (Some(errors), None) = (&facts.errors, &facts.config) {
         return vec![invalid_file(errors)];
     }
+
     let not_running = Check::failed_here(Cause::NotRunning, interface)
         .with_fix(format!("start it with `{start}`, or name another interface with --interface"));
     // A permission error for an unprivileged user says nothing about the service.
@@ -44,6 +45,7 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
         let failure = Check::failed_here(Cause::NoTunDevice, &error.to_string());
         return vec![failure.with_fix(Platform::detect().tun_fix())];
     }
+
     let mut checks = match overlay::has_firewall(interface) {
         Ok(true) => vec![not_running],
         Ok(false) => vec![Check::failed_here(Cause::Unprotected, "")],
@@ -59,7 +61,9 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
         }
         Err(error) => vec![not_running, Check::skipped(format!("firewall not checked: {error}"))],
     };
-    checks.extend(facts.conflicts.iter().map(|it| Check::failed_here(Cause::Conflict, it)));
+    for conflict in &facts.conflicts {
+        checks.push(Check::failed_here(Cause::Conflict, conflict));
+    }
     checks
 }
 
@@ -70,34 +74,41 @@ pub(super) fn check_running(
     keys: Option<&Keys>,
 ) -> Vec<Check> {
     let interface = &status.interface;
-    let mut checks = vec![check_version(status)];
     let has_new_key = facts.public_key.as_ref().is_some_and(|key| *key != interface.public_key);
+    let mut checks = vec![check_version(status)];
+
     if let Some(running) = &status.configuration {
         // A new key comes with a changed file, and one reload fixes both.
         let file = check_file(facts, status, running);
-        checks.extend((!has_new_key || file.cause != Some(Cause::NotReloaded)).then_some(file));
-        // The checks of Alertmanager say more about a member outside the overlay.
-        let warnings = status.warnings.iter();
-        let warnings = warnings
-            .filter(|warning| !matches!(warning.kind, Kind::Outside(_) | Kind::NoSocketList));
-        let conflicts = facts.conflicts.iter().chain(warnings.map(|it| &it.text));
-        // The check of the interface names a missing container.
-        let conflicts = conflicts.filter(|text| !interface.detail.ends_with(&format!(": {text}")));
-        checks.extend(conflicts.map(|it| Check::failed_here(Cause::Conflict, it)));
-        if status.warnings.iter().any(|warning| warning.kind == Kind::NoSocketList) {
-            checks.push(Check::warning(Cause::NoSocketList, ""));
+        if !has_new_key || file.cause != Some(Cause::NotReloaded) {
+            checks.push(file);
         }
+
+        checks.extend(check_conflicts(facts, status));
         if let Some(unit) = Unit::find(&running.path).filter(Unit::is_disabled) {
             checks.push(Check::warning(Cause::NotEnabled, &unit.name));
         }
-        checks.extend(running.unsaved.iter().map(|it| Check::failed_here(Cause::NoFallback, it)));
-        checks.extend(keys.and_then(|keys| check_preshared_keys(facts, status, keys)));
+        if let Some(reason) = &running.unsaved {
+            checks.push(Check::failed_here(Cause::NoFallback, reason));
+        }
+        if let Some(keys) = keys {
+            checks.extend(check_preshared_keys(facts, status, keys));
+        }
     }
-    checks.extend(has_new_key.then(|| Check::failed_here(Cause::KeyNotReloaded, "")));
+    if has_new_key {
+        checks.push(Check::failed_here(Cause::KeyNotReloaded, ""));
+    }
+
     checks.push(check_interface(facts, interface));
-    checks.extend(status.configuration.as_ref().map(|_| check_firewall(facts, &interface.name)));
-    let settings = facts.config.iter().flat_map(|config| missing_forwarding(&config.interface));
-    checks.extend(settings.map(|setting| Check::failed_here(Cause::NoForwarding, setting)));
+    if status.configuration.is_some() {
+        checks.push(check_firewall(facts, &interface.name));
+    }
+    if let Some(config) = &facts.config {
+        for setting in missing_forwarding(&config.interface) {
+            checks.push(Check::failed_here(Cause::NoForwarding, setting));
+        }
+    }
+
     checks.push(match clock_step(facts, status) {
         None => Check::passed("the clock was not set back since the configuration was loaded"),
         Some(step) => Check::failed_here(Cause::ClockSetBack, &duration(step.as_secs_f64())),
@@ -105,17 +116,46 @@ pub(super) fn check_running(
     checks
 }
 
+/// Returns the conflicts of the file with this machine, and the warnings of the running hushwire.
+fn check_conflicts(facts: &Facts, status: &DaemonState) -> Vec<Check> {
+    // The checks of Alertmanager say more about a member outside the overlay.
+    let warnings = status.warnings.iter();
+    let warnings =
+        warnings.filter(|warning| !matches!(warning.kind, Kind::Outside(_) | Kind::NoSocketList));
+
+    let mut checks = Vec::new();
+    for text in facts.conflicts.iter().chain(warnings.map(|warning| &warning.text)) {
+        // The check of the interface names a missing container.
+        if !status.interface.detail.ends_with(&format!(": {text}")) {
+            checks.push(Check::failed_here(Cause::Conflict, text));
+        }
+    }
+
+    if status.warnings.iter().any(|warning| warning.kind == Kind::NoSocketList) {
+        checks.push(Check::warning(Cause::NoSocketList, ""));
+    }
+    checks
+}
+
 /// Returns the disabled sysctls that forwarding to the networks behind this machine needs.
 pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
-    let settings = [("net.ipv4.ip_forward", true), ("net.ipv6.conf.all.forwarding", false)];
-    let is_missing = |(setting, is_ipv4): &(&str, bool)| {
-        let path = Path::new("/proc/sys").join(setting.replace('.', "/"));
-        interface.behind.iter().any(|network| network.addr().is_ipv4() == *is_ipv4)
-            && fs::read_to_string(path).is_ok_and(|value| value.trim() == "0")
-    };
     // The interface may be in a namespace with other settings.
-    let settings = settings.iter().filter(|it| interface.netns.is_none() && is_missing(it));
-    settings.map(|(setting, _)| *setting).collect()
+    if interface.netns.is_some() {
+        return Vec::new();
+    }
+
+    let mut missing = Vec::new();
+    for (setting, is_ipv4) in
+        [("net.ipv4.ip_forward", true), ("net.ipv6.conf.all.forwarding", false)]
+    {
+        let is_needed = interface.behind.iter().any(|network| network.addr().is_ipv4() == is_ipv4);
+        let path = Path::new("/proc/sys").join(setting.replace('.', "/"));
+        // A setting that cannot be read is not known to be off.
+        if is_needed && fs::read_to_string(path).is_ok_and(|value| value.trim() == "0") {
+            missing.push(setting);
+        }
+    }
+    missing
 }
 
 fn check_version(status: &Status) -> Check {
@@ -150,20 +190,30 @@ fn invalid_file(errors: &Errors) -> Check {
 fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<Check> {
     let peers = &facts.config.as_ref()?.peers;
     // The reply has the private key too, so request it only if there is something to compare.
-    keys.preshared.iter().chain(keys.standby.values()).flatten().next()?;
-    let in_use = fetch_preshared_keys(&facts.interface)?;
-    let stale = status.peers.iter().filter(|peer| {
-        let Ok(key) = peer.public_key.parse() else { return false };
-        let first = peers.iter().zip(&keys.preshared).find(|(it, _)| it.has_key(&key));
-        let files = [first.map(|(_, preshared)| preshared), keys.standby.get(&key)];
-        files.into_iter().zip(&in_use).any(|(file, in_use)| {
-            let both = file.and_then(Option::as_ref).zip(in_use.get(&key));
-            both.is_some_and(|(file, in_use)| file != in_use)
-        })
-    });
-    let stale = stale.map(|peer| peer.label()).collect::<Vec<_>>().join(" and ");
-    let context = Context::between(THIS_MACHINE, &stale);
-    (!stale.is_empty()).then(|| Check::failed(Cause::PresharedKeyNotReloaded, context))
+    if keys.preshared.iter().chain(keys.standby.values()).all(Option::is_none) {
+        return None;
+    }
+    // hushwire has just sent its status on the same socket, so this fails only if it has stopped or hung since.
+    let [first_in_use, second_in_use] = fetch_preshared_keys(&facts.interface)?;
+
+    let mut stale = Vec::new();
+    for peer in &status.peers {
+        let Ok(key) = peer.public_key.parse() else { continue };
+        let block = peers.iter().zip(&keys.preshared).find(|(block, _)| block.has_key(&key));
+        let first = block.and_then(|(_, preshared)| preshared.as_ref());
+        let second = keys.standby.get(&key).and_then(Option::as_ref);
+
+        let pairs = [first.zip(first_in_use.get(&key)), second.zip(second_in_use.get(&key))];
+        if pairs.into_iter().flatten().any(|(in_file, in_use)| in_file != in_use) {
+            stale.push(peer.label());
+        }
+    }
+    if stale.is_empty() {
+        return None;
+    }
+
+    let stale = stale.join(" and ");
+    Some(Check::failed(Cause::PresharedKeyNotReloaded, Context::between(THIS_MACHINE, &stale)))
 }
 
 fn check_interface(facts: &Facts, interface: &InterfaceStatus) -> Check {
@@ -172,6 +222,7 @@ fn check_interface(facts: &Facts, interface: &InterfaceStatus) -> Check {
         let fix = container::detached_fix(facts, interface);
         return failure.with_fix(fix.unwrap_or_else(|| "hushwire retries by itself".to_owned()));
     }
+
     let list = |all: &[ipnet::IpNet]| {
         all.iter().map(|it| it.addr().to_string()).collect::<Vec<_>>().join(" and ")
     };
@@ -189,6 +240,7 @@ fn check_firewall(facts: &Facts, interface: &str) -> Check {
         Err(_) => return firewall_not_checked(),
         Ok(true) => {}
     }
+
     let check = Check::passed("the firewall table is installed");
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others: Vec<_> = others.iter().map(|(address, _)| *address).collect();
@@ -199,10 +251,11 @@ fn check_firewall(facts: &Facts, interface: &str) -> Check {
 }
 
 fn firewall_not_checked() -> Check {
-    Check::skipped(match rustix::process::geteuid().is_root() {
-        true => "firewall not checked: this process cannot read it without CAP_NET_ADMIN",
-        false => "firewall not checked: run this as root",
-    })
+    if rustix::process::geteuid().is_root() {
+        Check::skipped("firewall not checked: this process cannot read it without CAP_NET_ADMIN")
+    } else {
+        Check::skipped("firewall not checked: run this as root")
+    }
 }
 
 /// Returns by how much the clock was set back since hushwire read or stored its configuration.
@@ -210,10 +263,12 @@ fn firewall_not_checked() -> Check {
 /// The monotonic clock gives the age of the worker, which started just after the configuration was read, or later.
 #[expect(clippy::disallowed_methods, reason = "the clock itself is checked")]
 fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
+    // Without a last good copy, the time of the load is the only evidence.
     let stored = fs::metadata(&facts.kept).and_then(|file| file.modified()).ok();
     let age = Duration::try_from_secs_f64(status.time - status.started).unwrap_or_default();
     let loaded = status.configuration.as_ref().map_or(0.0, |running| running.loaded);
     let loaded = Duration::try_from_secs_f64(loaded).unwrap_or_default();
+
     let earliest = stored.max(Some(SystemTime::UNIX_EPOCH + loaded + age))?;
     earliest.duration_since(SystemTime::now()).ok().filter(|step| *step >= CLOCK_STEP_THRESHOLD)
 }

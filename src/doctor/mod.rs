@@ -97,10 +97,15 @@ pub(crate) fn run_checks(
     is_pod: bool,
 ) -> Vec<Check> {
     let Some(running @ Daemon { state: status, .. }) = running else {
-        let launch = alertmanager::check_launch().map(|it| it.about(Subject::Alertmanager));
-        let stopped = facts.status.as_ref().err().map(|error| host::check_stopped(facts, error));
-        return stopped.into_iter().flatten().chain(launch).collect();
+        let launch = alertmanager::check_launch().map(|check| check.about(Subject::Alertmanager));
+        let mut checks = match &facts.status {
+            Err(error) => host::check_stopped(facts, error),
+            Ok(_) => Vec::new(),
+        };
+        checks.extend(launch);
+        return checks;
     };
+
     let netns = OverlayNetns::of(status, facts.config.as_ref());
     thread::scope(|scope| {
         let alertmanager = scope.spawn(|| {
@@ -108,6 +113,7 @@ pub(crate) fn run_checks(
             let view = local.iter().flatten().next().map(LocalAlertmanager::view);
             (local, stray::find(facts, status, &netns, view.unwrap_or_default()))
         });
+
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
         let mut view = ClusterView::new(facts, running);
@@ -119,28 +125,14 @@ pub(crate) fn run_checks(
 
         let mut diagnoses = view.checks(facts, status);
         redirect::refine(facts, status, &mut diagnoses);
-        // The checks of this machine and its Alertmanager say more about these.
-        diagnoses.retain(|it| {
-            let is_repeated = checks.iter().any(|check| check.cause == it.cause);
-            it.subject != Subject::ThisMachine
-                || !is_repeated && it.cause != Some(Cause::NoAlertmanager)
-        });
-        let mut take = |subject| diagnoses.extract_if(.., |it| it.subject == subject).collect();
-        checks.append(&mut take(Subject::ThisMachine));
-        for result in &results {
-            let subject = || Subject::Machines(result.peer.label().to_owned());
-            checks.extend(result.checks.iter().map(|it| it.clone().about(subject())));
-            checks.append(&mut take(subject()));
-            checks.extend(result.tcp_fallback.iter().map(|it| it.clone().about(subject())));
-        }
-        // The rest is between other machines.
-        checks.append(&mut diagnoses);
+        add_in_order(&mut checks, diagnoses, &results);
         likely::add_causes(facts, &mut checks);
 
         // Only a peer without a failure can be expected in the cluster.
-        results.retain(|it| it.is_healthy() && !view.has_diagnosis(it.peer));
+        results.retain(|result| result.is_healthy() && !view.has_diagnosis(result.peer));
         let other_ports = other_ports::check(facts, &netns, &results);
-        results.retain(|it| facts.gossips_with(it.peer));
+        results.retain(|result| facts.gossips_with(result.peer));
+
         let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
             Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, is_pod),
@@ -150,11 +142,34 @@ pub(crate) fn run_checks(
             None => Vec::from_iter(alertmanager::check_launch()),
         };
         of_alertmanager.extend(container::check_detached(facts, status));
-        of_alertmanager.extend(strays.iter().map(|it| stray::failure(facts, &netns, it)));
-        checks.extend(of_alertmanager.into_iter().map(|it| it.about(Subject::Alertmanager)));
+        of_alertmanager.extend(strays.iter().map(|stray| stray::failure(facts, &netns, stray)));
+
+        checks.extend(of_alertmanager.into_iter().map(|check| check.about(Subject::Alertmanager)));
         checks.extend(other_ports);
         checks
     })
+}
+
+/// Adds the diagnoses and the results of the peers to the checks of this machine, grouped by their subject.
+fn add_in_order(checks: &mut Vec<Check>, mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) {
+    let of_this_machine: Vec<_> = diagnoses
+        .extract_if(.., |diagnosis| diagnosis.subject == Subject::ThisMachine)
+        // The checks of this machine and its Alertmanager say more about these.
+        .filter(|diagnosis| diagnosis.cause != Some(Cause::NoAlertmanager))
+        .filter(|diagnosis| checks.iter().all(|check| check.cause != diagnosis.cause))
+        .collect();
+    checks.extend(of_this_machine);
+
+    for result in results {
+        let subject = Subject::Machines(result.peer.label().to_owned());
+        let about_peer = |check: &Check| check.clone().about(subject.clone());
+        checks.extend(result.checks.iter().map(about_peer));
+        checks.extend(diagnoses.extract_if(.., |diagnosis| diagnosis.subject == subject));
+        checks.extend(result.tcp_fallback.iter().map(about_peer));
+    }
+
+    // The rest is between other machines.
+    checks.extend(diagnoses);
 }
 
 /// Returns the drops on this machine that explain unexplained silence or loss, which is then not blamed on a peer.
@@ -167,11 +182,13 @@ fn check_kernel(
     let is_affected = |it: &&mut PeerResult<'_>| it.has_loss() || view.is_silent_only_here(it.peer);
     let mut affected: Vec<_> = results.iter_mut().filter(is_affected).collect();
     let peers: Vec<&PeerStatus> = affected.iter().map(|it| it.peer).collect();
+
     let drops = counters.explain(status, &peers);
     if drops.is_empty() {
         let note = kernel::socket_drops_note(status);
         return Vec::from_iter(note.map(Check::skipped));
     }
+
     for result in &mut affected {
         result.attribute_to_this_machine();
         view.drop_symptoms(result.peer);

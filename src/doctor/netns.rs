@@ -31,6 +31,7 @@ impl OverlayNetns {
             let present = overlay::addresses_of_others(|_, _| false);
             interface.address.iter().any(|own| present.iter().any(|(it, _)| *it == own.addr()))
         };
+
         let opened = match &interface.netns {
             Some(running) => {
                 // Docker may answer late, or name another container than the one that has the interface.
@@ -43,10 +44,7 @@ impl OverlayNetns {
             }
             None if is_here() => return Self::Own,
             // A container on a Docker network has the interface.
-            None => fs::read_dir(SANDBOXES).ok().and_then(|all| {
-                let mut all = all.flatten().flat_map(|file| Namespace::open(&file.path()));
-                all.find(|there| there.inside(is_here).unwrap_or(false))
-            }),
+            None => find_sandbox(is_here),
         };
         opened.map_or(Self::Unknown, Self::Other)
     }
@@ -76,4 +74,17 @@ impl OverlayNetns {
             "run this as root"
         }
     }
+}
+
+/// Returns the namespace of the Docker container in which a condition holds. Only root can enter them.
+fn find_sandbox(holds: impl Fn() -> bool + Sync) -> Option<Namespace> {
+    for file in fs::read_dir(SANDBOXES).ok()?.flatten() {
+        // Its container may have just exited.
+        if let Ok(sandbox) = Namespace::open(&file.path())
+            && sandbox.inside(&holds).unwrap_or(false)
+        {
+            return Some(sandbox);
+        }
+    }
+    None
 }

@@ -1,4 +1,6 @@
 //! Finds running Alertmanagers in `/proc`, including those in containers. Only root sees all of their details.
+//!
+//! A process may exit at any moment. So what cannot be read is empty or `None`, and no error.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -68,16 +70,17 @@ impl Process {
         let groups = fs::read_to_string(self.path("cgroup")).ok()?;
         let mut paths =
             groups.lines().filter(|line| line.starts_with("0::") || line.contains("name=systemd"));
-        paths
-            .find_map(|path| path.split('/').find(|part| part.ends_with(".service")))
-            .map(str::to_owned)
+        let unit =
+            paths.find_map(|path| path.split('/').find(|part| part.ends_with(".service")))?;
+        Some(unit.to_owned())
     }
 
     /// Returns the runtime (`docker` or `podman`) and the id of its container.
     pub(crate) fn container(&self) -> Option<(&'static str, String)> {
         let groups = fs::read_to_string(self.path("cgroup")).ok()?;
         let id = groups.split(|c: char| !c.is_ascii_hexdigit()).find(|part| part.len() == 64)?;
-        Some((if groups.contains("libpod") { "podman" } else { "docker" }, id.to_owned()))
+        let runtime = if groups.contains("libpod") { "podman" } else { "docker" };
+        Some((runtime, id.to_owned()))
     }
 
     /// Returns the same, unless this process is in that container too.
@@ -115,11 +118,13 @@ impl Process {
         let mut command = Command::new(self.binary()?);
         let variables = self.words("environ");
         command.env_clear().envs(variables.iter().filter_map(|it| it.to_str()?.split_once('=')));
+
         let is_elsewhere =
             fs::read_link(self.path("ns/mnt"))? != fs::read_link("/proc/self/ns/mnt")?;
         let id = |field| self.ids(field).first().copied().ok_or(io::ErrorKind::NotFound);
         let (uid, gid) = (id("Uid:")?, id("Gid:")?);
         let is_other_user = uid != rustix::process::geteuid().as_raw();
+
         let surroundings = Surroundings {
             mount_namespace: is_elsewhere.then(|| File::open(self.path("ns/mnt"))).transpose()?,
             directory: File::open(self.path("cwd"))?,
