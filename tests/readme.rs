@@ -124,6 +124,10 @@ fn readme_and_docker_guide_show_the_same_recipe_as_the_shipped_file() {
     assert_eq!(guides::block("block:docker-compose-file"), shipped);
     assert_eq!(guides::block("block:docker-compose-in-readme"), shipped);
     assert_eq!(
+        guides::block("block:docker-keys-in-readme"),
+        guides::block("block:docker-new-keys")
+    );
+    assert_eq!(
         guides::block("block:docker-attach-in-readme"),
         guides::block("block:docker-attach")
     );

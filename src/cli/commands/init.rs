@@ -242,7 +242,7 @@ fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
     };
     let (container, launch) = match has_service {
         true => (
-            "",
+            " (for a container,\n     step 3 does that)",
             format!(
                 "hushwire attach UNIT{option}\n     For a container: hushwire attach docker:NAME{option}\n     and see {DOCKER_GUIDE}"
             ),

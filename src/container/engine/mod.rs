@@ -269,7 +269,8 @@ impl<'a> Docker<'a> {
     fn first_process(&self, which: &Selector) -> Result<i32, Absent> {
         let (name, missing) = match which {
             Selector::Name(name) if which.compose_service().is_none() => {
-                (name.clone(), format!("there is no container {name}; create it, or correct netns"))
+                let fix = "create it, or run `hushwire attach` with its name from `docker ps`";
+                (name.clone(), format!("there is no container {name}; {fix}"))
             }
             _ => (self.only_match(which)?, not_running(which)),
         };

@@ -55,7 +55,7 @@ fn reason_says_what_to_do() {
         (
             name(),
             reply("404 Not Found", "{}"),
-            "there is no container am; create it, or correct netns",
+            "there is no container am; create it, or run `hushwire attach` with its name from `docker ps`",
         ),
         (name(), inspected(0), "container am is not running; start it"),
         (name(), reply("200 OK", "[]"), "correct socket in [docker]"),
