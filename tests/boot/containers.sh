@@ -182,21 +182,32 @@ sidecar_new_cluster() {
 
   for _ in {1..10}; do
     restart docker
-    on_both counts_members 2
+    sidecar_rejoins
   done
   # Docker leaves this one stopped in any order.
   type_in 'docker compose rm --stop --force hushwire'
   restart docker
-  on_both counts_members 2
+  sidecar_rejoins
   power_off
   boot
-  on_both counts_members 2
+  sidecar_rejoins
+  # The peer lists each predecessor that could not announce its leave, until it has probed them in turn.
+  on_both until_true 600 has_members 2
   on_both type_in "$(guide_block block:sidecar-check)"
   on_both gets_silence earlier
 
   # The unit leaves a stopped member alone.
   type_in 'docker compose stop; systemctl reset-failed; systemctl restart docker; ! systemctl start alertmanager-sidecar'
   [[ -z $(alertmanager_container) ]] || fail 'the unit has started Alertmanager'
+}
+
+# Alertmanager has just started, so it knows its peer only through a working sidecar.
+sidecar_rejoins() {
+  until_true 90 lists_machine1 || fail 'the member has not rejoined'
+}
+
+lists_machine1() {
+  api /api/v2/status | grep --fixed-strings '"address":"10.99.0.1:9094"'
 }
 
 prepare_sidecar_host() {
