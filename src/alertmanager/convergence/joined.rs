@@ -157,7 +157,8 @@ impl JoinCheck {
         }
 
         // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
-        if status.interface.gossip_port == GossipPort::Unknown {
+        // Its result can be newer than the reports that name the firewall.
+        if matches!(status.interface.gossip_port, GossipPort::Unknown | GossipPort::Dropped) {
             let text =
                 format!("no connection from {interface} has reached the gossip port here yet");
             return Err(NotJoined::Yet(vec![text]));
