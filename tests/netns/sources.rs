@@ -125,24 +125,19 @@ fn replies_leave_from_the_address_that_was_called() {
         wire.right.run("ping", &["-q", "-i0.02", "-c10", "-W1", "10.99.0.1"]);
         assert_eq!(wg2.endpoint().to_string(), endpoint);
     }
+    // The kernel drops the subnet's route for a moment when its primary address is deleted. This route stays.
+    wire.left.ip("route add 10.0.0.200/32 dev eth0");
     // The address in use must not change when others are deleted and added.
     wg2.wg_set_peer(&wg1, "endpoint 10.0.0.2:10000");
-    let replace = |address| {
+    let pings = Pings::start(&wire.right, "10.99.0.1", millis(20));
+    for address in ["10.0.0.1", "10.0.0.3", "fd00:aa::1", "fd00:aa::3"] {
         wire.delete(address);
         std::thread::sleep(millis(150));
         wire.add(address);
         std::thread::sleep(millis(150));
         assert_eq!(wg2.endpoint().to_string(), "10.0.0.2:10000", "while {address} was replaced");
-    };
-    let pings = Pings::start(&wire.right, "10.99.0.1", millis(20));
-    ["10.0.0.3", "fd00:aa::1", "fd00:aa::3"].into_iter().for_each(replace);
+    }
     assert_eq!(pings.lost(150), 0);
-
-    // While the kernel promotes a successor of the primary address, the subnet has no route. That can cost one reply.
-    let pings = Pings::start(&wire.right, "10.99.0.1", millis(20));
-    replace("10.0.0.1");
-    let lost = pings.lost(50);
-    assert!(lost <= 1, "{lost} pings lost");
     assert_eq!(wg2.endpoint().to_string(), "10.0.0.2:10000");
     wire.end([wg1, wg2]);
 }
