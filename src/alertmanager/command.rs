@@ -103,7 +103,7 @@ fn has_help(path: &Path) -> bool {
     contains(path, &HELP_TEXT.join(" "))
 }
 
-/// Returns true if a file of any size contains a text. What cannot be read does not.
+/// Returns true if a file of any size contains a text. An unreadable file gives false.
 pub(super) fn contains(path: &Path, text: &str) -> bool {
     const CHUNK_LEN: u64 = 1 << 16;
     let text = text.as_bytes();

@@ -57,7 +57,7 @@ pub(super) struct LocalAlertmanager<'a> {
     container_fix: Option<String>,
 }
 
-/// What can only be seen from within the network namespace of the interface.
+/// The facts that are visible only in the interface's network namespace.
 struct Inside {
     observed: Observed,
     /// The listening sockets, without those of other clusters.

@@ -54,7 +54,7 @@ impl Stray {
     }
 }
 
-/// What the Alertmanager of this machine shows of its cluster.
+/// The local Alertmanager's view of its cluster.
 #[derive(Default)]
 pub(super) struct LocalView {
     pub(super) listed: Alive,

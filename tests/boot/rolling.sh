@@ -4,7 +4,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
-# What the log says between the first move and the last.
+# The log messages between the first move and the last.
 readonly MIDWAY='gossiped to a member outside the overlay'
 
 rolling_restart() {
@@ -184,7 +184,7 @@ separate_members() {
   move_members
   said 'will join the Alertmanager on machine2'
 
-  # The old port stays closed on the way back.
+  # The old port stays closed during the rollback.
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 9094 drop; }'
   type_block block:roll-back-members
   said 'has not rejoined its cluster'

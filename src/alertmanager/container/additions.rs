@@ -10,7 +10,7 @@ use crate::text::{shell, wrap};
 /// The name by which a Compose file refers to a volume that was anonymous.
 const VOLUME_KEY: &str = "alertmanager-storage";
 
-/// What the definition of a container lacks.
+/// The lines to add to a container's definition.
 pub(crate) struct Additions<'a> {
     container: &'a Inspected,
     /// The launcher's arguments, up to Alertmanager's binary.

@@ -57,7 +57,7 @@ pub(crate) struct Progress {
     pub(crate) start_delay: Duration,
 }
 
-/// What the members have sent in one poll.
+/// The members' responses to one poll.
 struct Exchange {
     /// The member list of each member, in their order.
     results: Vec<Result<Alive, Error>>,

@@ -33,7 +33,7 @@ pub(super) struct Host {
     pub(super) config: Config,
 }
 
-/// What `detach` has done to the service.
+/// The effect of `detach` on the service.
 pub(super) enum Detached {
     Unchanged,
     Kept,

@@ -1,6 +1,6 @@
 //! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the [`host`] may follow a container.
 //!
-//! They never create, stop or change a container. What its definition lacks is printed, for whatever owns it.
+//! They never create, stop or change a container. They print the lines that its definition needs.
 
 mod host;
 
