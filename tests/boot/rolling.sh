@@ -84,15 +84,9 @@ blocked_tunnel() {
   refuses_to_move 'the tunnel to machine2 is down'
   nft delete table ip between
   move_members
-  # The TCP standby is dialled again only after up to 30 s, and `doctor` rightly fails until then.
-  on_both has_tcp_fallback
   add_offered_strict
   roll_back
   nothing_is_lost
-}
-
-has_tcp_fallback() {
-  until_true 60 on sh -c 'hushwire status --json | grep "\"tcp_fallback\": *\"up\""' || fail 'the TCP fallback stays down'
 }
 
 blocked_overlay() {

@@ -7,9 +7,14 @@ const MAX_STANDBY_DELAY: Duration = Duration::from_secs(30);
 /// The longest delay while the peer is unreachable without it.
 const MAX_NEEDED_DELAY: Duration = Duration::from_secs(2);
 
-/// `None` unless the last attempt has failed.
+/// The schedule of the attempts to connect to one peer.
 #[derive(Default)]
-pub(super) struct Backoff(Option<Failures>);
+pub(super) struct Backoff {
+    /// `None` unless the last attempt has failed.
+    failures: Option<Failures>,
+    /// True if UDP does not reach the peer.
+    is_needed: bool,
+}
 
 /// The first and the last of consecutive failures.
 #[derive(Clone, Copy)]
@@ -19,21 +24,30 @@ struct Failures {
 }
 
 impl Backoff {
+    /// Records whether the peer is unreachable without the connection.
+    pub(super) fn set_needed(&mut self, is_needed: bool) {
+        // UDP has returned, so the peer has started or a firewall has opened, probably for TCP too.
+        if self.is_needed && !is_needed {
+            self.failures = None;
+        }
+        self.is_needed = is_needed;
+    }
+
     /// Records the outcome of an attempt.
     pub(super) fn record(&mut self, now: Instant, has_succeeded: bool) {
-        let first = self.0.map_or(now, |failures| failures.first);
-        self.0 = (!has_succeeded).then_some(Failures { first, last: now });
+        let first = self.failures.map_or(now, |failures| failures.first);
+        self.failures = (!has_succeeded).then_some(Failures { first, last: now });
     }
 
     /// Returns true if the next attempt is due.
-    pub(super) fn is_due(&self, now: Instant, is_needed: bool) -> bool {
-        self.left(now, is_needed).is_zero()
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.left(now).is_zero()
     }
 
     /// Returns the time until the next attempt. The delay is half as long as the failures have lasted.
-    pub(super) fn left(&self, now: Instant, is_needed: bool) -> Duration {
-        let Some(Failures { first, last }) = self.0 else { return Duration::ZERO };
-        let max = if is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };
+    pub(super) fn left(&self, now: Instant) -> Duration {
+        let Some(Failures { first, last }) = self.failures else { return Duration::ZERO };
+        let max = if self.is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };
         let due = last + ((last - first) / 2).min(max);
         due.saturating_duration_since(now)
     }
@@ -50,7 +64,8 @@ mod tests {
         let mut attempts = |seconds: u32, is_needed, succeeds| {
             let ticks = (0..2 * seconds).filter(|_| {
                 now += Duration::from_millis(500);
-                let is_due = backoff.is_due(now, is_needed);
+                backoff.set_needed(is_needed);
+                let is_due = backoff.is_due(now);
                 if is_due {
                     backoff.record(now, succeeds);
                 }
@@ -64,5 +79,18 @@ mod tests {
         assert_eq!(attempts(10, true, false), 5);
         attempts(2, true, true);
         assert_eq!(attempts(2, false, false), 4, "a success resets the delay");
+    }
+
+    #[test]
+    fn standby_is_dialed_at_once_when_udp_returns() {
+        let (start, mut backoff) = (Instant::now(), Backoff::default());
+        let now = start + Duration::from_secs(600);
+        backoff.set_needed(true);
+        backoff.record(start, false);
+        backoff.record(now, false);
+        assert!(!backoff.is_due(now));
+
+        backoff.set_needed(false);
+        assert!(backoff.is_due(now));
     }
 }

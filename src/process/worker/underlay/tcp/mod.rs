@@ -154,17 +154,18 @@ impl Dialer {
         while let Ok(is_connected) = transport::is_connected(&packets, self.peer).await {
             let is_needed = !is_connected && transport::is_needed(&packets, self.peer).await;
             let is_new = addresses.has_changed().unwrap_or_default();
+            backoff.set_needed(is_needed);
 
             if is_connected {
                 transport::wait_while_connected(&packets, self.peer).await;
                 backoff.record(Clock::now(), true);
-            } else if is_new || backoff.is_due(Clock::now(), is_needed) {
+            } else if is_new || backoff.is_due(Clock::now()) {
                 let round = addresses.borrow_and_update().clone();
                 let was_heard = self.connect_and_carry(&packets, round).await;
                 backoff.record(Clock::now(), was_heard);
             } else if !is_needed {
                 tokio::select! {
-                    () = sleep(backoff.left(Clock::now(), false)) => {}
+                    () = sleep(backoff.left(Clock::now())) => {}
                     () = transport::wait_until_needed(&packets, self.peer) => {}
                     Ok(()) = addresses.changed() => addresses.mark_changed(),
                 }
