@@ -49,17 +49,14 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
     let mut checks = match overlay::has_firewall(interface) {
         Ok(true) => vec![not_running],
         Ok(false) => vec![Check::failed_here(Cause::Unprotected, "")],
-        Err(overlay::Error::Firewall(error)) if !is_evidence(error.kind()) => {
-            vec![not_running, firewall_not_checked()]
-        }
-        Err(overlay::Error::Firewall(error)) if error.kind() == ErrorKind::PermissionDenied => {
+        Err(overlay::Error::Firewall(error)) if is_evidence(error.kind()) => {
+            if error.kind() != ErrorKind::PermissionDenied {
+                return vec![Check::failed_here(Cause::NoNftables, &error.to_string())];
+            }
             let failure = Check::failed_here(Cause::NoNetAdmin, "");
             return vec![failure.with_fix(Platform::detect().net_admin_fix())];
         }
-        Err(overlay::Error::Firewall(error)) => {
-            return vec![Check::failed_here(Cause::NoNftables, &error.to_string())];
-        }
-        Err(error) => vec![not_running, Check::skipped(format!("firewall not checked: {error}"))],
+        Err(error) => vec![not_running, firewall_not_checked(error)],
     };
     for conflict in &facts.conflicts {
         checks.push(Check::failed_here(Cause::Conflict, conflict));
@@ -237,7 +234,7 @@ fn check_firewall(facts: &Facts, interface: &str) -> Check {
     match overlay::has_firewall(interface) {
         _ if !facts.allows_gossip() => return Check::failed_here(Cause::FilterBlocksGossip, ""),
         Ok(false) => return Check::failed_here(Cause::NoFirewallTable, ""),
-        Err(_) => return firewall_not_checked(),
+        Err(error) => return firewall_not_checked(error),
         Ok(true) => {}
     }
 
@@ -250,12 +247,18 @@ fn check_firewall(facts: &Facts, interface: &str) -> Check {
     }
 }
 
-fn firewall_not_checked() -> Check {
-    if rustix::process::geteuid().is_root() {
-        Check::skipped("firewall not checked: this process cannot read it without CAP_NET_ADMIN")
-    } else {
-        Check::skipped("firewall not checked: run this as root")
-    }
+fn firewall_not_checked(error: overlay::Error) -> Check {
+    let reason = match error {
+        overlay::Error::Firewall(error) if error.kind() != ErrorKind::PermissionDenied => {
+            error.to_string()
+        }
+        overlay::Error::Firewall(_) if rustix::process::geteuid().is_root() => {
+            "this process cannot read it without CAP_NET_ADMIN".to_owned()
+        }
+        overlay::Error::Firewall(_) => "run this as root".to_owned(),
+        other => other.to_string(),
+    };
+    Check::skipped(format!("firewall not checked: {reason}"))
 }
 
 /// Returns by how much the clock was set back since hushwire read or stored its configuration.
@@ -271,4 +274,20 @@ fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
 
     let earliest = stored.max(Some(SystemTime::UNIX_EPOCH + loaded + age))?;
     earliest.duration_since(SystemTime::now()).ok().filter(|step| *step >= CLOCK_STEP_THRESHOLD)
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn privileges_are_blamed_only_for_a_permission_error() {
+        let message =
+            |errno: Errno| firewall_not_checked(overlay::Error::Firewall(errno.into())).message;
+        let denied = message(Errno::PERM);
+        assert!(denied.ends_with("CAP_NET_ADMIN") || denied.ends_with("as root"), "{denied}");
+        assert!(message(Errno::NOMEM).ends_with("(os error 12)"));
+    }
 }
