@@ -329,7 +329,7 @@ impl Prober<'_> {
             Some(replies) if replies.count() > 0 => replies,
             Some(_) => return skipped("pings get no reply, and gossip needs none"),
             None if self.may_ping(peer) => {
-                return skipped("ping needs CAP_NET_RAW or net.ipv4.ping_group_range");
+                return skipped(&why_no_pings(self.pings.wait().as_ref().err()));
             }
             None if peer.allow.is_some() => {
                 return skipped("allow in its [[peer]] has no \"icmp\"");
@@ -371,4 +371,31 @@ impl Prober<'_> {
 
 fn is_lossy(replies: &Replies) -> bool {
     replies.missing() >= LOSS_THRESHOLD
+}
+
+/// Returns why a peer that may be pinged was not. `error` is that of the whole series.
+fn why_no_pings(error: Option<&io::Error>) -> String {
+    match error {
+        Some(error) if error.kind() == ErrorKind::PermissionDenied => {
+            "ping needs CAP_NET_RAW or net.ipv4.ping_group_range".to_owned()
+        }
+        Some(error) if OverlayNetns::may_return(error) => OverlayNetns::explain(error).to_owned(),
+        Some(error) => format!("cannot ping: {error}"),
+        None => "no ping was sent".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn privileges_are_blamed_only_for_a_permission_error() {
+        let reason = |errno: Errno| why_no_pings(Some(&errno.into()));
+        assert!(reason(Errno::ACCESS).contains("CAP_NET_RAW"));
+        assert!(reason(Errno::NOENT).contains("the container of the interface"));
+        assert!(reason(Errno::MFILE).ends_with("(os error 24)"));
+    }
 }
