@@ -296,7 +296,7 @@ impl<'a> Setup<'a> {
             let problem = format!("runs with the image's own {file}, which pages nobody");
             note(problem, "mount your configuration there".to_owned());
         }
-        if let Some(storage) = member.passing_storage() {
+        if let Some(storage) = member.ephemeral_storage() {
             let problem =
                 format!("loses its storage, {}, when it is replaced", shell::quote(storage));
             note(problem, "mount a named volume there".to_owned());

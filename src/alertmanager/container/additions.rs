@@ -34,12 +34,13 @@ impl<'a> Additions<'a> {
 
         // Without flags to read, the stock image's volume is the best guess.
         let storage = container.storage().unwrap_or_else(|| "/alertmanager".into());
-        let volume = container
-            .anonymous_volume(&storage)
-            .or_else(|| {
-                container.details.mount_of(&storage).filter(|it| is_inherited(container, it))
-            })
-            .filter(|_| !container.details.host_config.auto_remove);
+        let inherited =
+            container.details.mount_of(&storage).filter(|it| is_inherited(container, it));
+        // With `--rm`, such a volume is deleted before the next container could mount it.
+        let outlives_container = !container.details.host_config.auto_remove;
+        let volume =
+            container.anonymous_volume(&storage).or(inherited).filter(|_| outlives_container);
+
         let command = container.direct_command().filter(|_| !container.has_launcher());
         Some(Self { container, launcher, command, directories, volume })
     }
@@ -67,7 +68,7 @@ impl<'a> Additions<'a> {
         if let Some(port) = old_port.filter(|port| self.container.details.publishes(*port)) {
             text += &format!("Delete the lines that publish port {port}.\n");
         }
-        if let Some(storage) = self.container.passing_storage() {
+        if let Some(storage) = self.container.ephemeral_storage() {
             text += &wrap::lines(&format!(
                 "Its storage, {}, ends with the container. The next one gets the silences only from another member, \
                  so mount a named volume there.",
@@ -111,7 +112,9 @@ impl<'a> Additions<'a> {
         if self.container.stops_too_fast() {
             options.push(format!("--stop-timeout {STOP_TIMEOUT}"));
         }
-        options.extend(self.command.as_ref().map(|_| format!("--entrypoint {LAUNCHER}")));
+        if self.command.is_some() {
+            options.push(format!("--entrypoint {LAUNCHER}"));
+        }
 
         let lines = |items: &[String]| format!("\n\n    {}\n", items.join(" \\\n    "));
         let mut text = "Add these options where the container is created:".to_owned();

@@ -1,6 +1,7 @@
 //! The containers of Alertmanager on this machine, as Docker and `/proc` show them.
 //!
-//! Whatever owns a container stops and replaces it. This module changes none, and reads no script in one.
+//! Only its owner, such as Compose or a unit, stops and replaces a container. This module changes none, and reads no script
+//! in one.
 
 pub(crate) mod additions;
 
@@ -138,7 +139,7 @@ impl Inspected {
     }
 
     /// Returns that directory if it ends with the container.
-    pub(crate) fn passing_storage(&self) -> Option<PathBuf> {
+    pub(crate) fn ephemeral_storage(&self) -> Option<PathBuf> {
         self.storage().filter(|storage| match self.details.mount_of(storage) {
             Some(mount) if mount.kind != "tmpfs" => {
                 self.details.host_config.auto_remove && self.anonymous_volume(storage).is_some()

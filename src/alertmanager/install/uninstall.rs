@@ -73,7 +73,7 @@ impl Plan {
         on_overlay(&self.addresses).filter_map(launching_container).collect()
     }
 
-    /// Adds what the uninstall does to a service, or what prevents that.
+    /// Adds the change for a service to the plan, or the obstacle to it.
     fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
         let name = service.name();
         let obeys = service.obeys_record();

@@ -197,7 +197,7 @@ impl Claim {
     }
 }
 
-/// What a peer has recorded about a machine, for a gap in that machine's own log.
+/// A peer's records about a machine, for a gap in that machine's own log.
 struct Testimony {
     /// The end of the last time within the gap in which the peer received from the machine.
     last_heard: Option<u64>,

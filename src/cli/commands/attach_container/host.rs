@@ -19,7 +19,7 @@ use crate::sys::command;
 use crate::sys::namespace::Namespace;
 
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
-/// The ending of the file that says whether `attach` has enabled and started the service and its firewall, so that `detach` can undo that.
+/// The suffix of the file that lists which of the next three steps `attach` has taken, so that `detach` can undo them.
 const RECORD: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
@@ -47,6 +47,7 @@ impl Host {
         let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let running = running_with(&self.config.path).and_then(|it| it.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
+
         let result = self.change(|transaction| {
             transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
             let has_new_files = self.declare(transaction, netns)?;
@@ -69,6 +70,7 @@ impl Host {
 
         match &result {
             Ok(_) if may_restart => self.clean_up(former.as_ref(), wanted),
+            // hushwire may have entered the new container before the rollback.
             Err(_) if running != netns.map(Netns::to_string) => {
                 self.clean_up(netns, former.as_ref())
             }
@@ -92,6 +94,7 @@ impl Host {
             } else if has_new_files {
                 command::run("systemctl", &["daemon-reload"])?;
             }
+
             if record.contains(ENABLED) {
                 transaction.set_enabled(false)?;
             }
@@ -165,8 +168,9 @@ impl Host {
         let kept = fs::read(&file).ok().filter(|_| self.own_netns().as_ref() == Some(netns));
         let has_changed =
             transaction.write(&file, &kept.unwrap_or_else(|| netns.to_file().into()), 0o644)?;
-        let needs_drop_in = !self.unit.may_enter_containers();
-        Ok(needs_drop_in && transaction.write(&drop_in, DROP_IN.as_bytes(), 0o644)? || has_changed)
+        let has_new_drop_in = !self.unit.may_enter_containers()
+            && transaction.write(&drop_in, DROP_IN.as_bytes(), 0o644)?;
+        Ok(has_changed || has_new_drop_in)
     }
 
     /// Waits until hushwire runs with its files, and a container that runs has the interface.
@@ -205,18 +209,19 @@ impl Host {
     ///
     /// `followed` is what hushwire follows now, which may be the same container under another selector.
     fn clean_up(&self, left: Option<&Netns>, followed: Option<&Netns>) {
+        if left == followed {
+            return;
+        }
+        let Some(container) = left.and_then(engine::namespace) else { return };
         let Ok(own) = Namespace::open(Path::new(crate::sys::namespace::OWN)) else { return };
         let in_use = followed.and_then(engine::namespace);
-        let is_unused =
-            |it: &Namespace| !own.is(it) && !in_use.as_ref().is_some_and(|used| used.is(it));
-        if let Some(container) =
-            left.filter(|_| left != followed).and_then(engine::namespace).filter(is_unused)
-        {
-            // It may have exited, and its table with it.
-            let _ = container.inside(|| {
-                overlay::remove_firewall(&self.config.interface.name, &NetnsTarget::Own)
-            });
+        if own.is(&container) || in_use.is_some_and(|it| it.is(&container)) {
+            return;
         }
+
+        // It may have exited, and its table with it.
+        let _ = container
+            .inside(|| overlay::remove_firewall(&self.config.interface.name, &NetnsTarget::Own));
     }
 }
 
@@ -229,24 +234,22 @@ fn has_loaded(status: &DaemonState, netns: Option<&Netns>) -> bool {
 /// Returns why the interface is not where it belongs. A container that does not run needs none.
 fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<String> {
     let interface = &status.interface;
-    let is_up = match netns {
-        Some(Netns::Container(container)) => match engine::find(container, engine::LIMIT) {
-            Ok(process) => {
-                let has_address = || {
-                    let present = overlay::addresses_of_others(|name, _| name != interface.name);
-                    present
-                        .iter()
-                        .any(|(it, _)| interface.address.iter().any(|own| own.addr() == *it))
-                };
-                let namespace = process.namespace().ok().flatten();
-                interface.attached
-                    && namespace.is_some_and(|it| it.inside(has_address).unwrap_or(false))
-            }
-            Err(Absent::NotRunning(_)) => true,
+    let mut is_up = interface.attached;
+
+    if let Some(Netns::Container(container)) = netns {
+        let process = match engine::find(container, engine::LIMIT) {
+            Ok(process) => process,
+            Err(Absent::NotRunning(_)) => return None,
             Err(absent) => return Some(absent.to_string()),
-        },
-        _ => interface.attached,
-    };
+        };
+        let has_address = || {
+            let present = overlay::addresses_of_others(|name, _| name != interface.name);
+            present.iter().any(|(it, _)| interface.address.iter().any(|own| own.addr() == *it))
+        };
+        // If the container exits just now, the next poll notices that.
+        let namespace = process.namespace().ok().flatten();
+        is_up = is_up && namespace.is_some_and(|it| it.inside(has_address).unwrap_or(false));
+    }
     (!is_up).then(|| format!("{} has not come up: {}", interface.name, interface.detail))
 }
 
@@ -254,16 +257,19 @@ fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
 fn record(transaction: &mut Transaction<'_>, has_started: bool) -> io::Result<()> {
     let path = transaction.state_file(RECORD);
     let before = fs::read_to_string(&path).unwrap_or_default();
+    let was_stopped = has_started && !transaction.was_started();
     let steps = [
         (ENABLED, !transaction.was_enabled()),
-        (STARTED, has_started && !transaction.was_started()),
-        (
-            INSTALLED_FIREWALL,
-            has_started && !transaction.was_started() && !transaction.had_firewall(),
-        ),
+        (STARTED, was_stopped),
+        (INSTALLED_FIREWALL, was_stopped && !transaction.had_firewall()),
     ];
-    let done = steps.iter().filter(|(word, is_new)| *is_new || before.contains(word));
-    let text: String = done.map(|(word, _)| format!("{word}\n")).collect();
+
+    let mut text = String::new();
+    for (word, is_new) in steps {
+        if is_new || before.contains(word) {
+            text += &format!("{word}\n");
+        }
+    }
     if !text.is_empty() {
         transaction.write(&path, text.as_bytes(), 0o644)?;
     }

@@ -71,11 +71,10 @@ pub(super) fn attach(
     let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(Failure::failed)?;
 
     let mut text = wrap::lines(&describe(request, &host, found.as_ref(), has_changed));
-    match &found {
-        Some(container) => text += &instructions(request, config, container),
-        None => text.extend(
-            running.map(|it| wrap::lines(&format!("{it}: if you meant that, attach it instead."))),
-        ),
+    if let Some(container) = &found {
+        text += &instructions(request, config, container);
+    } else if let Some(running) = running {
+        text += &wrap::lines(&format!("{running}: if you meant that, attach it instead."));
     }
     Ok(out.write_all(text.as_bytes())?)
 }
@@ -88,7 +87,9 @@ pub(super) fn detach(
 ) -> Result<(), Failure> {
     let host = load(&config_with(target), environment)?;
     let (config, unit) = (&host.config, &host.unit.name);
-    let netns = Netns::Container(parse(target, config)?);
+    let wanted = parse(target, config)?;
+    let netns = Netns::Container(wanted.clone());
+
     if let Some(other) = host.own_netns().filter(|own| *own != netns) {
         return Err(refusal(format_args!("hushwire follows {other}, not {netns}")));
     }
@@ -99,13 +100,15 @@ pub(super) fn detach(
                 config.path.display()
             )));
         }
+
         // Without a selector, only a container on the host network can have been attached.
         let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(refusal)?;
-        let found = docker.selected(&parse(target, config)?.which).map_err(refusal)?;
+        let found = docker.selected(&wanted.which).map_err(refusal)?;
         if !found.is_some_and(|details| details.is_on_host_network()) {
             return Ok(writeln!(out, "{netns} is not attached; nothing was changed")?);
         }
     }
+
     if let Some(member) = Member::find(config).filter(|member| member.needs_overlay) {
         return Err(refusal(format_args!(
             "{} is in a cluster that gossips over the overlay, and would page on its own without it. First deploy \
@@ -230,12 +233,15 @@ fn refuse_harm(
 
     let Some(container) = found else { return Ok(()) };
     let name = container.details.name();
-    if matches!(&wanted.which, Selector::Name(given) if given != name && container.details.id.starts_with(given))
+    if let Selector::Name(given) = &wanted.which
+        && given != name
+        && container.details.id.starts_with(given)
     {
         return Err(refusal(format_args!(
             "an ID would not match the next container; run `hushwire attach {PREFIX}{name}`"
         )));
     }
+
     let inside: Vec<_> = live_cluster::processes().into_iter().filter(gets_interface).collect();
     if !container.is_alertmanager() && (inside.is_empty() || is_on_host) {
         return Err(refusal(format_args!(
@@ -350,9 +356,14 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
     if config.path != Path::new(DEFAULT_CONFIG) {
         launcher.push(format!("--config={}", config.path.display()));
     }
-    let mut options =
-        Vec::from_iter(request.migration.map(|step| format!("--migrate={}", step.name())));
-    options.extend(request.no_timers.then(|| "--no-timers".to_owned()));
+
+    let mut options = Vec::new();
+    if let Some(step) = request.migration {
+        options.push(format!("--migrate={}", step.name()));
+    }
+    if request.no_timers {
+        options.push("--no-timers".to_owned());
+    }
     launcher.extend(options.iter().cloned());
     launcher.push("--".to_owned());
 
@@ -366,18 +377,21 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
             options.join(" ")
         ));
     };
-    let lines = additions.render(request.migration.is_none().then(|| config.gossip_port()));
+
+    // A migration keeps the old port, and its guide gives the order.
+    let is_migrating = request.migration.is_some();
+    let lines = additions.render((!is_migrating).then(|| config.gossip_port()));
     let cluster = container.process.and_then(|process| LiveCluster::of(process, config));
-    let order = match cluster.map(|cluster| cluster.exception) {
-        Some(Some(exception)) if request.migration.is_none() => {
+    let order = match cluster.filter(|_| !is_migrating) {
+        Some(LiveCluster { exception: Some(exception) }) => {
             format!("Do not deploy that yet. {}", exception.advice(&shell::quote(request.target)))
         }
-        Some(None) if request.migration.is_none() => {
+        Some(LiveCluster { exception: None }) => {
             "It is in a live cluster. Attach the containers on all machines first. Then deploy on one after the \
              other, and only if `hushwire wait --joined` passes."
                 .to_owned()
         }
-        _ => "Then deploy it, and run `hushwire doctor`.".to_owned(),
+        None => "Then deploy it, and run `hushwire doctor`.".to_owned(),
     };
     format!("\n{lines}{}", wrap::lines(&order))
 }
