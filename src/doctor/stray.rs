@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
-use crate::alertmanager::census::{self, Identity};
+use crate::alertmanager::census::{self, Answer, Identity};
 use crate::alertmanager::memberlist::{Alive, Member};
 use crate::alertmanager::observe::sockets::Sockets;
 use crate::alertmanager::observe::{discover, observed};
@@ -62,6 +62,19 @@ pub(super) struct LocalView {
     pub(super) label: Option<String>,
 }
 
+/// The member lists of the local Alertmanager, and of those that answer on the overlay.
+struct Survey {
+    local: LocalView,
+    label: String,
+    /// The members of peers that the local one does not list at their overlay address.
+    responders: Vec<Responder>,
+}
+
+struct Responder {
+    machine: String,
+    answer: Answer,
+}
+
 /// Returns the members outside the overlay.
 pub(super) fn find(
     facts: &Facts,
@@ -70,53 +83,84 @@ pub(super) fn find(
     local: LocalView,
 ) -> Vec<Stray> {
     let Some(config) = &facts.config else { return Vec::new() };
-    // A member that is alone sends nothing to anybody.
-    let listed = Some(&local.listed).filter(|listed| listed.len() > 1);
-
-    // A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
-    let mut unlisted = reachable_members(facts, config, status);
-    unlisted.retain(|member| !listed.into_iter().flatten().any(|(at, _)| *at == member.address));
-
-    // The daemon learns the label from gossip in the tunnel, of which there is none before the first move.
-    let label = local.label.or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
-    // Another check reports that the namespace cannot be entered.
-    let answers = netns.inside(|| census::take(&unlisted, &label, TIMEOUT)).unwrap_or_default();
-    let answers: Vec<_> =
-        unlisted.iter().zip(answers).filter_map(|(member, it)| Some((member, it.ok()?))).collect();
-
-    let lists = || answers.iter().map(|(_, answer)| &answer.listed).chain(listed);
-    let mut addresses = observed::strays(config, lists());
+    let survey = Survey::take(facts, reachable_members(facts, config, status), netns, local);
+    let mut addresses = observed::strays(config, survey.lists());
 
     // The firewall blocks the addresses of removed machines.
     let removed = Removed::listed(&LastKnownGood::of(&config.path, facts.kept.parent()));
     addresses.retain(|it| !removed.contains(&it.ip().into()));
 
     parallel::map(addresses, |address| {
-        let is_there = |identity: &Identity| identity.0 == address;
-        let responder = answers.iter().find(|(_, it)| it.identity.as_ref().is_some_and(is_there));
-        if let Some((member, answer)) = responder {
+        if let Some(Responder { machine, answer }) = survey.responder_at(address) {
             let state = if answer.listed.len() == 1 { State::Alone } else { State::Live };
-            return Stray { address, machine: Some(member.name.clone()), state };
+            return Stray { address, machine: Some(machine.clone()), state };
         }
-        if Some(address) == local.advertised {
-            return Stray {
-                address,
-                machine: config.interface.machine.clone(),
-                state: State::Live,
-            };
+        if Some(address) == survey.local.advertised {
+            let machine = config.interface.machine.clone();
+            return Stray { address, machine, state: State::Live };
         }
 
-        let names: BTreeSet<_> = lists().flatten().filter(|it| is_there(it)).collect();
-        let is_gone = || census::live(names, &label).is_empty();
-        let state = match (!config.is_strict()).then(|| netns.inside(is_gone)) {
-            Some(Ok(true)) => State::Gone,
-            Some(Ok(false)) => State::Live,
-            _ => State::Unknown,
-        };
         let has_ip = |peer: &&PeerStatus| peer.endpoint.is_some_and(|it| it.ip() == address.ip());
         let machine = status.peers.iter().find(has_ip).map(|peer| peer.label().to_owned());
-        Stray { address, machine, state }
+        Stray { address, machine, state: survey.probe(address, config, netns) }
     })
+}
+
+impl Survey {
+    /// Queries those of the `members` that the local one does not list.
+    ///
+    /// A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
+    fn take(
+        facts: &Facts,
+        mut members: Vec<Member>,
+        netns: &OverlayNetns,
+        mut local: LocalView,
+    ) -> Self {
+        // A member that is alone sends nothing to anybody.
+        if local.listed.len() == 1 {
+            local.listed.clear();
+        }
+        members.retain(|member| local.listed.iter().all(|(at, _)| *at != member.address));
+
+        // The daemon learns the label from gossip in the tunnel, of which there is none before the first move.
+        let label = local.label.take().or_else(|| fetch_label(&facts.interface));
+        let label = label.unwrap_or_default();
+        // Another check reports that the namespace cannot be entered.
+        let answers = netns.inside(|| census::take(&members, &label, TIMEOUT)).unwrap_or_default();
+
+        let mut responders = Vec::new();
+        for (member, answer) in members.into_iter().zip(answers) {
+            // The check of the local list reports a member that is neither listed nor answers.
+            if let Ok(answer) = answer {
+                responders.push(Responder { machine: member.name, answer });
+            }
+        }
+        Self { local, label, responders }
+    }
+
+    fn lists(&self) -> impl Iterator<Item = &Alive> {
+        self.responders.iter().map(|it| &it.answer.listed).chain([&self.local.listed])
+    }
+
+    /// Returns the responder that advertises an address.
+    fn responder_at(&self, address: SocketAddr) -> Option<&Responder> {
+        let is_there = |(advertised, _): &Identity| *advertised == address;
+        self.responders.iter().find(|it| it.answer.identity.as_ref().is_some_and(is_there))
+    }
+
+    /// Pings a listed member outside the overlay.
+    fn probe(&self, address: SocketAddr, config: &Config, netns: &OverlayNetns) -> State {
+        if config.is_strict() {
+            return State::Unknown;
+        }
+
+        let names: BTreeSet<_> = self.lists().flatten().filter(|(at, _)| *at == address).collect();
+        match netns.inside(|| census::live(names, &self.label)) {
+            Ok(live) if live.is_empty() => State::Gone,
+            Ok(_) => State::Live,
+            Err(_) => State::Unknown,
+        }
+    }
 }
 
 /// Returns the members of the healthy peers with which the filter allows gossip.
