@@ -210,11 +210,13 @@ impl<'a> LocalAlertmanager<'a> {
 
     /// Moves the members of a live cluster from `strays` into one failure: each has the same cause and next step.
     fn absorb_live_strays(&self, mut failure: Check, strays: &mut Vec<Stray>) -> Check {
+        // The flags of a member that listens on one address are not known here.
+        let has_tls = self.observed.flags.as_ref().is_some_and(Flags::has_tls)
+            || strays.iter().any(Stray::has_tls);
         let live = strays.extract_if(.., |stray| stray.may_be_live());
         let outside: BTreeSet<_> = live.map(|stray| stray.label()).collect();
 
         if !outside.is_empty() {
-            let has_tls = self.observed.flags.as_ref().is_some_and(Flags::has_tls);
             let place = if has_tls { "outside the overlay" } else { "in plaintext" };
             failure.add_observation(&format!("still {place}: {}", text::list(&outside)));
         }

@@ -9,7 +9,7 @@ use super::facts::Facts;
 use super::finding::Check;
 use super::netns::OverlayNetns;
 use crate::alertmanager::census::{self, Answer, Identity};
-use crate::alertmanager::memberlist::{Alive, Member};
+use crate::alertmanager::memberlist::{self, Alive, Member};
 use crate::alertmanager::observe::sockets::Sockets;
 use crate::alertmanager::observe::{discover, observed};
 use crate::cause::{Cause, Context};
@@ -34,6 +34,8 @@ pub(super) struct Stray {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Live,
+    /// It is live, and gossips over TLS.
+    Tls,
     /// It lists only itself.
     Alone,
     /// It is listed, and answers nowhere.
@@ -46,6 +48,10 @@ impl Stray {
     /// Returns false if only a member list is left of it.
     pub(super) fn may_be_live(&self) -> bool {
         self.state != State::Gone
+    }
+
+    pub(super) fn has_tls(&self) -> bool {
+        self.state == State::Tls
     }
 
     /// Returns the name of its machine, else its address.
@@ -155,11 +161,16 @@ impl Survey {
         }
 
         let names: BTreeSet<_> = self.lists().flatten().filter(|(at, _)| *at == address).collect();
-        match netns.inside(|| census::live(names, &self.label)) {
-            Ok(live) if live.is_empty() => State::Gone,
-            Ok(_) => State::Live,
-            Err(_) => State::Unknown,
-        }
+        let state = || {
+            if !census::live(names, &self.label).is_empty() {
+                State::Live
+            } else if memberlist::speaks_tls(address) {
+                State::Tls
+            } else {
+                State::Gone
+            }
+        };
+        netns.inside(state).unwrap_or(State::Unknown)
     }
 }
 
@@ -186,6 +197,7 @@ pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Che
     let Stray { address, machine, state } = stray;
     let effect = match (state, installed(facts, netns)) {
         (State::Alone, _) => "it runs alone, and notifies on its own",
+        (State::Tls, _) => "only TLS protects its gossip",
         (State::Gone, _) => "it no longer answers, and delays notifications while it is listed",
         (_, Err(_)) => "its gossip is unencrypted unless a firewall blocks it",
         (_, Ok(None)) => "members that list it send it silences in plaintext",
@@ -198,7 +210,7 @@ pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Che
     // Alertmanager 0.25 never suspects a member if the firewall refuses its probes, and passes it on to each new member.
     let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
     let fix = match state {
-        State::Live | State::Alone => Cause::StrayMember.fix(context),
+        State::Live | State::Tls | State::Alone => Cause::StrayMember.fix(context),
         State::Gone => format!("wait until Alertmanager drops it. If {if_gone}"),
         State::Unknown => format!("{}. If {if_gone}", Cause::StrayMember.fix(context)),
     };

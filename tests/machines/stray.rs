@@ -2,12 +2,14 @@
 
 use std::io::{ErrorKind, Read, Write};
 
+use crate::doctor::assert_says;
+use crate::migration::tls_flag;
 use crate::strict::SIGNATURE;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
-use crate::support::{http, random_text, seconds, wait_for};
+use crate::support::{Scratch, http, random_text, seconds, wait_for};
 
 /// Restarts the second of two members without its flags. Returns true if it gets plaintext.
 fn leaks(strict: &str) -> bool {
@@ -64,6 +66,24 @@ fn stray_member_is_named_on_every_machine() {
 #[test]
 fn stray_member_gets_no_plaintext_with_strict() {
     assert!(!leaks("strict = \"root\""));
+}
+
+#[test]
+fn live_member_with_tls_is_not_taken_for_gone() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("tls"));
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let tls = tls_flag(&scratch);
+    let addresses = ["192.0.2.1:9094", "192.0.2.2:9094"].map(String::from);
+    let [first, _second] = [0, 1].map(|index: usize| {
+        let listen = format!("--cluster.listen-address={}", addresses[index]);
+        let peer = format!("--cluster.peer={}", addresses[1 - index]);
+        Alertmanager::start(lab.machine(index + 1), &[listen, peer, tls.clone()])
+    });
+    first.wait_for_members(&addresses, seconds(30));
+
+    let said = tunnels[0].said("doctor");
+    assert_says(&said, "still outside the overlay: machine1 and machine2");
+    assert!(!said.contains("no longer answers"), "{said}");
 }
 
 #[test]

@@ -165,7 +165,7 @@ pub(crate) fn state_size(address: SocketAddr, label: &str, timeout: Duration) ->
 }
 
 /// Returns true if the port speaks TLS. Such a member ignores plaintext, so silence alone does not tell it from a slow one.
-fn speaks_tls(address: SocketAddr) -> bool {
+pub(crate) fn speaks_tls(address: SocketAddr) -> bool {
     let mut head = [0; 2];
     let probed = TimedStream::tcp(address, TLS_PROBE_TIMEOUT).and_then(|mut stream| {
         stream.write_all(TLS_PROBE)?;
