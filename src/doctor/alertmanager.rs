@@ -276,8 +276,9 @@ impl<'a> LocalAlertmanager<'a> {
             _ => checks.extend(self.check_members(facts, netns, healthy)),
         }
 
-        // `strict` would cut off a member that has not moved, and one that runs alone does not see those.
-        let is_too_early = strays.iter().any(Stray::may_be_live) || self.runs_alone();
+        // `strict` would cut off a member that has not moved. Only the list of a member in the cluster rules that out.
+        let is_too_early =
+            strays.iter().any(Stray::may_be_live) || self.runs_alone() || self.listed.is_err();
         if let Some(strict) = stray::check_strict(facts, self.config, netns, self.own)
             && (strict.is_failure() || !is_too_early)
         {

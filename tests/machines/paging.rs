@@ -159,16 +159,31 @@ fn member_or_failed_address_that_the_file_lacks_is_named() {
     assert_says(&text, "the member 10.99.0.3:9094, which is not in the configuration file");
 }
 
-#[test]
-fn api_with_a_password_leaves_the_members_checked_and_the_rest_not() {
-    let lab = Lab::new(2);
-    let tunnels = Tunnel::start_all(&lab, &identities(2));
-    let files = Scratch::new("web");
+/// Returns the flag that protects the API with a password.
+fn password_flag(files: &Scratch) -> String {
     let path = files.path().join("web.yml");
     let users =
         "basic_auth_users: {a: \"$2y$10$X0h1gDsPszWURQaxFh.zoubFi6DXncSjhoQNJgRrnGs7EsimhC7zG\"}";
     std::fs::write(&path, users).expect("cannot write a file");
-    let password = format!("--web.config.file={}", path.display());
+    format!("--web.config.file={}", path.display())
+}
+
+#[test]
+fn strict_is_not_offered_without_a_member_list() {
+    let (lab, files) = (Lab::new(2), Scratch::new("web"));
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    let (password, tls) = (password_flag(&files), crate::migration::tls_flag(&files));
+    let _all = [0, 1].map(|index| start(&tunnels[index], CONFIGURATION, &[&password, &tls]));
+    let text = diagnosed(&tunnels[0], "a password and TLS", &["Alertmanager: not checked"]);
+    assert_says(&text, "members and version not checked");
+    assert!(!text.contains("no live member is outside"), "{text}");
+}
+
+#[test]
+fn api_with_a_password_leaves_the_members_checked_and_the_rest_not() {
+    let (lab, files) = (Lab::new(2), Scratch::new("web"));
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    let password = password_flag(&files);
     let _all =
         [start(&tunnels[0], CONFIGURATION, &[&password]), start(&tunnels[1], CONFIGURATION, &[])];
     let text = diagnosed(&tunnels[0], "a password", &["Alertmanager: not checked"]);
