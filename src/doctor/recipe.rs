@@ -17,7 +17,7 @@ use crate::cause::Cause;
 use crate::config::model::Config;
 use crate::config::netns::{Container, Selector};
 use crate::config::{self, Netns, parser};
-use crate::container::engine::{Details, Docker};
+use crate::container::engine::{Absent, Details, Docker};
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::Unit;
 use crate::text::shell;
@@ -52,19 +52,49 @@ pub(super) fn refine(facts: &Facts, checks: &mut Vec<Check>) {
         return;
     }
 
-    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT);
-    let found = match docker.and_then(|docker| Ok((container::find_all(&docker)?, docker))) {
-        Ok((all, docker)) => {
-            let traps = all.iter().filter_map(|container| volumes_from::check(container, &docker));
-            let traps: Vec<_> = traps.collect();
-            let setup = Setup::new(facts, config, &all, &docker).filter(|_| drop_in.is_none());
-            [setup.map(|setup| setup.check(checks)).unwrap_or_default(), traps].concat()
-        }
-        Err(_) => volumes_from::check_stored(),
+    let found = match check_containers(facts, config, drop_in.is_none(), checks) {
+        Ok(found) => found,
+        Err(error) => without_docker(config, &error, checks),
     };
 
     let end = checks.iter().take_while(|it| !matches!(it.subject, Subject::GossipPort(_))).count();
     checks.splice(end..end, found.into_iter().map(|check| check.about(Subject::Alertmanager)));
+}
+
+/// Returns what the definitions of the containers show. `may_enter` is false if the drop-in is missing.
+fn check_containers(
+    facts: &Facts,
+    config: &Config,
+    may_enter: bool,
+    checks: &mut Vec<Check>,
+) -> Result<Vec<Check>, Absent> {
+    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
+    let all = container::find_all(&docker)?;
+
+    let mut bad_references = Vec::new();
+    for container in &all {
+        bad_references.extend(volumes_from::check(container, &docker)?);
+    }
+
+    let mut found = Vec::new();
+    if may_enter && let Some(setup) = Setup::new(facts, config, &all, &docker) {
+        found = setup.check(checks);
+    }
+    found.extend(bad_references);
+    Ok(found)
+}
+
+/// Returns the findings for a Docker that does not answer.
+fn without_docker(config: &Config, error: &Absent, checks: &[Check]) -> Vec<Check> {
+    let mut found = volumes_from::check_stored();
+
+    // A sidecar has no socket, and neither has a host with only podman.
+    let reason = error.to_string();
+    let is_reported = checks.iter().any(|check| check.message.contains(&reason));
+    if config.docker_socket.exists() && !is_reported {
+        found.push(Check::skipped(format!("containers not checked: {reason}")));
+    }
+    found
 }
 
 /// Returns a failure if the files name a container, and the service may not enter one.
@@ -115,6 +145,7 @@ impl<'a> Setup<'a> {
             Some(_) => return None,
             None => None,
         };
+        // The check of the configured namespace reports this error.
         let selected = selector.map_or(Ok(None), |which| docker.selected(which)).ok()?;
         Some(Self { config, all, docker, selector, selected })
     }

@@ -3,14 +3,13 @@
 use super::finding::Check;
 use crate::alertmanager::container::Inspected;
 use crate::cause::Cause;
-use crate::container::engine::Docker;
 use crate::container::engine::volumes_from::{self, BadReference, GUIDE};
+use crate::container::engine::{Absent, Docker};
 
 /// Returns a finding for a container with a bad reference. Its fix keeps the storage.
-pub(super) fn check(container: &Inspected, docker: &Docker<'_>) -> Option<Check> {
+pub(super) fn check(container: &Inspected, docker: &Docker<'_>) -> Result<Option<Check>, Absent> {
     let details = &container.details;
-    // Another check reports a Docker that has stopped answering.
-    let reference = BadReference::of(details, docker).ok()??;
+    let Some(reference) = BadReference::of(details, docker)? else { return Ok(None) };
     let message = reference.describe(details.name());
     let finding = match reference {
         BadReference::Itself => Check::failed_here(Cause::VolumesFrom, &message),
@@ -25,7 +24,7 @@ pub(super) fn check(container: &Inspected, docker: &Docker<'_>) -> Option<Check>
     if !options.is_empty() {
         fix += &format!(" These options keep its storage:\n    {}", options.join(" \\\n    "));
     }
-    Some(finding.with_fix(format!("{fix}\nThe steps are under {GUIDE}")))
+    Ok(Some(finding.with_fix(format!("{fix}\nThe steps are under {GUIDE}"))))
 }
 
 /// Returns a failure for each container that would explain why Docker does not answer.

@@ -2,6 +2,7 @@
 
 use hushwire::tunnel::PresharedKey;
 
+use crate::container::{Answer, Docker};
 use crate::doctor::{alertmanager, all_healthy, assert_says, diagnosed, failures, filter};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
@@ -15,6 +16,20 @@ fn connected(lab: &Lab, count: usize) -> (Vec<Identity>, Vec<Tunnel<'_>>) {
     let tunnels = Tunnel::start_all(lab, &identities);
     all_healthy(&tunnels);
     (identities, tunnels)
+}
+
+#[test]
+fn docker_that_does_not_answer_leaves_the_containers_not_checked() {
+    let lab = Lab::new(2);
+    let (_, tunnels) = connected(&lab, 2);
+    // The launcher's directory marks a host of containers, here on the host network.
+    lab.machine(1).run("sh", &["-ec", "mount -t tmpfs opt /opt; mkdir /opt/hushwire"]);
+    diagnosed(&tunnels[0], "no Docker", &[]);
+
+    let docker = Docker::start(lab.machine(1));
+    docker.says(Answer::None);
+    let text = diagnosed(&tunnels[0], "a hung Docker", &["Alertmanager: not checked"]);
+    assert_says(&text, "containers not checked: Docker does not answer");
 }
 
 #[test]
