@@ -31,7 +31,7 @@ mod stray;
 mod timers;
 mod volumes_from;
 
-use std::thread;
+use std::{io, thread};
 
 pub(crate) use conflicts::find_conflicts;
 pub(crate) use finding::Check;
@@ -136,10 +136,8 @@ pub(crate) fn run_checks(
         let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
             Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, is_pod),
-            Some(Err(error)) => {
-                vec![Check::skipped(format!("not checked: {}", OverlayNetns::explain(&error)))]
-            }
-            None => Vec::from_iter(alertmanager::check_launch()),
+            Some(Err(error)) => vec![not_entered(&error)],
+            None => check_without_member(status, &netns),
         };
         of_alertmanager.extend(container::check_detached(facts, status));
         of_alertmanager.extend(strays.iter().map(|stray| stray::failure(facts, &netns, stray)));
@@ -148,6 +146,22 @@ pub(crate) fn run_checks(
         checks.extend(other_ports);
         checks
     })
+}
+
+/// Returns the checks of a machine on which no Alertmanager can be expected to work.
+fn check_without_member(status: &Status, netns: &OverlayNetns) -> Vec<Check> {
+    let mut checks = Vec::from_iter(alertmanager::check_launch());
+    // The checks of routes, other gossip ports and stray members need the namespace too.
+    if status.interface.attached
+        && let Err(error) = netns.inside(|| ())
+    {
+        checks.push(not_entered(&error));
+    }
+    checks
+}
+
+fn not_entered(error: &io::Error) -> Check {
+    Check::skipped(format!("not checked: {}", OverlayNetns::explain(error)))
 }
 
 /// Adds the diagnoses and the results of the peers to the checks of this machine, grouped by their subject.

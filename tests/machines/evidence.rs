@@ -33,6 +33,22 @@ fn docker_that_does_not_answer_leaves_the_containers_not_checked() {
 }
 
 #[test]
+fn namespace_that_cannot_be_entered_is_named_without_an_alertmanager() {
+    let machine = Machine::new("machine");
+    let mut identities = Identity::all(1, Family::V4, &[Family::V4]);
+    identities[0].extra = "alertmanager = false".to_owned();
+    machine.ip("netns add grafana");
+    let file = shared_file("[interface]\nnetns = \"/run/netns/grafana\"", &identities);
+    let mut tunnel = Tunnel::start(&machine, &identities[0], &file);
+    tunnel.wait_until_attached();
+
+    let config = tunnel.config_path().display().to_string();
+    let doctor = ["--bounding-set=-sys_admin", HUSHWIRE, "doctor", "--config", &config];
+    let text = String::from_utf8(machine.attempt("setpriv", &doctor).stdout).expect("text");
+    assert_says(&text, "not checked: this process lacks CAP_SYS_ADMIN");
+}
+
+#[test]
 fn change_that_was_not_reloaded_is_named() {
     let lab = Lab::new(3);
     let (identities, tunnels) = connected(&lab, 3);
