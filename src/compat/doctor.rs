@@ -44,7 +44,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
     let running = facts.status.as_ref().ok().map(|status| {
         let mut state = DaemonState::from(status.clone());
         state.warnings.retain(|warning| !facts.conflicts.contains(&warning.text));
-        Daemon { state, cluster: facts.cluster.clone().map(Into::into) }
+        Daemon { state, cluster: facts.cluster.clone().map(Into::into), cluster_error: None }
     });
     let current = facts::Facts {
         interface: facts.interface.clone(),

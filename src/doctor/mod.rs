@@ -116,6 +116,11 @@ pub(crate) fn run_checks(
 
         let counters = DropCounters::read(status);
         let mut checks = host::check_running(facts, status, keys);
+        if let Some(error) = &running.cluster_error {
+            checks
+                .push(Check::skipped(format!("the other machines' reports not checked: {error}")));
+        }
+
         let mut view = ClusterView::new(facts, running);
         let mut results = peers::check_all(facts, status, &netns, &view, is_pod);
         for result in &results {

@@ -24,6 +24,8 @@ pub(crate) struct Daemon {
     pub(crate) state: DaemonState,
     /// `None` if it cannot query the other machines.
     pub(crate) cluster: Option<ClusterState>,
+    /// Why it has sent no reports, unless it is an earlier version without any.
+    pub(crate) cluster_error: Option<ClientError>,
 }
 
 /// Returns the status and the reports of all machines, once they describe the same, settled state.
@@ -34,12 +36,17 @@ pub(crate) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
     let (mut deadline, mut polls) = (None, 0);
     loop {
         let status = fetch_state(interface)?;
-        // An earlier version that still runs has no reports.
-        let cluster = fetch_cluster_state(interface).ok();
+        let (cluster, cluster_error) = match fetch_cluster_state(interface) {
+            Ok(cluster) => (Some(cluster), None),
+            // An earlier version that still runs has no reports.
+            Err(ClientError::NotHushwire(_)) => (None, None),
+            Err(error) => (None, Some(error)),
+        };
 
         let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
-        if is_late || polls == MAX_POLLS || is_settled(&status, cluster.as_deref()) {
-            return Ok(Daemon { state: status, cluster });
+        let is_complete = cluster_error.is_none() && is_settled(&status, cluster.as_deref());
+        if is_complete || is_late || polls == MAX_POLLS {
+            return Ok(Daemon { state: status, cluster, cluster_error });
         }
         polls += 1;
         sleep(POLL_INTERVAL);

@@ -48,6 +48,32 @@ fn namespace_that_cannot_be_entered_is_named_without_an_alertmanager() {
     assert_says(&text, "not checked: this process lacks CAP_SYS_ADMIN");
 }
 
+/// Returns the text of a doctor whose hushwire answers requests for its status, and no others.
+fn doctor_with_only_the_status(tunnel: &Tunnel<'_>) -> String {
+    let files = Scratch::new("proxy");
+    let script = files.path().join("serve");
+    let text = r#"read -r request
+        [ "$request" = status=1 ] || exec cat >/dev/null
+        printf 'status=1\n\n' | socat -t 5 - UNIX-CONNECT:/run/wireguard/hush0.sock"#;
+    std::fs::write(&script, text).expect("cannot write a file");
+
+    let (socket, machine) = ("/run/wireguard/proxy.sock", tunnel.machine());
+    let ends = [format!("UNIX-LISTEN:{socket},fork"), format!("EXEC:sh {}", script.display())];
+    let _proxy = machine.start("socat", &[&ends[0], &ends[1]]);
+    wait_for("the proxy", seconds(30), || {
+        machine.attempt("test", &["-S", socket]).status.success().then_some(())
+    });
+    String::from_utf8(tunnel.hushwire("doctor", &["--interface", "proxy"]).stdout).expect("text")
+}
+
+#[test]
+fn reports_that_do_not_arrive_are_not_checked() {
+    let lab = Lab::new(2);
+    let (_, tunnels) = connected(&lab, 2);
+    let text = doctor_with_only_the_status(&tunnels[0]);
+    assert_says(&text, "the other machines' reports not checked: hushwire listens on");
+}
+
 #[test]
 fn change_that_was_not_reloaded_is_named() {
     let lab = Lab::new(3);
