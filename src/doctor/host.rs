@@ -190,8 +190,9 @@ fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<C
     if keys.preshared.iter().chain(keys.standby.values()).all(Option::is_none) {
         return None;
     }
-    // hushwire has just sent its status on the same socket, so this fails only if it has stopped or hung since.
-    let [first_in_use, second_in_use] = fetch_preshared_keys(&facts.interface)?;
+    let Some([first_in_use, second_in_use]) = fetch_preshared_keys(&facts.interface) else {
+        return Some(Check::skipped("preshared keys not checked: hushwire did not respond"));
+    };
 
     let mut stale = Vec::new();
     for peer in &status.peers {

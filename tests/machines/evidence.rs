@@ -75,6 +75,19 @@ fn reports_that_do_not_arrive_are_not_checked() {
 }
 
 #[test]
+fn preshared_keys_that_do_not_arrive_are_not_checked() {
+    let lab = Lab::new(2);
+    let (identities, tunnels) = connected(&lab, 2);
+    let key = PresharedKey::from_bytes(random_bytes());
+    tunnels[0].write_secret("cluster.psk", &key.to_base64());
+    let head = format!("[interface]\npreshared_key_file = \"cluster.psk\"\n{GOSSIP_ONLY}");
+    tunnels[0].write_config(&shared_file(&head, &identities));
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+
+    assert_says(&doctor_with_only_the_status(&tunnels[0]), "preshared keys not checked");
+}
+
+#[test]
 fn change_that_was_not_reloaded_is_named() {
     let lab = Lab::new(3);
     let (identities, tunnels) = connected(&lab, 3);
