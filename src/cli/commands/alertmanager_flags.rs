@@ -20,8 +20,11 @@ use crate::config::model::Config;
 /// Prints one line with the overlay address of this machine, to listen on, and
 /// those of all peers with an Alertmanager. The port is the first one in
 /// `[gossip]`. For dual-stack machines, it uses the address family that all
-/// machines share. Debian's Alertmanager gets these flags automatically at each
-/// start.
+/// machines share.
+///
+/// For a new setup, use `hushwire attach` or `hushwire exec`, which also add the
+/// timers. Debian's Alertmanager gets these flags at each start if it is not
+/// attached and has no address flags of its own.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,

@@ -70,8 +70,8 @@ pub(crate) struct AttachArgs {
 
 /// Take the Alertmanager of a service or container off the overlay
 ///
-/// It runs alone from now on, with its gossip port closed, also after hushwire is
-/// uninstalled. If it is running, it is restarted.
+/// A service runs alone from now on, with its gossip port closed, also after
+/// hushwire is uninstalled. If it is running, it is restarted.
 ///
 /// With --restore, it warns if strict is still in force, or if the member does not
 /// rejoin its cluster.

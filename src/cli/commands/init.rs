@@ -62,7 +62,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "ADDRESS", required = true, value_parser = single_address)]
     pub(crate) address: Vec<IpNet>,
     /// An endpoint in place of those of HOST: UDP, or TCP with `tcp:` before it; may be
-    /// repeated. Behind NAT, give only --name
+    /// repeated. Behind NAT, give --name and neither HOST nor an endpoint
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint)]
     pub(crate) endpoint: Vec<String>,
     /// Print no `[filter]`, because the configuration file has one

@@ -38,10 +38,11 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
     group = ArgGroup::new("members").multiple(true),
     verbatim_doc_comment,
     after_long_help = "\
-Examples: in a start script; before and after a member moves to the overlay;
-and between two later restarts of Alertmanager:
+Example, in a start script:
   hushwire wait --timeout 10 && exec alertmanager ...
+Before and after a member moves to the overlay:
   hushwire wait --joined
+Between two later restarts of Alertmanager:
   hushwire wait --cluster --alert-resend --timeout 300
 
 Exit codes:
