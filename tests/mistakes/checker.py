@@ -26,7 +26,7 @@ RECOVERY_TIMEOUT = 150
 
 # The rows of the security page's table that allow plaintext, each with the states of one machine that it needs.
 EXCEPTIONS = {
-    "a [migration]": {State.NOT_MIGRATED},
+    "the [three-step migration]": {State.NOT_MIGRATED},
     "Alertmanager starts without the launcher, **and** `strict` is off": {State.NO_LAUNCHER, State.NO_STRICT},
     "it starts without the launcher in a container that `netns`": {State.NO_LAUNCHER, State.NOT_SELECTED},
     "the ruleset is flushed while hushwire is stopped": {State.FLUSHED, State.NO_DAEMON},
