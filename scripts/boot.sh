@@ -99,7 +99,7 @@ list() {
 
 # Quadlet units for pods need podman 5.
 can_run() {
-  [[ $1 != podman_quadlet || $release != bookworm ]]
+  [[ $1 != podman_* || $release != bookworm ]]
 }
 
 collect_packages() {

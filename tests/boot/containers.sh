@@ -264,6 +264,23 @@ podman_quadlet() {
   pod_starts_while_sidecar_hangs
 }
 
+podman_new_cluster() {
+  engine=podman
+  with_two_machines
+  on_both prepare_pod_host
+  create_sidecar_keys
+  on_both type_in "$(guide_block block:quadlet-new)"
+  on_both type_in "$(guide_block block:pod-check)"
+  on_both counts_members 2
+}
+
+prepare_pod_host() {
+  start_podman
+  build_hushwire_image
+  install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
+  install -D -m 644 -t "$tree$QUADLETS" config/pod/podman/*.{pod,container}
+}
+
 # shrink_without_package COMMANDS: creates the shared file, tests the tunnel, and stops machine2's member with these commands.
 shrink_without_package() {
   local command
