@@ -292,6 +292,7 @@ driver_faults() {
   succeeds docker network rm gossip
   sed 's/^    image: .*/&\n    container_name: alertmanager/' config/docker/network-driver.yml | deploy
   is_whole_within 60
+  succeeds hushwire wait --joined
   reinstall
   refuses 'needs the network driver' dpkg --remove hushwire
   is_whole_within 30
