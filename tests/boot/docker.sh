@@ -239,9 +239,14 @@ add_strict() {
   local line
   : >"$work/clear"
   line=$(guide_block block:docker-strict | sed -n 's/^+//p')
-  until_true 90 offers_line "$line" || fail "doctor does not offer \"$line\": $(<"$work/said")"
+  on_both waits_for_offer "$line"
   sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
   on_workstation "$(guide_block block:docker-roll-out)"
+}
+
+# A killed member can stay listed on one machine when the other has dropped it already.
+waits_for_offer() {
+  until_true 90 offers_line "$1" || fail "doctor does not offer \"$1\": $(<"$work/said")"
 }
 
 offers_line() {
