@@ -113,8 +113,8 @@ collect_pages() {
   # config/ is not part of the installed paths, and its index, the tests, the code and the licence are not installed.
   sed -i -E 's#\[([^]]*)\]\((\.\./\.\./)?((config/README|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
     s#\]\(config/#](#g; s#\]\(\.\./\.\./README#](../README#g' "$1"/README.md "$1"/*/README.md
-  # The names of code blocks are for the tests, and a pager would show them.
-  find "$1" -name '*.md' -exec sed -i '/^ *<!-- block:[^ ]* -->$/d' {} +
+  # The names of code blocks and table rows are for the tests, and a pager would show them.
+  find "$1" -name '*.md' -exec sed -i '/^ *<!-- block:[^ ]* -->$/d; s/ <!-- row:[^ ]* -->//' {} +
 }
 
 install_files() {

@@ -172,7 +172,7 @@ fn installed_pages_lack_the_names_of_their_blocks() {
     let tree = Tree::new();
     run(tree.installer("/usr", &[]));
     let mut grep = Command::new("grep");
-    grep.args(["--recursive", "<!-- block"]).arg(tree.path().join("usr/share/doc"));
+    grep.args(["--recursive", "<!--"]).arg(tree.path().join("usr/share/doc"));
     let found = grep.output().unwrap();
     assert_eq!(found.status.code(), Some(1), "{}", String::from_utf8_lossy(&found.stdout));
 }

@@ -24,12 +24,12 @@ START_TIMEOUT = 90
 # Two members that are lost together stay listed for about 90 s.
 RECOVERY_TIMEOUT = 150
 
-# The rows of the security page's table that allow plaintext, each with the states of one machine that it needs.
+# The marks of the security guide's rows that allow plaintext, each with the states of one machine that it needs.
 EXCEPTIONS = {
-    "the [three-step migration]": {State.NOT_MIGRATED},
-    "Alertmanager starts without the launcher, **and** `strict` is off": {State.NO_LAUNCHER, State.NO_STRICT},
-    "it starts without the launcher in a container that `netns`": {State.NO_LAUNCHER, State.NOT_SELECTED},
-    "the ruleset is flushed while hushwire is stopped": {State.FLUSHED, State.NO_DAEMON},
+    "row:plaintext-in-migration": {State.NOT_MIGRATED},
+    "row:plaintext-without-strict": {State.NO_LAUNCHER, State.NO_STRICT},
+    "row:plaintext-in-other-container": {State.NO_LAUNCHER, State.NOT_SELECTED},
+    "row:plaintext-after-flush": {State.FLUSHED, State.NO_DAEMON},
 }
 # The advice that can be typed as it is printed.
 ADVICE = re.compile(

@@ -67,9 +67,8 @@ class Generator(unittest.TestCase):
 
 class Checker(unittest.TestCase):
     def test_each_exception_is_a_row_of_the_security_page(self) -> None:
-        rows = (ROOT / "config/security/README.md").read_text().splitlines()
-        for situation in EXCEPTIONS:
-            self.assertTrue(any(row.startswith(f"| {situation}") for row in rows), situation)
+        guide = (ROOT / "config/security/README.md").read_text()
+        self.assertCountEqual(re.findall(r"<!-- (row:plaintext-\S+) -->", guide), EXCEPTIONS)
 
     def test_only_data_of_a_machine_on_the_gossip_port_is_gossip(self) -> None:
         self.assertTrue(readable_gossip(tcp("10.1.0.1", "10.99.0.2", 9094, b"\x09")))
