@@ -400,7 +400,9 @@ pub(crate) fn processes() -> Vec<Process> {
         process.is_in_this_namespace()
             || runtime(process).is_some_and(|runtime| runtime.is_in_this_namespace())
     };
-    discover::alertmanagers().filter(is_local).collect()
+    let local = discover::processes().filter(Process::may_gossip).filter(is_local);
+    // The listen flag alone does not tell a renamed binary from the script that starts it.
+    local.filter(|it| it.is_alertmanager() || observed::owns_gossip_port(*it)).collect()
 }
 
 /// Returns true if the rules of `strict` for these users apply to a gossip port.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use super::flags::Flags;
 use super::live_cluster;
 use super::observe::discover::{self, Process};
+use super::observe::observed::owns_gossip_port;
 use crate::container::engine::{Absent, Details, Docker, Listed, Mount};
 
 /// The two directories that the container mounts from the host, at the same paths.
@@ -60,7 +61,9 @@ pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
 impl Inspected {
     pub(crate) fn new(details: Details) -> Self {
         let is_inside = |it: &Process| it.container().is_some_and(|(_, id)| id == details.id);
-        let process = discover::processes().filter(Process::may_gossip).find(is_inside);
+        let inside = discover::processes().filter(Process::may_gossip).filter(is_inside);
+        // A script or `sudo` in front of Alertmanager has the same flags, and counts only until that has started.
+        let process = inside.min_by_key(|it| (!owns_gossip_port(*it), !it.is_alertmanager()));
         Self { details, process }
     }
 

@@ -54,15 +54,7 @@ impl Observed {
     /// Observes the Alertmanager of this process.
     pub(crate) fn of(process: Process) -> Self {
         let listeners = listeners::all();
-        let flags = process.flags();
-
-        let own = || listeners.iter().filter(|listener| listener.process == Some(process));
-        // With TLS, it has no UDP socket.
-        let is_gossip = |tcp: &&Listener| {
-            own().any(|udp| !udp.is_tcp && udp.address == tcp.address)
-                || flags.has_tls() && Some(tcp.address.port()) == flags.gossip_port()
-        };
-        let gossip = own().filter(|it| it.is_tcp).find(is_gossip).map(|it| it.address);
+        let gossip = gossip_port(process, &listeners);
         Self::new(listeners, Some(process), gossip)
     }
 
@@ -110,6 +102,23 @@ impl Observed {
             (Err(_), None) => Err(Error::Connect(ErrorKind::ConnectionRefused.into())),
         }
     }
+}
+
+/// Returns true if a process has a gossip port. Unlike the rest of this module, it enters that process's namespace.
+pub(crate) fn owns_gossip_port(process: Process) -> bool {
+    process.in_its_netns(|| gossip_port(process, &listeners::all())).flatten().is_some()
+}
+
+/// Returns the address at which a process listens for gossip.
+fn gossip_port(process: Process, listeners: &[Listener]) -> Option<SocketAddr> {
+    let flags = process.flags();
+    let own = || listeners.iter().filter(|listener| listener.process == Some(process));
+    // With TLS, it has no UDP socket.
+    let is_gossip = |tcp: &&Listener| {
+        own().any(|udp| !udp.is_tcp && udp.address == tcp.address)
+            || flags.has_tls() && Some(tcp.address.port()) == flags.gossip_port()
+    };
+    own().filter(|it| it.is_tcp).find(is_gossip).map(|it| it.address)
 }
 
 /// Returns the members outside the overlay, to which the others send plaintext unless `strict` blocks it.
