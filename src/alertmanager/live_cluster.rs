@@ -27,17 +27,25 @@ use crate::text;
 
 /// How long a finished `systemctl reload` waits for its warning. systemd gives the whole command 10 s.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The beginnings of the names of programs that carry gossip between machines. Docker's own port forwarding is none.
+const PROXIES: [&str; 7] =
+    ["haproxy", "socat", "stunnel", "ghostunnel", "nginx", "envoy", "traefik"];
 
 /// The live cluster of a local Alertmanager, in which a member has not moved to the overlay.
 pub(crate) struct LiveCluster {
     /// Why it cannot move by an ordinary rolling restart.
     pub(crate) exception: Option<Exception>,
+    /// True if its members reach each other through local proxies.
+    pub(crate) is_proxied: bool,
+    /// True if the member does not answer yet, and only its flags name other members.
+    pub(crate) is_assumed: bool,
 }
 
 /// A setup in which members do not answer through the tunnel before they have moved.
 #[derive(Clone, Copy)]
 pub(crate) enum Exception {
     Tls,
+    /// The member listens on loopback, or its proxy holds the gossip port of the host.
     Proxy,
     OtherPort(u16),
     OneAddress(IpAddr),
@@ -71,6 +79,8 @@ struct Local {
     /// True if it advertises an address outside the overlay, and all other members have moved.
     is_last: bool,
     exception: Option<Exception>,
+    /// True if it lists another member at a loopback address.
+    is_proxied: bool,
     /// True if the installed rules of `strict` block its gossip. It may still list members that it meets through the tunnel.
     is_cut_off: bool,
 }
@@ -80,16 +90,16 @@ impl LiveCluster {
     pub(crate) fn of(process: Process, config: &Config) -> Option<Self> {
         let flags = process.flags();
         flags.gossip_port()?;
-        match Local::of(process, config) {
-            Some(Local { is_cut_off: true, .. }) => None,
-            Some(Local { others, exception, .. }) if !others.is_empty() => Some(Self { exception }),
-            // The last member joins the others on the overlay, wherever it has listened.
-            Some(Local { is_last, exception, .. }) => {
-                (is_last && exception.is_none()).then_some(Self { exception })
-            }
+        let Some(local) = Local::of(process, config) else {
             // It is starting, so assume that the configured peers are alive.
-            None => (!old_peers(&flags, config).is_empty()).then_some(Self { exception: None }),
-        }
+            let assumed = Self { exception: None, is_proxied: false, is_assumed: true };
+            return (!old_peers(&flags, config).is_empty()).then_some(assumed);
+        };
+
+        let Local { others, is_last, exception, is_proxied, is_cut_off, .. } = local;
+        // The last member joins the others on the overlay, wherever it has listened.
+        let is_live = !others.is_empty() || is_last && exception.is_none();
+        (is_live && !is_cut_off).then_some(Self { exception, is_proxied, is_assumed: false })
     }
 }
 
@@ -101,7 +111,8 @@ impl Exception {
                 "It gossips over TLS, so it takes the switch or the three-step migration".to_owned()
             }
             Self::Proxy => {
-                "It gossips through a proxy, so it takes the switch or the three-step migration"
+                "It gossips through a proxy, and either listens on loopback or leaves the host's gossip port to \
+                 that proxy. So it takes the switch or the three-step migration"
                     .to_owned()
             }
             Self::OtherPort(port) => format!(
@@ -116,6 +127,14 @@ impl Exception {
         };
         format!("{first_step}; see {MIGRATION_PAGE}")
     }
+}
+
+/// Returns what a rolling restart needs in addition, if the members gossip through proxies.
+pub(crate) fn proxy_advice() -> String {
+    format!(
+        "During this rolling restart, keep the proxies on the hosts running until the last member has moved; see \
+         \"Behind HAProxy and socat\" in {MIGRATION_PAGE}"
+    )
 }
 
 /// Returns true if `strict` blocks the gossip of an Alertmanager outside the overlay.
@@ -142,11 +161,14 @@ pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice
             (_, Some(exception)) => {
                 Advice::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT")))
             }
-            (_, None) => Advice::Member(format!(
-                "Alertmanager {finding}. Move its members one after the other, each when `hushwire wait --joined` \
-                 passes. Here, {}",
-                fix()
-            )),
+            (_, None) => {
+                let proxies = if local.is_proxied { proxy_advice() + ". " } else { String::new() };
+                Advice::Member(format!(
+                    "Alertmanager {finding}. Move its members one after the other, each when \
+                     `hushwire wait --joined` passes. {proxies}Here, {}",
+                    fix()
+                ))
+            }
         })
     })
 }
@@ -329,6 +351,7 @@ impl Local {
             others: Vec::new(),
             is_last: false,
             exception: exception(gossip, has_tls, config),
+            is_proxied: false,
             is_cut_off,
         };
 
@@ -367,8 +390,11 @@ impl Local {
             observed::strays(config, [&members]).into_iter().partition(is_own);
 
         self.is_last = !own.is_empty() && others.is_empty() && has_moved_member;
-        if others.iter().any(|address| address.ip().is_loopback()) {
-            self.exception.get_or_insert(Exception::Proxy);
+        self.is_proxied = others.iter().any(|address| address.ip().is_loopback());
+        let port = config.gossip_port();
+        let may_use_host_port = self.is_proxied || own.iter().any(|address| address.port() == port);
+        if may_use_host_port && proxy_holds_host_port(port) {
+            self.exception = Some(Exception::Proxy);
         }
         self.others = others.iter().map(ToString::to_string).collect();
         Some(())
@@ -387,6 +413,14 @@ fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Excep
     } else {
         (!ip.is_unspecified() && !config.is_in_overlay(ip)).then_some(Exception::OneAddress(ip))
     }
+}
+
+/// Returns true if a proxy listens on a port of the host. The calling thread may be in a container's namespace.
+fn proxy_holds_host_port(port: u16) -> bool {
+    let on_host = Process { pid: std::process::id() }.in_its_netns(listeners::all);
+    let on_port = on_host.into_iter().flatten().filter(|it| it.address.port() == port);
+    let mut owners = on_port.filter_map(|listener| Some(listener.process?.name()));
+    owners.any(|name| PROXIES.iter().any(|proxy| name.starts_with(proxy)))
 }
 
 /// Returns the Alertmanagers of this network namespace, and those in its containers.

@@ -36,6 +36,10 @@ const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
 /// The time for Docker's answers. It gives none about a container while it starts that.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
+const DEPLOY: &str = "Then deploy it, and run `hushwire doctor`.";
+const ROLLING_RESTART: &str = "Attach the containers on all machines first. Then deploy on one after the other, \
+    and only if `hushwire wait --joined` passes.";
+
 /// The arguments of `hushwire attach` for a container.
 pub(super) struct Request<'a> {
     /// The selector, with its prefix.
@@ -381,19 +385,22 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
     // A migration keeps the old port, and its guide gives the order.
     let is_migrating = request.migration.is_some();
     let lines = additions.render((!is_migrating).then(|| config.gossip_port()));
-    let cluster = container.process.and_then(|process| LiveCluster::of(process, config));
-    let order = match cluster.filter(|_| !is_migrating) {
-        Some(LiveCluster { exception: Some(exception) }) => {
+    let order = if is_migrating { DEPLOY.to_owned() } else { order(request, config, container) };
+    format!("\n{lines}{}", wrap::lines(&order))
+}
+
+/// Returns when to deploy a changed container, so that its cluster does not split.
+fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
+    match container.process.and_then(|process| LiveCluster::of(process, config)) {
+        Some(LiveCluster { exception: Some(exception), .. }) => {
             format!("Do not deploy that yet. {}", exception.advice(&shell::quote(request.target)))
         }
-        Some(LiveCluster { exception: None }) => {
-            "It is in a live cluster. Attach the containers on all machines first. Then deploy on one after the \
-             other, and only if `hushwire wait --joined` passes."
-                .to_owned()
+        Some(LiveCluster { is_proxied: true, .. }) => {
+            format!("It is in a live cluster. {ROLLING_RESTART} {}", live_cluster::proxy_advice())
         }
-        None => "Then deploy it, and run `hushwire doctor`.".to_owned(),
-    };
-    format!("\n{lines}{}", wrap::lines(&order))
+        Some(_) => format!("It is in a live cluster. {ROLLING_RESTART}"),
+        None => DEPLOY.to_owned(),
+    }
 }
 
 fn refusal(reason: impl std::fmt::Display) -> Failure {
