@@ -391,6 +391,7 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
 
 /// Returns when to deploy a changed container, so that its cluster does not split.
 fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
+    let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
             format!("Do not deploy that yet. {}", exception.advice(&shell::quote(request.target)))
@@ -399,7 +400,13 @@ fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> Strin
             format!("It is in a live cluster. {ROLLING_RESTART} {}", live_cluster::proxy_advice())
         }
         Some(_) => format!("It is in a live cluster. {ROLLING_RESTART}"),
-        None => DEPLOY.to_owned(),
+        None if is_closed || config.is_strict() => DEPLOY.to_owned(),
+        // In a cluster that flaps, a member is alone now and then.
+        None => format!(
+            "It lists no other member at the moment.\n\
+             For a new cluster: Deploy it, and run `hushwire doctor`.\n\
+             For a live cluster: {ROLLING_RESTART}"
+        ),
     }
 }
 
