@@ -17,6 +17,7 @@ use super::stray::{self, LocalView, Stray};
 use super::{latency, paging, parallel, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
+use crate::alertmanager::launch::mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, Advice};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::{self, Process};
@@ -463,10 +464,10 @@ pub(super) fn check_launch() -> Option<Check> {
         if process.wrapper_advice().is_some() {
             continue;
         }
-        match process.launch_mode().as_deref() {
-            Some("alone") => return Some(running_alone(process)),
-            Some(step @ ("listen" | "advertise")) => {
-                return Some(Check::failed_here(Cause::Migration, step));
+        match process.launch_mode() {
+            Some(LaunchMode::Alone) => return Some(running_alone(process)),
+            Some(LaunchMode::Migrating(step)) => {
+                return Some(Check::failed_here(Cause::Migration, step.name()));
             }
             _ => {}
         }

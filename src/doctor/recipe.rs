@@ -12,6 +12,7 @@ use super::volumes_from;
 use crate::alertmanager::container::{
     self, Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT,
 };
+use crate::alertmanager::launch::mode::LaunchMode;
 use crate::alertmanager::observe::discover::Process;
 use crate::cause::Cause;
 use crate::config::model::Config;
@@ -305,7 +306,7 @@ impl<'a> Setup<'a> {
     fn blame_published_port(&self, member: &Inspected, checks: &mut [Check]) {
         let (port, name) = (self.config.gossip_port(), member.details.name());
         let mode = member.process.and_then(|process| process.launch_mode());
-        if mode.as_deref() != Some("overlay") || !member.details.publishes(port) {
+        if mode != Some(LaunchMode::Overlay) || !member.details.publishes(port) {
             return;
         }
         for check in checks.iter_mut().filter(|check| check.cause == Some(Cause::OpenPort)) {

@@ -6,16 +6,14 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
-use clap::ValueEnum;
-
 use super::debian;
 use super::verify::{Peers, Started};
-use crate::alertmanager::flags::{self, LISTEN};
+use crate::alertmanager::flags::LISTEN;
 use crate::alertmanager::launch::launcher::shell_line;
+use crate::alertmanager::launch::mode::LaunchMode;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
-use crate::sys::command::run;
 
 /// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
 const MAX_POLLS: usize = 1000;
@@ -101,18 +99,12 @@ pub(crate) fn apply(
 
 /// Returns true if the service has the record for a mode, and its Alertmanager runs in that mode.
 pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
-    let expected = match mode {
-        Some(Mode::Overlay { migration, .. }) => {
-            Some(migration.map_or("overlay", flags::Migration::name))
-        }
-        Some(Mode::Alone) => Some("alone"),
-        Some(Mode::Unchanged) => Some("unchanged"),
-        Some(Mode::ClosedByDefault) | None => None,
-    };
+    let expected = mode.and_then(Mode::launch_mode);
     let is_in_effect = |process: Process| {
         let listen = process.flags().value(LISTEN).and_then(|it| it.parse::<SocketAddr>().ok());
-        process.launch_mode().as_deref() == expected
-            && (expected != Some("overlay") || listen.is_some_and(|it| !is_outdated(it, mode)))
+        process.launch_mode() == expected
+            && (expected != Some(LaunchMode::Overlay)
+                || listen.is_some_and(|it| !is_outdated(it, mode)))
     };
 
     service.record_for(mode).is_ok_and(|text| text == record::read(service.name()))
@@ -141,19 +133,20 @@ fn record_of_running_flags(
         return Ok(present);
     }
 
-    match (running.as_deref(), wanted) {
+    let migration = match running {
         // Debian's drop-in has moved it already.
-        (None, _) if is_automatic && process.flags().value(LISTEN).is_some() => Ok(present),
-        (None | Some("unchanged"), _)
+        None if is_automatic && process.flags().value(LISTEN).is_some() => return Ok(present),
+        None | Some(LaunchMode::Unchanged)
             if recorded.is_some() || is_automatic && present.is_none() =>
         {
-            service.record_for(own_flags_mode(service))
+            return service.record_for(own_flags_mode(service));
         }
-        (
-            Some(step @ ("overlay" | "listen" | "advertise")),
-            Some(Mode::Overlay { config, adds_timers, published, .. }),
-        ) if recorded.is_some() => {
-            let migration = flags::Migration::from_str(step, false).ok();
+        Some(LaunchMode::Overlay) => None,
+        Some(LaunchMode::Migrating(step)) => Some(step),
+        _ => return Ok(present),
+    };
+    match wanted {
+        Some(Mode::Overlay { config, adds_timers, published, .. }) if recorded.is_some() => {
             service.record_for(Some(Mode::Overlay { config, migration, adds_timers, published }))
         }
         _ => Ok(present),
@@ -266,7 +259,8 @@ fn restart_and_verify(
     let is_wildcard = gossip.is_some_and(|address| address.ip().is_unspecified());
     match (mode, gossip) {
         (Some(Mode::Overlay { .. }), None) if needs_overlay => {
-            let reason = reason_for_running_alone(name).map(|reason| format!(" ({reason})"));
+            let reason = process.and_then(|process| process.reason_for_running_alone());
+            let reason = reason.map(|reason| format!(" ({reason})"));
             failure(&format!("cannot join the overlay{}", reason.unwrap_or_default()))
         }
         (Some(Mode::Alone), Some(address)) => failure(&format!("still gossips on {address}")),
@@ -317,14 +311,6 @@ fn wait_for_start(name: &str) -> io::Result<Started> {
         }
     }
     Err(io::Error::other(format!("the API of {name} does not answer")))
-}
-
-/// Returns the reason in the launcher's last log line, if the service logs to the journal.
-fn reason_for_running_alone(name: &str) -> Option<String> {
-    let log = run("journalctl", &["--output=cat", "--lines=200", "--unit", name]).ok()?;
-    let line = log.lines().rfind(|line| line.starts_with("hushwire: "))?;
-    let (reason, _) = line.split_once('(')?.1.split_once("): set ")?;
-    Some(reason.to_owned())
 }
 
 /// Returns the line to change in a wrapper, whose arguments for Alertmanager nobody else can see.

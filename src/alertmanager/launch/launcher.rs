@@ -14,12 +14,15 @@ use std::time::{Duration, Instant};
 
 use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
+use super::mode::LaunchMode;
 use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
 use super::{container_hints, leave_opt_out, timers};
 use crate::alertmanager::flags::{self, Migration};
 use crate::alertmanager::membership::{Membership, Sources};
-use crate::alertmanager::observe::discover::{ADVICE_VARIABLE, MODE_VARIABLE, REFUSAL_VARIABLE};
+use crate::alertmanager::observe::discover::{
+    ADVICE_VARIABLE, MODE_VARIABLE, REASON_VARIABLE, REFUSAL_VARIABLE,
+};
 use crate::overlay::{self, JoinSignal};
 use crate::sys::signals::{self, Blocked};
 use crate::text::shell;
@@ -127,7 +130,7 @@ impl Launcher {
         // The other members will go on to the next step, so this one is taken as soon as the overlay is up.
         let stays = !had_overlay && self.can_restart();
         let mut command = self.command(stays, signals);
-        command.args(self.unchanged_arguments()).env(MODE_VARIABLE, "unchanged");
+        command.args(self.unchanged_arguments()).env(MODE_VARIABLE, LaunchMode::Unchanged.name());
         self.report(&mut command, Some(refusal));
 
         if !stays {
@@ -319,21 +322,23 @@ impl Launcher {
         step: Option<Migration>,
     ) {
         let (mode, news) = match (checked, step) {
-            _ if self.objection().is_some() => ("unchanged", String::new()),
-            (Ok(_), None) => ("overlay", "Alertmanager joins the overlay".to_owned()),
-            (Ok(_), Some(step)) => (step.name(), step.describe().to_owned()),
+            _ if self.objection().is_some() => (LaunchMode::Unchanged, String::new()),
+            (Ok(_), None) => (LaunchMode::Overlay, "Alertmanager joins the overlay".to_owned()),
+            (Ok(_), Some(step)) => (LaunchMode::Migrating(step), step.describe().to_owned()),
             (Err(reason), _) => {
                 if self.invocation.wrapper.is_some() {
                     log(&format!("waiting for the overlay, to restart Alertmanager ({reason})"));
                 }
                 let news =
                     "Alertmanager runs alone, with its gossip port closed, until the overlay is up";
-                ("alone", format!("{news} ({reason})"))
+                // A NUL in a variable would fail the start.
+                command.env(REASON_VARIABLE, reason.replace(char::is_control, " "));
+                (LaunchMode::Alone, format!("{news} ({reason})"))
             }
         };
 
         let membership = checked.as_ref().ok();
-        command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode);
+        command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode.name());
 
         let set = self.cluster_flags(membership, step);
         let mut line = format!("{news}: set {}", shell_line(&set));
@@ -356,7 +361,7 @@ impl Launcher {
         if !removed.is_empty() {
             line += &format!("; removed {}", shell_line(&removed));
         }
-        let is_protected = mode == "overlay" && self.invocation.wrapper.is_none();
+        let is_protected = mode == LaunchMode::Overlay && self.invocation.wrapper.is_none();
         if is_protected { log(&line) } else { warn(&line) }
     }
 }

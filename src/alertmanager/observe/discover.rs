@@ -14,11 +14,14 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::alertmanager::command;
 use crate::alertmanager::flags::{Flags, is_listen_flag};
+use crate::alertmanager::launch::mode::LaunchMode;
 use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
 pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
+/// The variable that tells `attach` why the launcher has started Alertmanager alone.
+pub(crate) const REASON_VARIABLE: &str = "HUSHWIRE_EXEC_REASON";
 /// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
 pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
 /// The variable that tells `doctor` why a step of a migration was not taken, and in a second line the fix.
@@ -161,9 +164,14 @@ impl Process {
         Flags::parse_in(self.words("cmdline").get(1..).unwrap_or_default(), &self.path("cwd"))
     }
 
-    /// Returns how the launcher has started it: `overlay`, `alone`, or the step of a migration.
-    pub(crate) fn launch_mode(&self) -> Option<String> {
-        self.variable(MODE_VARIABLE)
+    /// Returns how the launcher has started it; `None` without the launcher.
+    pub(crate) fn launch_mode(&self) -> Option<LaunchMode> {
+        LaunchMode::parse(&self.variable(MODE_VARIABLE)?)
+    }
+
+    /// Returns why the launcher has started it alone.
+    pub(crate) fn reason_for_running_alone(&self) -> Option<String> {
+        self.variable(REASON_VARIABLE).map(|reason| reason.replace(char::is_control, " "))
     }
 
     /// Returns the line to change if the launcher has started it through a wrapper.

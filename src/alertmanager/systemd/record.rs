@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::shell_line;
+use crate::alertmanager::launch::mode::LaunchMode;
 use crate::alertmanager::words;
 use crate::sys::file;
 
@@ -38,6 +39,16 @@ pub(crate) enum Mode<'a> {
 }
 
 impl Mode<'_> {
+    /// Returns the launch mode that results; `None` if that depends on the unit's flags.
+    pub(crate) fn launch_mode(self) -> Option<LaunchMode> {
+        match self {
+            Self::Overlay { migration, .. } => Some(LaunchMode::for_step(migration)),
+            Self::Alone => Some(LaunchMode::Alone),
+            Self::ClosedByDefault => None,
+            Self::Unchanged => Some(LaunchMode::Unchanged),
+        }
+    }
+
     /// Returns the text of a record. `names` are the unit's aliases and its template.
     pub(super) fn render(self, names: &[String]) -> io::Result<String> {
         let mode = match self {
@@ -76,11 +87,11 @@ pub(crate) fn is_attached(unit: &str) -> bool {
 }
 
 /// Returns the launch mode that a unit's record asks for; `None` without a record, or if that depends on the unit's flags.
-pub(crate) fn launch_mode(unit: &str) -> Option<String> {
+pub(crate) fn launch_mode(unit: &str) -> Option<LaunchMode> {
     let text = read(unit)?;
     let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
     let mode = value("migrate=").filter(|step| !step.is_empty()).or(value("mode="))?;
-    (mode != "closed-by-default").then(|| mode.to_owned())
+    LaunchMode::parse(mode)
 }
 
 /// Returns true if any unit is attached.

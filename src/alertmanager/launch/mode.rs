@@ -1,0 +1,45 @@
+//! How the launcher has started an Alertmanager.
+//!
+//! The names are in Alertmanager's environment and in the records of `attach`. Other versions and `launch.sh` read and
+//! write them too, so they never change.
+
+use crate::alertmanager::flags::Migration;
+
+/// The cluster flags that an Alertmanager has got from the launcher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LaunchMode {
+    Overlay,
+    Migrating(Migration),
+    /// Its gossip port is closed.
+    Alone,
+    /// It has its own flags.
+    Unchanged,
+}
+
+impl LaunchMode {
+    const ALL: [Self; 5] = [
+        Self::Overlay,
+        Self::Migrating(Migration::Listen),
+        Self::Migrating(Migration::Advertise),
+        Self::Alone,
+        Self::Unchanged,
+    ];
+
+    /// Returns the mode for a value of `--migrate`.
+    pub(crate) fn for_step(step: Option<Migration>) -> Self {
+        step.map_or(Self::Overlay, Self::Migrating)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.name() == name)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Overlay => "overlay",
+            Self::Migrating(step) => step.name(),
+            Self::Alone => "alone",
+            Self::Unchanged => "unchanged",
+        }
+    }
+}
