@@ -4,6 +4,7 @@
 //! cluster is out of reach there. Any member can then move to the overlay by a restart, and rejoin through the tunnel.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use crate::control::uapi::{fetch_cluster, fetch_label};
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::state::DaemonState;
 use crate::health::status::{MIGRATION_PAGE, PeerStatus};
+use crate::text;
 
 /// Bounds for the time of one exchange. The upper one is what Alertmanager allows its peers.
 const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -66,6 +68,16 @@ struct Responder {
     machine: String,
     identity: Identity,
     listed: Alive,
+}
+
+impl fmt::Display for Joined {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "joined: {}", text::list(&self.others))?;
+        if !self.outside.is_empty() {
+            write!(f, "\nstill to move: {}", text::list(&self.outside))?;
+        }
+        self.absent.iter().try_for_each(|observed| write!(f, "\nno member: {observed}"))
+    }
 }
 
 impl JoinCheck {

@@ -25,7 +25,7 @@ use crate::config::{self, parser};
 use crate::health::status::Status;
 use crate::overlay;
 use crate::process::unit::Unit;
-use crate::text::{self, wrap};
+use crate::text::wrap;
 
 /// Put the Alertmanager of a service or container on the overlay
 ///
@@ -214,7 +214,7 @@ fn describe_attached(
     let outcome = describe(service, &applied, state);
 
     match (applied, joined) {
-        (_, Some(joined)) => outcome + &describe_move(&joined),
+        (_, Some(joined)) => format!("{outcome}\n{joined}{}", conclusion(&joined)),
         (Applied::Restarted { gossip: None, .. }, _) => format!(
             "restarted {}: it is attached, and runs alone until the overlay is up",
             service.name()
@@ -226,18 +226,14 @@ fn describe_attached(
     }
 }
 
-/// Returns the lines about a live cluster in which this member has just moved.
-fn describe_move(joined: &Joined) -> String {
-    let mut lines = format!("\njoined: {}", text::list(&joined.others));
-    for observed in &joined.absent {
-        lines += &format!("\nno member: {observed}");
-    }
+/// Returns a further line if this member was the last of its live cluster to move.
+fn conclusion(joined: &Joined) -> &'static str {
     if !joined.outside.is_empty() {
-        format!("{lines}\nstill to move: {}", text::list(&joined.outside))
+        ""
     } else if joined.absent.is_empty() {
-        lines + "\nall members have moved; next, run `hushwire doctor`"
+        "\nall members have moved; next, run `hushwire doctor`"
     } else {
-        lines + "\nall running members have moved; attach the others before they start"
+        "\nall running members have moved; attach the others before they start"
     }
 }
 

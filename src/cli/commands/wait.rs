@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 
 use super::rolling::{cannot_enter, check_joined};
 use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
-use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
+use crate::alertmanager::convergence::joined::{JoinCheck, NotJoined};
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::{Running, seconds};
 use crate::config::model::Config;
@@ -19,7 +19,7 @@ use crate::control::uapi::fetch_state_within;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
-use crate::text::{self, wrap};
+use crate::text::wrap;
 
 /// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -157,7 +157,10 @@ pub(super) fn run(
                 remark(format_args!("not checked: {what}"));
             }
             print_ready(&interface, &status, arguments, out)?;
-            return joined.map_or(Ok(()), |joined| print_joined(&joined, out));
+            if let Some(joined) = joined {
+                out.write_all(wrap::lines(&joined.to_string()).as_bytes())?;
+            }
+            return Ok(());
         }
 
         let left = left();
@@ -184,17 +187,6 @@ fn print_ready(
         write!(out, "; all Alertmanagers have the same silences")?;
     }
     Ok(writeln!(out)?)
-}
-
-fn print_joined(joined: &Joined, out: &mut dyn Write) -> Result<(), Failure> {
-    let mut lines = format!("joined: {}", text::list(&joined.others));
-    if !joined.outside.is_empty() {
-        lines += &format!("\nstill to move: {}", text::list(&joined.outside));
-    }
-    for observed in &joined.absent {
-        lines += &format!("\nno member: {observed}");
-    }
-    Ok(out.write_all(wrap::lines(&lines).as_bytes())?)
 }
 
 /// Reads the configuration of the running hushwire, which `option` needs.
