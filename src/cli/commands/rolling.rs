@@ -22,6 +22,8 @@ use crate::text::{self, shell};
 
 /// How long a tunnel that has just started gets to connect.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a live cluster must have been absent by then, or it may only be in the middle of a restart.
+const MIN_ABSENCE: Duration = Duration::from_secs(10);
 /// How long a restarted member gets to join. Alertmanager dials a missing peer again after 15 s at the latest.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long it may run alone meanwhile. The rollback must end before it has settled, after 10 s, and notifies on its own.
@@ -63,13 +65,23 @@ pub(super) fn cannot_enter(error: &io::Error) -> String {
 pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
     let name = service.name();
     let mut check = JoinCheck::default();
+    // The time that was left when the cluster was last seen.
+    let mut last_seen = None;
     let movable = retry(TUNNEL_TIMEOUT, |left| {
-        // The other members may have stopped a moment ago, as in a switch.
-        let cluster = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all));
-        match cluster.map(|cluster| cluster.exception) {
-            None => Ok(false),
-            Some(Some(exception)) => Err(NotJoined::Never(exception.advice(&shell::quote(name)))),
-            Some(None) => check_with_running(&mut check, for_all, left).map(|_| true),
+        let Some(cluster) = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all))
+        else {
+            // The other members may have stopped for good, as in a switch, or only for a restart.
+            let is_gone = last_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
+            let cause = "its cluster has just gone, and a member may be restarting".to_owned();
+            return if is_gone { Ok(false) } else { Err(NotJoined::Yet(vec![cause])) };
+        };
+
+        if !cluster.is_assumed {
+            last_seen = Some(left);
+        }
+        match cluster.exception {
+            Some(exception) => Err(NotJoined::Never(exception.advice(&shell::quote(name)))),
+            None => check_with_running(&mut check, for_all, left).map(|_| true),
         }
     });
 
@@ -203,7 +215,7 @@ fn check_rejoined(observed: &Observed) -> Result<(), String> {
     }
 }
 
-/// Repeats a check until it passes, and says so if that takes a while. The check gets the time that is left.
+/// Repeats a check until it passes, and says so if that takes a while. The check gets the time that is left, at last zero.
 #[expect(clippy::disallowed_methods, reason = "these commands measure their own timeouts")]
 fn retry<T>(
     timeout: Duration,
@@ -212,13 +224,14 @@ fn retry<T>(
     let started = Instant::now();
     let mut is_announced = false;
     loop {
-        let missing = match check(timeout.saturating_sub(started.elapsed())) {
+        let left = timeout.saturating_sub(started.elapsed());
+        let missing = match check(left) {
             Ok(value) => return Ok(value),
             Err(NotJoined::Never(cause)) => return Err(cause),
             Err(NotJoined::Yet(missing)) => missing,
         };
 
-        if started.elapsed() >= timeout {
+        if left.is_zero() {
             return Err(missing.join("\n"));
         }
         if !is_announced && started.elapsed() >= ANNOUNCE_DELAY {
