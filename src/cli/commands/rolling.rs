@@ -11,7 +11,7 @@ use crate::alertmanager::census;
 use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::live_cluster::LiveCluster;
-use crate::alertmanager::memberlist::Member;
+use crate::alertmanager::memberlist::{self, Member};
 use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::systemd::Service;
@@ -32,6 +32,11 @@ const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the query that delays a rollback.
+const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+const ISOLATION_ADVICE: &str =
+    "Check its IPAddressDeny= and --cluster.peer-name, and firewall rules for its user";
 
 /// Checks once that this machine's member has joined. `config` is that of this machine.
 pub(super) fn check_joined(
@@ -106,12 +111,38 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
         let cause = "it runs alone".to_owned();
         Err(match JOIN_TIMEOUT - left < ALONE_TIMEOUT {
             true => NotJoined::Yet(vec![cause]),
-            false => NotJoined::Never(format!(
-                "{cause}, although the others answer through the tunnel. Check its IPAddressDeny= and \
-                 --cluster.peer-name, and firewall rules for its user"
-            )),
+            false => NotJoined::Never(format!("{cause}, {}", explain_isolation(name, for_all))),
         })
     })
+}
+
+/// Returns where to look for the reason why a member runs alone, by whether any other one answers now.
+fn explain_isolation(name: &str, for_all: &Config) -> String {
+    let answering = || {
+        let status = running_with(&for_all.path)?;
+        let peers = other_members(&for_all.for_addresses(&status.interface.address));
+        let process = Service::load(name).ok()?.alertmanager()?;
+        let label = process.flags().label();
+        let lists = process
+            .in_its_netns(|| memberlist::fetch_members(&peers, &label, LAST_QUERY_TIMEOUT))?;
+        peers.into_iter().zip(lists).find_map(|(peer, list)| list.is_ok().then_some(peer.name))
+    };
+
+    match answering() {
+        Some(peer) => format!("although {peer} answers through the tunnel. {ISOLATION_ADVICE}"),
+        None => "and no other member has answered through the tunnel just now. Repeat this once \
+                 `hushwire wait --joined` passes"
+            .to_owned(),
+    }
+}
+
+/// Returns the members of the other machines. `config` is that of this machine.
+fn other_members(config: &Config) -> Vec<Member> {
+    let member = |peer| {
+        let address = (config.address_of(peer)?, config.gossip_port()).into();
+        Some(Member { name: peer.label(), address })
+    };
+    config.peers.iter().filter(|peer| config.gossips_with(peer)).filter_map(member).collect()
 }
 
 fn check_with_running(
@@ -136,14 +167,8 @@ pub(super) fn merge_warning(
     if config.is_strict() {
         return None;
     }
-    let peers = config.peers.iter().filter(|peer| config.gossips_with(peer));
-    let peers: Vec<_> = peers
-        .filter_map(|peer| {
-            let address = (config.address_of(peer)?, config.gossip_port()).into();
-            Some(Member { name: peer.label(), address })
-        })
-        .collect();
 
+    let peers = other_members(&config);
     let label = service.cluster_label();
     let netns = OverlayNetns::of(status, Some(&config));
     let answers = netns.inside(|| census::take(&peers, &label, QUERY_TIMEOUT)).ok()?;
