@@ -94,11 +94,11 @@ impl JoinCheck {
         status: &DaemonState,
         left: Duration,
     ) -> Result<Joined, NotJoined> {
-        let Some(ip) = config.own_address().filter(|_| config.interface.has_alertmanager) else {
+        let Some(own) = own_member(config) else {
             let text = format!("this machine has no Alertmanager in {}", config.path.display());
             return Err(NotJoined::Never(text));
         };
-        let observed = Observed::at(&[ip], config.gossip_port());
+        let observed = Observed::at(&[own.address.ip()], own.address.port());
         if observed.flags.as_ref().is_some_and(Flags::has_tls) {
             return Err(NotJoined::Never(TLS_REFUSAL.to_owned()));
         }
@@ -106,10 +106,6 @@ impl JoinCheck {
         let label = self.label.clone().or_else(|| observed.label());
         let label = label.or_else(|| fetch_label(interface));
 
-        let own = Member {
-            name: config.interface.machine.as_deref().unwrap_or("this machine").to_owned(),
-            address: SocketAddr::new(ip, config.gossip_port()),
-        };
         // A daemon that cannot query the other machines leaves the decision to the members' responses.
         let reports = fetch_cluster(interface).unwrap_or_default();
         let Machines { reachable, mut absent } = sort_machines(own, config, status, &reports)?;
@@ -183,6 +179,49 @@ impl JoinCheck {
             absent,
         })
     }
+}
+
+/// Returns the member of this machine, if it has one.
+pub(crate) fn own_member(config: &Config) -> Option<Member> {
+    let ip = config.own_address().filter(|_| config.interface.has_alertmanager)?;
+    Some(Member {
+        name: config.interface.machine.as_deref().unwrap_or("this machine").to_owned(),
+        address: SocketAddr::new(ip, config.gossip_port()),
+    })
+}
+
+/// Returns why the members that answer on the overlay are not one cluster. Those that do not answer are ignored.
+///
+/// The first member is that of this machine. Must be called in its network namespace.
+pub(crate) fn find_splits(members: &[Member], label: &str) -> Vec<String> {
+    let timeout = MIN_EXCHANGE_TIMEOUT;
+    let answers = census::take(members, label, timeout);
+    let (mut responders, mut found, mut own_problem) = (Vec::new(), Vec::new(), None);
+
+    for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
+        let Member { name, address } = member;
+        match answer {
+            Ok(Answer { listed, identity: Some(identity) }) => {
+                responders.push(Responder { machine: name.clone(), identity, listed });
+            }
+            Ok(_) => found.push(format!("{name}: {address} does not acknowledge a ping")),
+            Err(error) if index == 0 => {
+                own_problem = Some(describe(member, &error, Some(label), timeout))
+            }
+            // Another label, or TLS, makes another cluster.
+            Err(error @ (Error::Closed | Error::Tls)) => {
+                found.push(describe(member, &error, Some(label), timeout));
+            }
+            Err(_) => {}
+        }
+    }
+
+    match own_problem {
+        Some(problem) if !responders.is_empty() => found.push(problem),
+        None if responders.len() > 1 => found.extend(splits(&responders)),
+        _ => {}
+    }
+    found
 }
 
 /// Sorts the machines by the state of their tunnels.

@@ -97,6 +97,25 @@ pub(crate) fn apply(
         .map_err(|error| roll_back(service, running.as_deref(), &error))
 }
 
+/// Loads a service once systemd has finished a restart, which goes on if the command that began it is killed.
+pub(crate) fn load_settled(name: &str) -> io::Result<Service> {
+    let mut service = Service::load(name)?;
+    for _ in 0..MAX_POLLS {
+        if !service.is_in_transition() {
+            break;
+        }
+        sleep(POLL_INTERVAL);
+        service = Service::load(name)?;
+    }
+    Ok(service)
+}
+
+/// Returns true if an earlier `attach`, finished or not, has put a service's record or its process on the overlay.
+pub(crate) fn has_begun(service: &Service) -> bool {
+    let running = service.alertmanager().and_then(|process| process.launch_mode());
+    [record::launch_mode(service.name()), running].contains(&Some(LaunchMode::Overlay))
+}
+
 /// Returns true if the service has the record for a mode, and its Alertmanager runs in that mode.
 pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
     let expected = mode.and_then(Mode::launch_mode);

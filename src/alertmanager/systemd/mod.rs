@@ -99,6 +99,11 @@ impl Service {
         self.get("ActiveState") != "inactive"
     }
 
+    /// Returns true while systemd stops it, or prepares its start.
+    pub(crate) fn is_in_transition(&self) -> bool {
+        self.get("ActiveState") == "deactivating" || self.get("SubState") == "start-pre"
+    }
+
     /// Returns true if it has exited since it was last started on request.
     pub(crate) fn has_exited(&self) -> bool {
         ["failed", "inactive"].contains(&self.get("ActiveState"))

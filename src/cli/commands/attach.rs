@@ -22,10 +22,10 @@ use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
 use crate::config::{self, parser};
-use crate::health::status::Status;
+use crate::health::status::{MIGRATION_PAGE, Status};
 use crate::overlay;
 use crate::process::unit::Unit;
-use crate::text::wrap;
+use crate::text::{shell, wrap};
 
 /// Put the Alertmanager of a service or container on the overlay
 ///
@@ -49,7 +49,8 @@ Examples:
 
 Exit codes:
   0  done
-  1  refused, or rolled back because a service did not come up or join
+  1  refused; rolled back because a service did not come up or join; or
+     attached already, but its cluster is split
   2  the configuration has errors, and there is no last good one"
 )]
 pub(crate) struct AttachArgs {
@@ -138,18 +139,38 @@ fn attach_unit(
     let path = arguments.file.path();
     let config =
         read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path))?;
+
+    let is_unchecked = arguments.force || arguments.unit.no_restart || arguments.migrate.is_some();
+    let is_repeated = !is_unchecked && attach::has_begun(&service);
+    move_unit(arguments, &service, &config, is_repeated, out).map_err(|failure| match failure {
+        Failure::Failed(text) if is_repeated && attach::has_begun(&service) => {
+            Failure::Failed(format!("{text}\n{}", way_back(&service, &config)))
+        }
+        other => other,
+    })
+}
+
+/// Puts a service on the overlay. With `is_repeated`, it checks the cluster even if the member has moved already.
+fn move_unit(
+    arguments: &AttachArgs,
+    service: &Service,
+    config: &Config,
+    is_repeated: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let path = arguments.file.path();
     let mode = |running: Option<&Status>| Mode::Overlay {
         config: path,
         migration: arguments.migrate,
         adds_timers: !arguments.no_timers,
-        published: running.and_then(|status| member_address(status, &config)),
+        published: running.and_then(|status| member_address(status, config)),
     };
 
-    let is_applied = attach::is_applied(&service, Some(mode(running_with(path).as_deref())));
+    let is_applied = attach::is_applied(service, Some(mode(running_with(path).as_deref())));
     let is_moving = match arguments.migrate {
         _ if arguments.force => false,
-        Some(_) => refuse_blocked_migration(&service, &config).map(|()| false)?,
-        None => !is_applied && rolling::wait_until_movable(&service, &config)?,
+        Some(_) => refuse_blocked_migration(service, config).map(|()| false)?,
+        None => !is_applied && rolling::wait_until_movable(service, config)?,
     };
 
     // The tunnel may have started meanwhile.
@@ -160,7 +181,7 @@ fn attach_unit(
             enable_command(path)
         )),
         Some(status) if !is_applied && !is_moving && arguments.migrate.is_none() => {
-            warn(rolling::merge_warning(&service, &config, status));
+            warn(rolling::merge_warning(service, config, status));
         }
         Some(_) => {}
     }
@@ -176,11 +197,11 @@ fn attach_unit(
         Restart::Yes
     };
     let mut joined = None;
-    let applied = attach::apply(&service, Some(mode(running.as_deref())), restart, || {
+    let applied = attach::apply(service, Some(mode(running.as_deref())), restart, || {
         if is_moving {
             let failure =
                 |cause| io::Error::other(format!("{} has not joined: {cause}", service.name()));
-            joined = Some(rolling::wait_until_joined(service.name(), &config).map_err(failure)?);
+            joined = Some(rolling::wait_until_joined(service.name(), config).map_err(failure)?);
         }
         Ok(())
     });
@@ -192,12 +213,25 @@ fn attach_unit(
             split.map(|it| format!("\n{it}")).unwrap_or_default()
         ))
     })?;
-    print(&describe_attached(&service, applied, joined, arguments.migrate, &config), out)?;
+    if is_repeated && !is_moving {
+        rolling::wait_until_unsplit(service.name(), config)?;
+    }
+    print(&describe_attached(service, applied, joined, arguments.migrate, config), out)?;
 
     // A migration keeps the old transport for now.
-    warn(arguments.migrate.is_none().then(|| attach::tls_warning(&service)).flatten());
+    warn(arguments.migrate.is_none().then(|| attach::tls_warning(service)).flatten());
     warn(running.and_then(|_| not_enabled_warning(path)));
     Ok(())
+}
+
+/// Returns how to undo an earlier `attach`.
+fn way_back(service: &Service, config: &Config) -> String {
+    let first = if config.is_strict() { "remove strict, and " } else { "" };
+    format!(
+        "It is still attached by an earlier command. To return to its old cluster, {first}run \
+         `hushwire detach {} --restore`; see \"Roll back\" in {MIGRATION_PAGE}",
+        shell::quote(service.name())
+    )
 }
 
 fn describe_attached(
@@ -334,7 +368,7 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
     systemd::systemctl(&["daemon-reload"]).map_err(Failure::failed)?;
 
     // A record would make the generator wrap whatever service was named by mistake.
-    let service = Service::load(&choice.unit).and_then(|service| {
+    let service = attach::load_settled(&choice.unit).and_then(|service| {
         if service.may_run_alertmanager() || record::read(service.name()).is_some() {
             return Ok(service);
         }

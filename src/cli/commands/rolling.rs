@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use super::{Failure, enable_command, remark, running_with};
 use crate::alertmanager::census;
-use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
+use crate::alertmanager::convergence::joined::{
+    JoinCheck, Joined, NotJoined, find_splits, own_member,
+};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::live_cluster::LiveCluster;
 use crate::alertmanager::memberlist::{self, Member};
@@ -134,6 +136,36 @@ fn explain_isolation(name: &str, for_all: &Config) -> String {
                  `hushwire wait --joined` passes"
             .to_owned(),
     }
+}
+
+/// Waits until an attached member is in one cluster with all others that answer on the overlay.
+///
+/// An earlier `attach` may have been killed before its own check.
+pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Failure> {
+    let splits = || {
+        let config = for_all.for_addresses(&running_with(&for_all.path)?.interface.address);
+        let process = Service::load(name).ok()?.alertmanager()?;
+        let flags = process.flags();
+        // Only a member with a certificate could query one with TLS.
+        if flags.has_tls() {
+            return None;
+        }
+
+        let mut members = other_members(&config);
+        members.insert(0, own_member(&config)?);
+        process.in_its_netns(|| find_splits(&members, &flags.label()))
+    };
+
+    let checked = retry(JOIN_TIMEOUT, |_| match splits() {
+        Some(splits) if !splits.is_empty() => Err(NotJoined::Yet(splits)),
+        _ => Ok(()),
+    });
+    checked.map_err(|cause| {
+        Failure::failed(format_args!(
+            "{name} runs on the overlay, but its cluster is split, and each part pages: {cause}\n\
+             {ISOLATION_ADVICE}, and run `hushwire doctor` on each machine."
+        ))
+    })
 }
 
 /// Returns the members of the other machines. `config` is that of this machine.
