@@ -21,6 +21,7 @@ pub(crate) mod impersonate;
 pub mod inherit;
 pub(crate) mod journal;
 pub(crate) mod kernel_structs;
+pub(crate) mod lock_file;
 pub mod locked;
 pub mod log;
 mod message;

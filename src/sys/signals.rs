@@ -1,18 +1,18 @@
-//! Signals for a single-threaded process that stands in for another one.
+//! Signals for a process that stands in for another one, or must finish a change before it exits.
 //!
 //! They are blocked instead of handled, so that one which arrives just before an exec is not lost.
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
-use std::ptr::null_mut;
+use std::ptr::{null, null_mut};
 use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::checked;
 
-/// Signals that stay pending until [`Blocked::wait`] takes them.
+/// Signals that stay pending until [`Blocked::wait`] takes them. New threads and child processes inherit that.
 pub(crate) struct Blocked(libc::sigset_t);
 
 impl Blocked {
@@ -36,6 +36,15 @@ impl Blocked {
         // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
         unsafe { command.pre_exec(move || mask(libc::SIG_UNBLOCK, &set)) }
     }
+}
+
+/// Returns true if this process ignores a signal, as under `nohup`.
+pub(crate) fn is_ignored(signal: Signal) -> bool {
+    // SAFETY: zeros are the default action.
+    let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
+    // SAFETY: no action is installed, and the kernel writes only to `action`.
+    unsafe { libc::sigaction(signal.as_raw(), null(), &mut action) };
+    action.sa_sigaction == libc::SIG_IGN
 }
 
 /// Makes a command start with SIGHUP ignored, until it installs a handler.

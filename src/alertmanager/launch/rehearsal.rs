@@ -6,6 +6,7 @@
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::thread::sleep;
@@ -72,6 +73,8 @@ fn start_copy(
     let mut command = process.duplicate()?;
     command.args(flags.without(&replaced).with_addresses(&changed));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    // After Ctrl-C, its exit would look like a failure to start.
+    command.process_group(0);
     Ok((end_with_starter(&mut command).spawn()?, web))
 }
 

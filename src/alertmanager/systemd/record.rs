@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
@@ -189,6 +190,8 @@ pub(super) fn units() -> Vec<String> {
 /// Returns the word of a command that the launch script identifies as Alertmanager's binary.
 pub(super) fn find_alertmanager<'a>(command: impl Iterator<Item = &'a str>) -> Option<String> {
     let mut shell = Command::new("/bin/sh");
+    // A shell unblocks signals, and after Ctrl-C it would find no binary.
+    shell.process_group(0);
     let output =
         shell.args(["-c", LAUNCH_SCRIPT, "launch", "--find"]).args(command).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())

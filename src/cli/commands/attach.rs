@@ -8,6 +8,7 @@ use std::path::Path;
 
 use clap::Args;
 
+use super::interrupt::{Guard, guarded};
 use super::{
     Environment, Failure, attach_container, enable_command, read_or_last_known_good, remark,
     rolling, running_with,
@@ -39,6 +40,8 @@ use crate::text::{shell, wrap};
 /// For docker:NAME, this installs the launcher, and enables and restarts hushwire,
 /// which then puts its interface into that container at each start. It changes no
 /// container, and prints what to add to the file that creates it.
+///
+/// After Ctrl-C, it finishes or rolls back what it has begun, and says which.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -114,8 +117,9 @@ pub(super) fn attach(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let target = &arguments.unit.unit;
+    let name = format!("attach {}", shell::quote(target));
     if !target.starts_with(attach_container::PREFIX) {
-        return attach_unit(arguments, environment, out)
+        return guarded(&name, out, |guard, out| attach_unit(arguments, environment, guard, out))
             .map_err(|failure| attach_container::suggest_prefix(target, "attach", failure));
     }
 
@@ -127,12 +131,13 @@ pub(super) fn attach(
         no_restart: arguments.unit.no_restart,
         force: arguments.force,
     };
-    attach_container::attach(&request, environment, out)
+    guarded(&name, out, |guard, out| attach_container::attach(&request, environment, guard, out))
 }
 
 fn attach_unit(
     arguments: &AttachArgs,
     environment: &Environment,
+    guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let service = load(&arguments.unit)?;
@@ -142,12 +147,14 @@ fn attach_unit(
 
     let is_unchecked = arguments.force || arguments.unit.no_restart || arguments.migrate.is_some();
     let is_repeated = !is_unchecked && attach::has_begun(&service);
-    move_unit(arguments, &service, &config, is_repeated, out).map_err(|failure| match failure {
-        Failure::Failed(text) if is_repeated && attach::has_begun(&service) => {
-            Failure::Failed(format!("{text}\n{}", way_back(&service, &config)))
-        }
-        other => other,
-    })
+    move_unit(arguments, &service, &config, is_repeated, guard, out).map_err(
+        |failure| match failure {
+            Failure::Failed(text) if is_repeated && attach::has_begun(&service) => {
+                Failure::Failed(format!("{text}\n{}", way_back(&service, &config)))
+            }
+            other => other,
+        },
+    )
 }
 
 /// Puts a service on the overlay. With `is_repeated`, it checks the cluster even if the member has moved already.
@@ -156,6 +163,7 @@ fn move_unit(
     service: &Service,
     config: &Config,
     is_repeated: bool,
+    guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
@@ -196,6 +204,10 @@ fn move_unit(
     } else {
         Restart::Yes
     };
+    if !is_applied {
+        guard.begin_change();
+    }
+
     let mut joined = None;
     let applied = attach::apply(service, Some(mode(running.as_deref())), restart, || {
         if is_moving {
@@ -312,14 +324,17 @@ pub(super) fn detach(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let UnitChoice { unit: target, no_restart } = &arguments.unit;
+    let name = format!("detach {}", shell::quote(target));
     if target.starts_with(attach_container::PREFIX) {
-        return attach_container::detach(target, *no_restart, environment, out);
+        return guarded(&name, out, |guard, out| {
+            attach_container::detach(target, *no_restart, environment, guard, out)
+        });
     }
-    detach_unit(arguments, out)
+    guarded(&name, out, |guard, out| detach_unit(arguments, guard, out))
         .map_err(|failure| attach_container::suggest_prefix(target, "detach", failure))
 }
 
-fn detach_unit(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failure> {
+fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Result<(), Failure> {
     let service = load(&arguments.unit)?;
     let name = service.name();
     let (mode, state) = match arguments.restore {
@@ -331,6 +346,7 @@ fn detach_unit(arguments: &DetachArgs, out: &mut dyn Write) -> Result<(), Failur
     let must_rejoin = arguments.restore && strict.is_none() && rolling::has_other_members(&service);
     warn(strict);
 
+    guard.begin_change();
     let restart = if arguments.unit.no_restart { Restart::No } else { Restart::Yes };
     let applied = attach::apply(&service, mode, restart, || Ok(())).map_err(Failure::failed)?;
     print(&describe(&service, &applied, state), out)?;

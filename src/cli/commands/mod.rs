@@ -15,6 +15,7 @@ mod exec;
 pub(crate) mod firewall;
 pub(crate) mod init;
 mod init_site;
+mod interrupt;
 mod keyfile;
 pub(crate) mod keys;
 mod outages;

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::interrupt::Guard;
 use super::{Environment, Failure, running_with};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
@@ -54,6 +55,7 @@ pub(super) struct Request<'a> {
 pub(super) fn attach(
     request: &Request<'_>,
     environment: &Environment,
+    guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let host = load(request.config, environment)?;
@@ -72,6 +74,8 @@ pub(super) fn attach(
     if netns.is_some() {
         refuse_other_user(&host.unit)?;
     }
+
+    guard.begin_change();
     let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(Failure::failed)?;
 
     let mut text = wrap::lines(&describe(request, &host, found.as_ref(), has_changed));
@@ -87,6 +91,7 @@ pub(super) fn detach(
     target: &str,
     no_restart: bool,
     environment: &Environment,
+    guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let host = load(&config_with(target), environment)?;
@@ -121,6 +126,7 @@ pub(super) fn detach(
         )));
     }
 
+    guard.begin_change();
     let text = match host.detach(Some(&netns), !no_restart).map_err(Failure::failed)? {
         Detached::Unchanged => format!("{netns} is not attached; nothing was changed"),
         Detached::Kept if no_restart => {

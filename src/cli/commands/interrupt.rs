@@ -1,0 +1,150 @@
+//! Keeps a signal or a lost terminal from leaving `attach` or `detach` half done.
+//!
+//! Before the first change, a signal ends the command at once. After it, the command finishes or rolls back as usual, says
+//! which, and only then dies of the signal, so that a loop over the machines ends.
+
+use std::io::{self, Write};
+use std::os::unix::net::UnixDatagram;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::{Failure, remark};
+use crate::sys::lock_file::LockFile;
+use crate::sys::signals::{self, Blocked};
+
+const SIGNALS: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A command can outlive its terminal, and must not overlap with the one that repeats it.
+const LOCK: &str = "/run/hushwire-attach.lock";
+const SYSLOG: &str = "/dev/log";
+
+/// Tells the thread that receives signals how far the command is.
+#[derive(Clone)]
+pub(super) struct Guard(Arc<Mutex<State>>);
+
+struct State {
+    signals: Blocked,
+    lock: Option<LockFile>,
+    is_changing: bool,
+    received: Option<Signal>,
+}
+
+/// An output whose failure does not end the command.
+struct Output<'a> {
+    out: &'a mut dyn Write,
+    error: Option<io::Error>,
+}
+
+/// Runs a command that changes the machine. `name` is its name and its argument. No other thread may run yet.
+pub(super) fn guarded(
+    name: &str,
+    out: &mut dyn Write,
+    command: impl FnOnce(&Guard, &mut dyn Write) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let guard = Guard::start(name).map_err(Failure::failed)?;
+    let announce = || remark("waiting for another attach or detach to end");
+    // Only root can take it, and the command refuses all other users itself.
+    let lock = LockFile::acquire(Path::new(LOCK), announce).ok();
+    guard.state().lock = lock;
+
+    let mut output = Output { out, error: None };
+    let result = command(&guard, &mut output);
+
+    let mut state = guard.state();
+    state.lock = None;
+    let signal = state.received.or_else(|| state.signals.wait(Duration::ZERO));
+    match (result, signal, output.error) {
+        (Ok(()), Some(signal), _) => {
+            exit(&format!("hushwire: {name} was interrupted, but has finished"), signal)
+        }
+        (Err(Failure::Failed(text)), Some(signal), _) => exit(&text, signal),
+        (Ok(()), None, Some(error)) => {
+            let text = format!(
+                "hushwire: {name} has finished, but cannot write to standard output: {error}"
+            );
+            log(&text);
+            Err(Failure::Failed(text))
+        }
+        // An SSH connection without a terminal is lost without a signal.
+        (Err(Failure::Failed(text)), None, _) if state.is_changing => {
+            log(&text);
+            Err(Failure::Failed(text))
+        }
+        (result, ..) => result,
+    }
+}
+
+impl Guard {
+    /// Makes the command run to its end from now on. Call it before the first change.
+    pub(super) fn begin_change(&self) {
+        self.state().is_changing = true;
+    }
+
+    fn start(name: &str) -> io::Result<Self> {
+        // Ctrl-C also reaches each `systemctl` that the command runs, which inherits the block.
+        let signals = Blocked::new(SIGNALS.into_iter().filter(|it| !signals::is_ignored(*it)))?;
+        let state = State { signals, lock: None, is_changing: false, received: None };
+        let guard = Self(Arc::new(Mutex::new(state)));
+
+        let (watcher, name) = (guard.clone(), name.to_owned());
+        thread::Builder::new().spawn(move || {
+            loop {
+                thread::sleep(POLL_INTERVAL);
+                watcher.state().poll(&name);
+            }
+        })?;
+        Ok(guard)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Acts on a pending signal.
+    fn poll(&mut self, name: &str) {
+        let Some(signal) = self.signals.wait(Duration::ZERO) else { return };
+        if !self.is_changing {
+            self.lock = None;
+            exit(&format!("hushwire: {name} was interrupted. Nothing was changed."), signal);
+        }
+
+        self.received = Some(signal);
+        remark("interrupted: the change has begun, and is finished or undone first");
+    }
+}
+
+impl Write for Output<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.error.is_none() {
+            self.error = self.out.write_all(bytes).and_then(|()| self.out.flush()).err();
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reports the outcome, and dies of the signal. After Ctrl-C, a shell would go on with its loop despite any exit code.
+fn exit(outcome: &str, signal: Signal) -> ! {
+    log(outcome);
+    remark(outcome);
+    signals::die_of(signal)
+}
+
+/// Writes an outcome to the system log, since the terminal may be gone. Its prefix, `hushwire:`, becomes the tag.
+fn log(outcome: &str) {
+    // The facility is user, and the level warning.
+    let line = format!("<12>{}", outcome.replace(char::is_control, " "));
+    let _ = UnixDatagram::unbound().and_then(|socket| {
+        socket.set_nonblocking(true)?;
+        socket.send_to(line.as_bytes(), SYSLOG)
+    });
+}
