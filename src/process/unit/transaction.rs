@@ -17,7 +17,7 @@ const STATE_FILES: [&str; 4] = ["", ".verbatim", ".member", ".record"];
 pub(crate) struct Transaction<'a> {
     unit: &'a str,
     interface: &'a str,
-    last_good: PathBuf,
+    config: &'a Path,
     /// The service's `ActiveState` at the beginning.
     state: String,
     was_enabled: bool,
@@ -37,12 +37,12 @@ enum Saved {
 
 impl<'a> Transaction<'a> {
     /// Notes the state of the service with this configuration file and interface.
-    pub(crate) fn begin(unit: &'a str, config: &Path, interface: &'a str) -> io::Result<Self> {
+    pub(crate) fn begin(unit: &'a str, config: &'a Path, interface: &'a str) -> io::Result<Self> {
         let show = |name| systemctl(&["show", "--value", "--property", name, unit]);
         Ok(Self {
             unit,
             interface,
-            last_good: LastKnownGood::of(config, None).path().to_owned(),
+            config,
             state: show("ActiveState")?.trim().to_owned(),
             was_enabled: show("UnitFileState")?.trim() == "enabled",
             had_firewall: overlay::has_firewall(interface).unwrap_or(true),
@@ -72,9 +72,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns the path of a file beside the last good configuration.
     pub(crate) fn state_file(&self, ending: &str) -> PathBuf {
-        let mut path = OsString::from(&self.last_good);
-        path.push(ending);
-        path.into()
+        state_file(self.config, ending)
     }
 
     /// Gives a file this content and mode. Returns false if it has both already.
@@ -170,6 +168,13 @@ impl<'a> Transaction<'a> {
         }
         errors
     }
+}
+
+/// Returns the path of a file beside the last good copy of a configuration.
+pub(crate) fn state_file(config: &Path, ending: &str) -> PathBuf {
+    let mut path = OsString::from(LastKnownGood::of(config, None).path());
+    path.push(ending);
+    path.into()
 }
 
 impl Saved {

@@ -14,7 +14,7 @@ use crate::container::engine::{self, Absent};
 use crate::health::state::DaemonState;
 use crate::overlay::{self, NetnsTarget};
 use crate::process::unit::Unit;
-use crate::process::unit::transaction::Transaction;
+use crate::process::unit::transaction::{Transaction, state_file};
 use crate::sys::command;
 use crate::sys::namespace::Namespace;
 
@@ -24,6 +24,8 @@ const RECORD: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
 const INSTALLED_FIREWALL: &str = "firewall";
+/// The suffix of the file that names the container which hushwire is leaving. It outlives only a killed command.
+const LEAVING: &str = ".leaving";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_POLLS: usize = 100;
 
@@ -45,10 +47,17 @@ impl Host {
     pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<bool> {
         // The files count too, because hushwire may be down.
         let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
+        let unfinished = self.leaving();
         let running = running_with(&self.config.path).and_then(|it| it.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
         let result = self.change(|transaction| {
+            // These two come first, because a repeated command cannot see how the host was.
+            record(transaction, may_restart)?;
+            if may_restart && former.as_ref() != wanted {
+                note_leaving(transaction, former.as_ref())?;
+            }
+
             transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
             let has_new_files = self.declare(transaction, netns)?;
 
@@ -64,12 +73,11 @@ impl Host {
             }
 
             transaction.set_enabled(true)?;
-            record(transaction, may_restart)?;
             Ok(!transaction.is_empty())
         });
 
         match &result {
-            Ok(_) if may_restart => self.clean_up(former.as_ref(), wanted),
+            Ok(_) if may_restart => self.finish_leaving([former, unfinished], wanted),
             // hushwire may have entered the new container before the rollback.
             Err(_) if running != netns.map(Netns::to_string) => {
                 self.clean_up(netns, former.as_ref())
@@ -80,12 +88,15 @@ impl Host {
     }
 
     /// Undoes [`Self::attach`], except for the launcher's copy.
-    pub(super) fn detach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Detached> {
+    pub(super) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
+        let unfinished = self.leaving();
         let detached = self.change(|transaction| {
             let path = transaction.state_file(RECORD);
             let record = fs::read_to_string(&path).unwrap_or_default();
-            let has_new_files = self.declare(transaction, None)?;
-            transaction.remove(&path)?;
+            if may_restart {
+                note_leaving(transaction, self.own_netns().as_ref())?;
+            }
+            let has_new_files = self.declare(transaction, None)? || unfinished.is_some();
 
             // The restart also removes the container from the last good configuration.
             if has_new_files && may_restart && transaction.was_started() {
@@ -98,20 +109,32 @@ impl Host {
             if record.contains(ENABLED) {
                 transaction.set_enabled(false)?;
             }
-            if record.contains(STARTED) && may_restart {
+            let must_stop = record.contains(STARTED) && may_restart;
+            if must_stop {
                 transaction.stop()?;
                 if record.contains(INSTALLED_FIREWALL) {
                     transaction.remove_firewall()?;
                 }
-                return Ok(Detached::Stopped);
             }
-            Ok(if transaction.is_empty() { Detached::Unchanged } else { Detached::Kept })
+            transaction.remove(&path)?;
+
+            Ok(match must_stop {
+                true => Detached::Stopped,
+                false if has_new_files || !transaction.is_empty() => Detached::Kept,
+                false => Detached::Unchanged,
+            })
         })?;
 
         if may_restart {
-            self.clean_up(netns, self.config.interface.netns.as_ref());
+            let left = [Some(netns.clone()), unfinished];
+            self.finish_leaving(left, self.config.interface.netns.as_ref());
         }
         Ok(detached)
+    }
+
+    /// Returns the container that a killed command was about to leave.
+    pub(super) fn leaving(&self) -> Option<Netns> {
+        leaving(&self.config.path, &self.config.docker_socket)
     }
 
     /// Returns this machine's own `netns`.
@@ -205,6 +228,15 @@ impl Host {
         io::Error::other(format!("{error}\n{}", log.unwrap_or_default()).trim_end().to_owned())
     }
 
+    /// Cleans up the containers that hushwire has left, and forgets them.
+    fn finish_leaving(&self, left: [Option<Netns>; 2], followed: Option<&Netns>) {
+        for netns in left {
+            self.clean_up(netns.as_ref(), followed);
+        }
+        // Usually there is none.
+        let _ = fs::remove_file(state_file(&self.config.path, LEAVING));
+    }
+
     /// Removes the firewall table from a container that hushwire has left, where `strict` would go on blocking its gossip.
     ///
     /// `followed` is what hushwire follows now, which may be the same container under another selector.
@@ -223,6 +255,17 @@ impl Host {
         let _ = container
             .inside(|| overlay::remove_firewall(&self.config.interface.name, &NetnsTarget::Own));
     }
+}
+
+/// Returns the container that a killed command was about to leave, for the service with this configuration file.
+pub(super) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
+    Netns::parse(&fs::read_to_string(state_file(config, LEAVING)).ok()?, socket).ok()
+}
+
+fn note_leaving(transaction: &mut Transaction<'_>, netns: Option<&Netns>) -> io::Result<()> {
+    let Some(netns) = netns else { return Ok(()) };
+    let path = transaction.state_file(LEAVING);
+    transaction.write(&path, netns.to_string().as_bytes(), 0o644).map(drop)
 }
 
 /// Returns true if hushwire runs with its present files, which name this namespace.
@@ -253,11 +296,11 @@ fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
     (!is_up).then(|| format!("{} has not come up: {}", interface.name, interface.detail))
 }
 
-/// Adds what this run has done to the service to the record for `detach`.
-fn record(transaction: &mut Transaction<'_>, has_started: bool) -> io::Result<()> {
+/// Adds what this run will do to the service to the record for `detach`.
+fn record(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
     let path = transaction.state_file(RECORD);
     let before = fs::read_to_string(&path).unwrap_or_default();
-    let was_stopped = has_started && !transaction.was_started();
+    let was_stopped = will_start && !transaction.was_started();
     let steps = [
         (ENABLED, !transaction.was_enabled()),
         (STARTED, was_stopped),

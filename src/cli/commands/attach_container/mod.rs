@@ -76,7 +76,13 @@ pub(super) fn attach(
     }
 
     guard.begin_change();
-    let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(Failure::failed)?;
+    let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(|error| {
+        let way_back = host.own_netns().filter(|own| Some(own) == netns.as_ref()).map(|_| {
+            let target = shell::quote(request.target);
+            format!("\nIt is still attached by an earlier command, which `hushwire detach {target}` undoes.")
+        });
+        Failure::failed(format_args!("{error}{}", way_back.unwrap_or_default()))
+    })?;
 
     let mut text = wrap::lines(&describe(request, &host, found.as_ref(), has_changed));
     if let Some(container) = &found {
@@ -102,7 +108,7 @@ pub(super) fn detach(
     if let Some(other) = host.own_netns().filter(|own| *own != netns) {
         return Err(refusal(format_args!("hushwire follows {other}, not {netns}")));
     }
-    if host.own_netns().is_none() {
+    if host.own_netns().is_none() && host.leaving().as_ref() != Some(&netns) {
         if let Some(shared) = &config.interface.netns {
             return Err(refusal(format_args!(
                 "hushwire follows {shared} because of `netns` in {}; remove that line from your copy, and roll it out",
@@ -127,7 +133,7 @@ pub(super) fn detach(
     }
 
     guard.begin_change();
-    let text = match host.detach(Some(&netns), !no_restart).map_err(Failure::failed)? {
+    let text = match host.detach(&netns, !no_restart).map_err(Failure::failed)? {
         Detached::Unchanged => format!("{netns} is not attached; nothing was changed"),
         Detached::Kept if no_restart => {
             format!("{netns} is detached, from `systemctl restart {unit}` on")
@@ -199,7 +205,9 @@ fn config_with(target: &str) -> PathBuf {
     let files =
         fs::read_dir(CONFIG_DIRECTORY).into_iter().flatten().flatten().map(|file| file.path());
     let mut configs = files.filter(|path| path.extension().is_some_and(|it| it == "toml"));
-    let found = configs.find(|path| wanted.is_some() && Netns::read_beside(path, socket) == wanted);
+    let followed =
+        |path: &Path| Netns::read_beside(path, socket).or_else(|| host::leaving(path, socket));
+    let found = configs.find(|path| wanted.is_some() && followed(path) == wanted);
     found.unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
 
