@@ -254,7 +254,7 @@ fn init_writes_a_key_and_prints_a_peer_block() {
     assert_eq!(
         text(&again.stdout),
         format!(
-            "[[peer]]\nname = \"machine1\"\npublic_key = \"{public_key}\"\nallowed_ips = [\"10.99.0.1/32\"]\n"
+            "{FILTER}[[peer]]\nname = \"machine1\"\npublic_key = \"{public_key}\"\nallowed_ips = [\"10.99.0.1/32\"]\n"
         )
     );
     assert!(text(&again.stderr).contains("private.key exists"));
@@ -418,6 +418,9 @@ fn init_prints_no_filter_if_the_file_has_one() {
     let output = init(&config, &["--name", "machine1", "--address", "10.99.0.1"]);
     assert_code(&output, 0);
     assert!(text(&output.stdout).starts_with("[[peer]]\n"), "{}", text(&output.stdout));
+    assert!(text(&output.stderr).contains("[filter] was left out"), "{}", text(&output.stderr));
+    let again = init(&config, &["--name", "machine1", "--address", "10.99.0.1", "--block-only"]);
+    assert_eq!(text(&again.stdout), text(&output.stdout));
 }
 
 #[test]

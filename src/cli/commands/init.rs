@@ -172,7 +172,8 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         }
     };
 
-    let text = output(key.public_key(), arguments, !has_filter(config));
+    let is_filter_omitted = !arguments.block_only && has_filter(config);
+    let text = output(key.public_key(), arguments, !is_filter_omitted);
     // Here a closed standard output is an error: without its block the key is of no use.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
         Failure::failed(format_args!(
@@ -185,9 +186,18 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         path.display()
     );
     let mut notes = wrap::words(String::new(), 0, &wrote);
+    if is_filter_omitted {
+        let strict = if arguments.strict.is_some() { ", with strict," } else { "" };
+        let note = format!(
+            "[filter]{strict} was left out, because {} has that section. For a new shared file, run this again, \
+             which prints it: without it, all ports are open between the machines.",
+            config.display()
+        );
+        notes += &wrap::words("note: ".to_owned(), 2, &note);
+    }
     if let Some(warning) = strict_warning(arguments, &text, config) {
         // Nothing is cut until hushwire starts with this file.
-        notes += &wrap::words("\nnote: ".to_owned(), 2, &warning);
+        notes += &wrap::words("note: ".to_owned(), 2, &warning);
     }
 
     let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
@@ -199,10 +209,10 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
 
 /// Prints the block of an existing key, since the shell has just emptied the file with the first output. It still fails.
 fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
-    let wants_filter = arguments.strict.is_some() || !has_filter(arguments.file.path());
     // The command fails either way, and its message mentions the block only if that was printed.
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {
-        let text = output(key.public_key(), arguments, wants_filter);
+        // This output will replace the file on this machine, so the `[filter]` there does not count.
+        let text = output(key.public_key(), arguments, true);
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
 
