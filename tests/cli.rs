@@ -231,7 +231,7 @@ fn init_writes_a_key_and_prints_a_peer_block() {
             text(&public_key.stdout).trim()
         )
     );
-    assert!(text(&output.stderr).contains("Next:"));
+    assert!(text(&output.stderr).contains(&key_file) && text(&output.stderr).contains("README"));
     assert!(
         !text(&output.stderr).contains(text(&key).trim()),
         "init must not print the private key"
@@ -330,18 +330,6 @@ fn repeated_init_prints_the_same_output_unless_the_key_is_invalid() {
 }
 
 #[test]
-#[ignore = "needs script(1): scripts/test.sh runs it"]
-fn commands_that_init_prints_on_a_terminal_can_be_copied() {
-    let scratch = Scratch::new();
-    let config = scratch.path(&"long/".repeat(12)) + "hushwire.toml";
-    let program = env!("CARGO_BIN_EXE_hushwire");
-    let init = format!("{program} init --name machine1 --address 10.99.0.1 --config {config}");
-    let output = run("script", &["--quiet", "--command", &init, "/dev/null"], b"");
-    let seen = text(&output.stdout);
-    assert!(seen.contains(&format!("     hushwire check --config {config}\r\n")), "{seen}");
-}
-
-#[test]
 fn suggested_commands_work_with_a_space_and_a_quote_in_the_path() {
     let scratch = Scratch::new();
     let config = scratch.path("Zoe's files/hushwire.toml");
@@ -359,12 +347,11 @@ fn suggested_commands_work_with_a_space_and_a_quote_in_the_path() {
         text(&output.stdout).to_owned()
     };
     let (real, last_argument) = ("\"$0\" \"$@\"", "shift $(($# - 1)); printf %s \"$1\"");
-    let summary = type_in(&first, "hushwire check", real);
+    let summary = text(&hushwire(&["check", "--config", &config]).stdout).to_owned();
     let public_key = type_in(&init(&config, &arguments), "hushwire pubkey", real);
     assert!(summary.contains(&format!("\npublic key  {public_key}")), "{summary}");
-    for said in [first, hushwire(&["status", "--config", &config])] {
-        assert_eq!(type_in(&said, "hushwire up", last_argument), config);
-    }
+    let status = hushwire(&["status", "--config", &config]);
+    assert_eq!(type_in(&status, "hushwire up", last_argument), config);
 }
 
 /// The service runs as another user, which must be able to read the configuration.

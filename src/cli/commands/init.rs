@@ -13,20 +13,20 @@ use clap::Args;
 use clap::error::ErrorKind;
 use ipnet::IpNet;
 
+use super::Failure;
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
-use super::{Failure, enable_command};
 use crate::alertmanager::live_cluster;
-use crate::cli::{ConfigFile, DEFAULT_CONFIG, single_address};
+use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
 use crate::config::strict::Strict;
 use crate::config::{self, Host, PeerEndpoint, Protocol, ValueError, network, parser, values};
-use crate::health::warning::DOCKER_GUIDE;
 use crate::overlay;
-use crate::process::unit::Unit;
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
 use crate::tunnel::{PrivateKey, PublicKey};
+
+const README: &str = "/usr/share/doc/hushwire/README.md";
 
 /// Generate this machine's key, and print its `[[peer]]` block
 ///
@@ -182,8 +182,11 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
     })?;
 
     let wrote = format!(
-        "Wrote {}: the identity of this machine. Keep it here, and keep it secret.",
-        path.display()
+        "Wrote the secret key {}, and printed {}'s part of the shared file. The next steps are in {}.",
+        path.display(),
+        arguments.name(),
+        // The image has no guides.
+        if Path::new(README).exists() { README } else { "hushwire's README" },
     );
     let mut notes = wrap::words(String::new(), 0, &wrote);
     if is_filter_omitted {
@@ -200,9 +203,8 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         notes += &wrap::words("note: ".to_owned(), 2, &warning);
     }
 
-    let steps = next_steps(config, &enable_command(config), Unit::find(config).is_some());
-    // The commands stay on one line, so that they can be copied. A closed standard error is ignored.
-    let _ = write!(io::stderr(), "\n{notes}\n{steps}");
+    // A closed standard error is ignored.
+    let _ = write!(io::stderr(), "{notes}");
     file.keep();
     Ok(())
 }
@@ -240,40 +242,6 @@ fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<Strin
     // `hushwire check`, a later step, reports arguments that conflict with each other.
     let printed = parser::parse_for_all(text, path).ok()?;
     live_cluster::warning(&Config { strict, ..printed })
-}
-
-/// Returns the steps that follow, for a new cluster and for an added machine. `start` is the command that starts hushwire.
-///
-/// Without a service, this may be the image, whose user starts containers.
-fn next_steps(config: &Path, start: &str, has_service: bool) -> String {
-    let option = match config == Path::new(DEFAULT_CONFIG) {
-        true => String::new(),
-        false => format!(" --config {}", shell::quote(config)),
-    };
-    let (container, launch) = match has_service {
-        true => (
-            " (for a container,\n     step 3 does that)",
-            format!(
-                "hushwire attach UNIT{option}\n     For a container: hushwire attach docker:NAME{option}\n     and see {DOCKER_GUIDE}"
-            ),
-        ),
-        false => (" or its container", format!("hushwire exec{option} -- alertmanager FLAGS")),
-    };
-
-    format!(
-        "Next:
-  1. Add this output to the file that all machines share, and copy that to
-     {}
-     on each. Allow the endpoints' ports and the interface hush0 in firewalls.
-  2. Where hushwire runs, reload it. Elsewhere, start it{container}:
-     hushwire check{option}
-     {start}
-  3. Start Alertmanager through the launcher, one machine after the other:
-     {launch}
-  4. hushwire doctor{option}
-",
-        config.display()
-    )
 }
 
 /// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.
@@ -339,33 +307,4 @@ fn one_or_list(values: &[impl Display]) -> String {
 fn list(values: &[impl Display]) -> String {
     let quoted: Vec<_> = values.iter().map(|value| format!("\"{value}\"")).collect();
     format!("[{}]", quoted.join(", "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn next_steps_use_the_commands_of_the_readme() {
-        let steps = next_steps(Path::new(DEFAULT_CONFIG), "systemctl enable --now hushwire", true);
-        assert!(steps.lines().all(|line| line.len() <= wrap::WIDTH), "{steps}");
-        let readme = include_str!("../../../README.md");
-        for command in ["enable --now hushwire", "hushwire attach ", "hushwire doctor"] {
-            assert!(steps.contains(command) && readme.contains(command), "{command}");
-        }
-    }
-
-    #[test]
-    fn next_steps_without_a_service_use_the_file_and_the_launcher() {
-        let config = Path::new("ci/hushwire.toml");
-        let steps = next_steps(config, &enable_command(config), false);
-        for command in ["check", "up", "exec", "doctor"] {
-            let command = format!("hushwire {command} --config ci/hushwire.toml");
-            assert!(steps.contains(&command), "{steps}");
-        }
-        assert!(!steps.contains("systemctl") && !steps.contains("attach"), "{steps}");
-        let in_image = next_steps(Path::new(DEFAULT_CONFIG), "hushwire up", false);
-        assert!(in_image.contains("or its container"), "{in_image}");
-        assert!(in_image.lines().all(|line| line.len() <= wrap::WIDTH), "{in_image}");
-    }
 }
