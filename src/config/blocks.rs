@@ -17,6 +17,7 @@ use crate::tunnel::PublicKey;
 
 const ALLOWED_IPS: &str =
     "overlay addresses of that machine, such as [\"10.99.0.2/32\", \"fd00::2/128\"]";
+const SAME_KEY: &str = "on a cloned machine, move private.key away and run `hushwire init`; for one machine, keep one block";
 
 /// The most keys of one machine.
 const MAX_KEYS: usize = 2;
@@ -99,6 +100,14 @@ impl<'a> Block<'a> {
         self.public_keys.iter().any(|(_, own)| own == key)
     }
 
+    /// Returns true if both blocks have the same key and the same addresses.
+    fn repeats(&self, other: &Self) -> bool {
+        let addresses =
+            |block: &Self| Vec::from_iter(block.allowed_ips.iter().map(|(_, net)| *net));
+        self.public_keys.iter().any(|(_, key)| other.has_key(key))
+            && addresses(self) == addresses(other)
+    }
+
     /// Returns the addresses of the endpoints that are not host names.
     pub(super) fn endpoint_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.endpoints.iter().filter_map(|(_, endpoint)| Some(endpoint.address()?.ip()))
@@ -126,6 +135,23 @@ impl Display for Block<'_> {
     }
 }
 
+/// Reports each block that was added twice, and returns the others. Every value of such a block would be a conflict.
+pub(super) fn without_repeats<'a>(all: impl Iterator<Item = Block<'a>>) -> Vec<Block<'a>> {
+    let mut blocks = Vec::new();
+    for block in all {
+        match blocks.iter().find(|other| block.repeats(other)) {
+            Some(other) => {
+                let error = ValueError::new(format!("this block repeats that of {other}"));
+                block
+                    .section
+                    .error("public_key", error.hint("delete one of the two [[peer]] blocks"));
+            }
+            None => blocks.push(block),
+        }
+    }
+    blocks
+}
+
 /// Reports values that two machines have and only one can have, and warns about lines without an effect.
 pub(super) fn compare(blocks: &[Block<'_>]) {
     compare_names(blocks);
@@ -141,7 +167,8 @@ fn compare_names(blocks: &[Block<'_>]) {
             && let Some(other) = blocks.iter().take(index).find(|other| other.name == block.name)
         {
             let error = ValueError::new(format!("same as that of {other}"));
-            block.section.error("name", error.hint("choose another name"));
+            let hint = "choose another name, or delete one block if both are for the same machine";
+            block.section.error("name", error.hint(hint));
         }
     }
 }
@@ -151,8 +178,7 @@ fn compare_keys(blocks: &[Block<'_>]) {
         for (place, (at, key)) in block.public_keys.iter().enumerate() {
             let is_twice = block.public_keys.iter().take(place).any(|(_, earlier)| earlier == key);
             let error = match blocks.iter().take(index).find(|other| other.has_key(key)) {
-                Some(other) => ValueError::new(format!("same as that of {other}"))
-                    .hint("a machine that was cloned needs a new key: `hushwire init`"),
+                Some(other) => ValueError::new(format!("same as that of {other}")).hint(SAME_KEY),
                 None if is_twice => ValueError::new("the same key twice")
                     .hint("list the old and the new key, or one alone"),
                 None => continue,

@@ -34,6 +34,9 @@ const GRAFANA_PORT: u16 = 9095;
 /// Half of Alertmanager's push/pull interval.
 const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 
+const NOT_COPIED: &str =
+    "copy the shared file there, which `hushwire init` prints; or name another with --config";
+
 /// Reads the text of a configuration file. A last good configuration that was copied back reads as its original.
 ///
 /// # Errors
@@ -60,8 +63,11 @@ fn reported(path: &Path, text: Result<String, ValueError>) -> Result<String, Err
 
 fn read_text(path: &Path) -> Result<String, ValueError> {
     let bytes = file::read(path, file::MAX_LEN).map_err(|error| {
-        let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
-        let hint = is_denied.then(|| hint_to_open(path)).flatten();
+        let hint = match error.kind() {
+            io::ErrorKind::PermissionDenied => hint_to_open(path),
+            io::ErrorKind::NotFound => Some(NOT_COPIED.to_owned()),
+            _ => None,
+        };
         let hint = hint.unwrap_or_else(|| "name the configuration file with --config".to_owned());
         ValueError::new(format!("cannot be read: {error}")).hint(hint)
     })?;
@@ -118,7 +124,7 @@ pub(super) fn read_document<'a>(
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
 
-    let blocks: Vec<_> = root.sections("peer").into_iter().map(Block::read).collect();
+    let blocks = blocks::without_repeats(root.sections("peer").into_iter().map(Block::read));
     blocks::compare(&blocks);
     let are_blocks_valid = report.is_empty();
 

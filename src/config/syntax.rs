@@ -75,7 +75,11 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         "duplicate key" if after.starts_with("peer") => {
             not_toml(at, problem, "write [[peer]], with two brackets, before each machine")
         }
-        "duplicate key" => not_toml(at, problem, "only [[peer]] may be in the file more than once"),
+        "duplicate key" => not_toml(
+            at,
+            problem,
+            "merge the two sections, or delete one; only [[peer]] may be repeated",
+        ),
         // If the list is unterminated, the position is on the next line.
         "missing comma between array elements" => {
             let hint = "write a comma between two values, and ] after the last";
