@@ -20,6 +20,7 @@ container_attach() {
   changes_nothing refuses 'names no container' hushwire attach 'docker:a b'
   changes_nothing refuses 'runs no Alertmanager' hushwire attach docker:shell
   changes_nothing refuses 'run `hushwire attach docker:old`' hushwire attach "docker:$(on docker ps --quiet --filter name=old)"
+  refuses_rootless_sockets
   attach_rolls_back
 
   # A stopped and disabled hushwire is so again after `detach`.
@@ -57,10 +58,22 @@ container_attach() {
   attach_on_host_network
 }
 
+# Root reaches Docker through these paths, and the service does not.
+refuses_rootless_sockets() {
+  local directory file=$tree/etc/hushwire/hushwire.toml
+  for directory in /run/user/1000 /srv/rootless; do
+    succeeds sh -ec 'install -d -o nobody -m 700 $0; ln -s /run/docker.sock $0/' "$directory"
+    printf '[docker]\nsocket = "%s/docker.sock"\n' "$directory" >>"$file"
+    changes_nothing refuses 'use the sidecar instead' hushwire attach docker:future
+    sed -i '/^\[docker\]/,$d' "$file"
+    succeeds rm -r "$directory"
+  done
+}
+
 # The service fails at its start, and then it starts but cannot ask Docker.
 attach_rolls_back() {
   printf '[Service]\nExecStartPre=+/bin/sh -c "! test -e %s"\n' "$NETNS_FILE" | with_broken_service 'failed'
-  printf '[Service]\nInaccessiblePaths=/run/docker.sock\n' | with_broken_service 'hush0 has not come up'
+  printf '[Service]\nBindPaths=/dev/null:/run/docker.sock\n' | with_broken_service 'hush0 has not come up'
 }
 
 # with_broken_service TEXT <DROP_IN

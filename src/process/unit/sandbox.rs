@@ -42,6 +42,16 @@ pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obst
     files.filter_map(|file| obstacle(&unit, &file)).chain(missing).collect()
 }
 
+/// Returns why the service cannot reach a socket, even as root with the drop-in `container.conf`.
+pub(crate) fn socket_obstacle(unit: &Unit, socket: &Path) -> Option<String> {
+    let paths = [socket.to_owned(), socket.canonicalize().ok()?];
+    let denied = || {
+        let part = denied_part(unit, "root", &paths)?;
+        Some(format!("{} belongs to another user", part.display()))
+    };
+    hidden(unit, &paths).or_else(|| in_private_tmp(unit, &paths)).or_else(denied)
+}
+
 fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
     let paths = [std::path::absolute(file).ok()?, file.canonicalize().ok()?];
     let [named, real] = &paths;
@@ -51,27 +61,41 @@ fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
         text: format!("{}.service cannot read {}{link}: {reason}", unit.name, named.display()),
         is_certain,
     };
-    let hiding = |setting: &str, directories: &[&str]| {
-        let is_hidden =
-            |it: &&&str| paths.iter().any(|path| path.starts_with(it) && !is_bound(unit, path));
-        let directory = directories.iter().find(is_hidden)?;
-        Some(format!("{setting}= hides {directory}; move the file to /etc/hushwire"))
-    };
-    let is_on = |setting| {
-        let value = unit.settings.value(setting);
-        matches!(value, Some("yes" | "true" | "on" | "1" | "tmpfs" | "disconnected"))
-    };
-    let hiding_if_on =
-        |setting, directories| hiding(setting, directories).filter(|_| is_on(setting));
+    let with_fix = |reason| format!("{reason}; move the file to /etc/hushwire");
+    match hidden(unit, &paths).map(with_fix).or_else(|| denied_by_mode(unit, &paths)) {
+        Some(reason) => Some(obstacle(reason, true)),
+        None => in_private_tmp(unit, &paths).map(|reason| obstacle(with_fix(reason), false)),
+    }
+}
+
+/// Returns the setting that hides a file, which is given by its name and its real path.
+fn hidden(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let inaccessible = listed_paths(unit, "InaccessiblePaths");
     let inaccessible: Vec<_> = inaccessible.iter().map(String::as_str).collect();
-    let certain = hiding_if_on("ProtectHome", &HOME_DIRECTORIES)
-        .or_else(|| hiding("InaccessiblePaths", &inaccessible))
-        .or_else(|| denied_by_mode(unit, &paths));
-    match certain {
-        Some(reason) => Some(obstacle(reason, true)),
-        None => hiding_if_on("PrivateTmp", &TEMPORARY_DIRECTORIES).map(|it| obstacle(it, false)),
-    }
+    hidden_by(unit, "ProtectHome", &HOME_DIRECTORIES, paths)
+        .filter(|_| is_on(unit, "ProtectHome"))
+        .or_else(|| hidden_by(unit, "InaccessiblePaths", &inaccessible, paths))
+}
+
+fn in_private_tmp(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
+    hidden_by(unit, "PrivateTmp", &TEMPORARY_DIRECTORIES, paths)
+        .filter(|_| is_on(unit, "PrivateTmp"))
+}
+
+fn hidden_by(
+    unit: &Unit,
+    setting: &str,
+    directories: &[&str],
+    paths: &[PathBuf; 2],
+) -> Option<String> {
+    let is_hidden =
+        |it: &&&str| paths.iter().any(|path| path.starts_with(it) && !is_bound(unit, path));
+    Some(format!("{setting}= hides {}", directories.iter().find(is_hidden)?))
+}
+
+fn is_on(unit: &Unit, setting: &'static str) -> bool {
+    let value = unit.settings.value(setting);
+    matches!(value, Some("yes" | "true" | "on" | "1" | "tmpfs" | "disconnected"))
 }
 
 /// Returns true if the unit mounts a path into its sandbox.
@@ -89,23 +113,28 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 /// Returns the reason if the mode of a file, or of a directory above it, denies access to the service's user.
 ///
 /// A refusal stops `check`, so whatever is unknown counts as allowed. Only root can find out.
-fn denied_by_mode(unit: &Unit, [named, real]: &[PathBuf; 2]) -> Option<String> {
+fn denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
     let overrides_modes = |all: Vec<String>| all.iter().any(|name| name.starts_with("CAP_DAC_"));
     if unit.capabilities().map_or_else(|| accounts::uid(user) == Some(0), overrides_modes) {
         return None;
     }
+    let part = denied_part(unit, user, paths)?;
+    Some(format!(
+        "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
+        part.display()
+    ))
+}
+
+/// Returns the file or directory whose mode denies access to a user without capabilities.
+fn denied_part(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
     let ids = ids_of(unit, user)?;
     // The kernel also denies all that is below the part at fault, and each link to it.
     let denied = |path: &Path| {
         path.ancestors().filter(|part| ids.is_denied(part)).last().map(Path::to_owned)
     };
-    let part = denied(real).or_else(|| denied(named))?;
-    Some(format!(
-        "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
-        part.display()
-    ))
+    denied(real).or_else(|| denied(named))
 }
 
 /// Returns the ids with which systemd starts the service, if all of them can be looked up.

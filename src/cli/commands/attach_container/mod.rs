@@ -27,13 +27,15 @@ use crate::config::{Netns, loader, parser};
 use crate::container::engine::{self, Docker};
 use crate::doctor::OverlayNetns;
 use crate::health::warning::DOCKER_GUIDE;
-use crate::process::unit::Unit;
+use crate::process::unit::{Unit, sandbox};
 use crate::text::{shell, wrap};
 use host::{Detached, Host};
 
 /// Begins an argument that names a container instead of a unit.
 pub(super) const PREFIX: &str = "docker:";
 const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
+const SIDECAR_ADVICE: &str =
+    "For rootless Docker or podman, use the sidecar instead: /usr/share/doc/hushwire/pod/README.md";
 /// The time for Docker's answers. It gives none about a container while it starts that.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -61,9 +63,11 @@ pub(super) fn attach(
     let host = load(request.config, environment)?;
     let config = &host.config;
     let wanted = parse(request.target, config)?;
+    refuse_unusable_socket(&host)?;
 
-    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(refusal)?;
-    let found = docker.selected(&wanted.which).map_err(refusal)?.map(Inspected::new);
+    let no_docker = |error| refusal(format_args!("{error}{}", rootless_note()));
+    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(no_docker)?;
+    let found = docker.selected(&wanted.which).map_err(no_docker)?.map(Inspected::new);
     let running = container::name_running(&container::find_all(&docker).map_err(refusal)?);
     if !request.force {
         refuse_harm(&host, &wanted, found.as_ref(), running.as_deref())?;
@@ -277,6 +281,27 @@ fn refuse_harm(
     Ok(())
 }
 
+/// Fails if only this command, and not the service, could ask Docker for the container.
+fn refuse_unusable_socket(Host { unit, config }: &Host) -> Result<(), Failure> {
+    match sandbox::socket_obstacle(unit, &config.docker_socket) {
+        Some(reason) => Err(refusal(format_args!(
+            "{}.service cannot use the socket {}: {reason}. {SIDECAR_ADVICE}",
+            unit.name,
+            config.docker_socket.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns a further line if a user runs a Docker of their own, which may be the one that is meant.
+fn rootless_note() -> String {
+    let users = fs::read_dir("/run/user").into_iter().flatten().flatten();
+    let socket = users.map(|user| user.path().join("docker.sock")).find(|socket| socket.exists());
+    let note =
+        |it: PathBuf| format!("\nA user's own Docker has {}. {SIDECAR_ADVICE}", it.display());
+    socket.map(note).unwrap_or_default()
+}
+
 /// Fails if the drop-in would give the directories of another instance to root.
 fn refuse_other_user(unit: &Unit) -> Result<(), Failure> {
     match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
@@ -360,7 +385,9 @@ fn describe(
         Some(it) if it.is_on_host_network() => format!("it shares {interface} with the host"),
         Some(it) if it.pid().is_some() => format!("{interface} is in container {}", it.name()),
         Some(_) => format!("it is not running, and gets {interface} when it starts"),
-        None => format!("it does not exist yet, and gets {interface} when it starts"),
+        None => {
+            format!("it does not exist yet, and gets {interface} when it starts{}", rootless_note())
+        }
     };
     format!("{result}: {state}")
 }
