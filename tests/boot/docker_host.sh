@@ -145,6 +145,52 @@ keeps_service() {
   [[ $(main_pid) == "$before" ]] || fail "$*: hushwire was restarted"
 }
 
+# Two containers of one host are a live cluster. In each, a script stays in front of Alertmanager.
+scripted_members() {
+  local tls="--cluster.listen-address=0.0.0.0:9094 --cluster.tls-config=/etc/prometheus/tls.yml"
+  with_tunnel new
+  start_docker
+  succeeds docker network create --subnet 172.30.0.0/24 old
+  echo '/bin/alertmanager "$@" & wait' >"$tree/etc/prometheus/start.sh"
+  create_certificate IP:172.30.0.11,IP:172.30.0.12
+  install -m 644 -t "$tree/etc/prometheus" "$work"/tls/*
+
+  scripted_member 11 --cluster.listen-address=172.30.0.11:9094
+  succeeds hushwire attach docker:member11
+  said 'It lists no other member at the moment'
+  said 'hushwire wait --joined'
+  scripted_member 12 --cluster.listen-address=172.30.0.12:9094
+  attach_and_doctor_say 'It listens only on 172.30.0.11'
+
+  succeeds docker rm --force member11 member12
+  scripted_member 11 "$tls"
+  scripted_member 12 "$tls"
+  attach_and_doctor_say 'It gossips over TLS'
+
+  succeeds docker rm --force member11 member12
+  scripted_member 11 --cluster.listen-address=0.0.0.0:9094
+  scripted_member 12 --cluster.listen-address=0.0.0.0:9094
+  attach_and_doctor_say 'hushwire wait --joined'
+  # Only its name and its port matter here.
+  on bash -c 'exec -a haproxy perl -MIO::Socket::INET -e "\$_ = IO::Socket::INET->new(LocalPort => 9094, Listen => 1); sleep"' &
+  until_true 30 has_listener 9094 || fail 'the proxy does not start'
+  attach_and_doctor_say 'So it takes the switch'
+}
+
+# scripted_member NUMBER FLAGS: the number ends its address and its name.
+scripted_member() {
+  succeeds sh -c "docker run --detach --name member$1 --network old --ip 172.30.0.$1 --entrypoint /bin/sh \
+    --volume /etc/prometheus:/etc/prometheus:ro prom/alertmanager /etc/prometheus/start.sh $IMAGE_FLAGS \
+    --cluster.peer=172.30.0.11:9094 $2"
+  until_true 60 on curl --silent --fail "172.30.0.$1:9093/-/ready" || fail "member$1 does not start"
+}
+
+attach_and_doctor_say() {
+  succeeds hushwire attach docker:member11
+  said "$1"
+  refuses "$1" hushwire doctor
+}
+
 # Each step and each line of the guide's first recipe is left out in turn.
 container_slips() {
   with_project_directory
