@@ -59,7 +59,7 @@ run() {
   local target=$1 log=$fuzz/$1.log binary=$fuzz/$host/fuzz/examples/$1
   local corpus=$fuzz/corpus/$1 findings=$fuzz/findings seeds=("tests/fuzz/corpus/$1") options=() finding
   mkdir -p "$corpus" "$findings"
-  [[ $target != configuration ]] || seeds+=(tests/config_errors config)
+  [[ $target != configuration ]] || seeds+=(tests/cli/config_errors config)
   [[ ! -f tests/fuzz/$target.dict ]] || options+=("-dict=tests/fuzz/$target.dict")
   # An input that takes over 10 s counts as a crash.
   if ! TMPDIR=$scratch "$binary" -max_total_time="$seconds" -max_len="$(max_len "$target")" \

@@ -12,7 +12,7 @@
 //!
 //! # Map
 //!
-//! A module imports only those below it, and only the worker and the commands can load a key; tests/architecture.rs
+//! A module imports only those below it, and only the worker and the commands can load a key; tests/structure/architecture.rs
 //! checks both. Each file begins with what it is for.
 //!
 //! - `main.rs`, [`cli`]: the commands, each with its arguments, help and output. A command never knows the daemon's
@@ -54,7 +54,7 @@
 //!
 //! 1. Add a field to the command's arguments, such as `StatusArgs` in `cli/commands/status.rs`, and use it in the same
 //!    file. Its documentation is its help text.
-//! 2. Describe it in `../config/man/hushwire.8`, and run `UPDATE_GOLDEN=1 cargo test --test completions`.
+//! 2. Describe it in `../config/man/hushwire.8`, and run `UPDATE_GOLDEN=1 cargo test --test cli completions`.
 //!
 //! A new command is a new file there, a variant of `Command` in `cli/commands/mod.rs`, and a name in `cli/help.rs`.
 //!
@@ -65,7 +65,7 @@
 //! 2. Read the key in `config/parser.rs`, or in `config/blocks.rs` for `[[peer]]`. A section accepts the keys that are read
 //!    from it. List it in `SECTIONS` of `config/section.rs`, for the hint about a line in the wrong section.
 //! 3. Describe it in `../config/hushwire.toml` and `../config/man/hushwire.toml.5`, and add an invalid value to
-//!    `../tests/config_errors/`.
+//!    `../tests/cli/config_errors/`.
 //!
 //! Older versions reject the key, also after a rollback. `config/strict.rs` shows how to hide one in the last good copy.
 //!
@@ -74,7 +74,7 @@
 //! 1. If `DaemonState` in `health/state.rs` lacks the value, add a field with `#[serde(default)]`, because an older daemon
 //!    does not send it. Fill it in `process/worker/report.rs`, and give it a default in `compat/state.rs`.
 //! 2. Add the family in `control/metrics/families.rs`. The suffix of its name determines its type.
-//! 3. Describe it in `../config/prometheus/README.md`, and test it in `../tests/machines/metrics.rs`.
+//! 3. Describe it in `../config/prometheus/README.md`, and test it in `../tests/machines/diagnosis/metrics.rs`.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!

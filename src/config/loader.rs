@@ -1,7 +1,7 @@
 //! Reads the keys of a configuration, and finds this machine in it by its private key.
 //!
 //! No other module reads a key file. Only the worker and the commands may name the functions of this one, which
-//! tests/architecture.rs checks. The text of a key is zeroized after use, and never appears in an error.
+//! tests/structure/architecture.rs checks. The text of a key is zeroized after use, and never appears in an error.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Valid configurations. tests/config_errors.rs has the invalid ones.
+//! Valid configurations. tests/cli/config_errors.rs has the invalid ones.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -1,6 +1,6 @@
 //! The cost of one packet without sockets: one device in memory seals it, another opens it.
 //!
-//! The bench also prints allocations. tests/allocations.rs asserts that there are none.
+//! The bench also prints allocations. tests/device/allocations.rs asserts that there are none.
 
 #[path = "../../support/counting.rs"]
 mod counting;

@@ -1,0 +1,6 @@
+//! The command line and the configuration file, without a running hushwire.
+
+mod commands;
+mod completions;
+mod config_errors;
+mod init_site;

@@ -1,0 +1,75 @@
+//! Packets pass two devices without an allocation, once their buffers have grown.
+
+use std::time::Duration;
+
+use hushwire::net::ip::{Ecn, Headers};
+use hushwire::net::offload::{GSO_UDP_L4, NEEDS_CSUM, Offload, VnetHeader};
+use hushwire::tunnel::Endpoint;
+
+use crate::counting::allocations;
+use crate::wire::{Wire, udp};
+
+#[test]
+fn counting_works() {
+    assert_eq!(allocations(|| drop(std::hint::black_box(Box::new(7)))), 1);
+}
+
+/// Passes a packet from A to B as the packet loop does. Returns how many packets arrived.
+fn carry(wire: &mut Wire, offload: &VnetHeader, packet: &[u8]) -> usize {
+    let headers = Headers::of(packet).unwrap();
+    wire.a.device.handle_tun(wire.now, offload, &headers, packet);
+    while let Some((_, transmit)) = wire.a.device.poll_transmit() {
+        for datagram in transmit.datagrams() {
+            let from = Endpoint::from(wire.a.address);
+            wire.b.device.handle_udp(wire.now, from, transmit.ecn, datagram);
+        }
+    }
+    let mut arrived = 0;
+    while let Some(joined) = wire.b.device.poll_packet() {
+        arrived += joined.packets();
+    }
+    while wire.b.device.poll_transmit().is_some() {}
+    arrived
+}
+
+#[test]
+fn packet_allocates_nothing() {
+    let mut wire = Wire::connected();
+    wire.b.device.set_offload(Offload::TcpAndUdp);
+    let large = VnetHeader {
+        flags: NEEDS_CSUM,
+        gso_type: GSO_UDP_L4,
+        hdr_len: 28,
+        gso_size: 1400,
+        csum_start: 20,
+        csum_offset: 6,
+    };
+    let small_packet = udp("10.99.0.1", "10.99.0.2", &[7; 200]);
+    let large_packet = udp("10.99.0.1", "10.99.0.2", &[7; 14_000]);
+    let mut carry_some = || {
+        for _ in 0..4000 {
+            wire.now += Duration::from_millis(5);
+            assert_eq!(carry(&mut wire, &VnetHeader::default(), &small_packet), 1);
+            assert_eq!(carry(&mut wire, &large, &large_packet), 10);
+        }
+    };
+    carry_some();
+    assert_eq!(allocations(carry_some), 0);
+}
+
+#[test]
+fn hostile_datagram_allocates_nothing() {
+    let mut wire = Wire::connected();
+    let outsider = Endpoint::from(std::net::SocketAddr::from(([203, 0, 113, 66], 1)));
+    let mut junk = [0x5a; 148];
+    let mut drop_some = || {
+        for i in 0..10_000u32 {
+            junk[..4].copy_from_slice(&(i % 6).to_le_bytes());
+            let length = [0, 31, 32, 64, 92, 148][i as usize % 6];
+            wire.b.device.handle_udp(wire.now, outsider, Ecn::NotCapable, &junk[..length]);
+            while wire.b.device.poll_transmit().is_some() {}
+        }
+    };
+    drop_some();
+    assert_eq!(allocations(drop_some), 0);
+}

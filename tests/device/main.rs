@@ -1,0 +1,12 @@
+//! The WireGuard device in memory, without sockets or a TUN. tests/time has what needs a virtual clock.
+
+mod allocations;
+#[path = "../support/counting.rs"]
+mod counting;
+mod endpoints;
+mod ingress_probe;
+mod queries;
+mod scale;
+mod sessions;
+#[path = "../support/wire.rs"]
+mod wire;

@@ -1,0 +1,159 @@
+//! Checks that the examples for Kubernetes agree with each other, and the alerts in `config/prometheus`.
+//!
+//! scripts/kubernetes.sh runs the examples in real clusters.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use saphyr::{LoadableYamlNode, Yaml};
+
+const PAGES: [&str; 5] = [
+    include_str!("../../config/kubernetes/README.md"),
+    include_str!("../../config/kubernetes/chart/README.md"),
+    include_str!("../../config/kubernetes/migration/README.md"),
+    include_str!("../../config/kubernetes/operations/README.md"),
+    include_str!("../../config/kubernetes/sites/README.md"),
+];
+
+fn load(text: &str) -> Yaml<'_> {
+    Yaml::load_from_str(text).expect("YAML").remove(0)
+}
+
+/// The operator cannot run in the test clusters, so its resource must equal the values that do.
+#[test]
+fn operator_resource_has_the_spec_of_the_stack_values() {
+    let values = load(include_str!("../../config/kubernetes/kube-prometheus-stack.yaml"));
+    let resource = load(include_str!("../../config/kubernetes/prometheus-operator.yaml"));
+    let mut spec = resource["spec"].as_mapping().expect("a mapping").clone();
+    spec.retain(|key, _| key.as_str() != Some("replicas"));
+    // That field holds the guard, a template for Helm.
+    let mut expected = values["alertmanager"]["alertmanagerSpec"].as_mapping().unwrap().clone();
+    expected.retain(|key, _| key.as_str() != Some("additionalConfig"));
+    assert_eq!(spec, expected);
+}
+
+/// A change of the label splits a running cluster, so each file must stay with or without it.
+#[test]
+fn stack_values_differ_only_in_the_cluster_label() {
+    let labelled = include_str!("../../config/kubernetes/kube-prometheus-stack.yaml");
+    let (before, after) = labelled.split_once("    clusterLabel: hushwire\n").expect("the label");
+    let unlabelled = [before, after].concat();
+    assert_eq!(load(&unlabelled), load(include_str!("../../config/kubernetes/stack-sidecar.yaml")));
+}
+
+/// Returns the launcher's `--wait` in the command of a container.
+fn launcher_wait(container: &Yaml<'_>) -> i64 {
+    let mut words = container["command"].as_sequence().expect("a command").iter();
+    let seconds = words.find_map(|word| word.as_str()?.strip_prefix("--wait="));
+    seconds.expect("--wait").parse().expect("seconds")
+}
+
+/// Returns the earliest second at which a liveness probe kills a container, with the defaults of Kubernetes.
+fn earliest_kill(probe: &Yaml<'_>) -> i64 {
+    let get =
+        |key, default| probe.as_mapping_get(key).and_then(Yaml::as_integer).unwrap_or(default);
+    get("initialDelaySeconds", 0) + (get("failureThreshold", 3) - 1) * get("periodSeconds", 10)
+}
+
+#[test]
+fn launcher_awaits_a_late_sidecar_within_the_liveness_probe() {
+    /// The seconds that Alertmanager itself may take to start.
+    const START: i64 = 30;
+    let stack = load(include_str!("../../config/kubernetes/stack-sidecar.yaml"));
+    let chart = load(include_str!("../../config/kubernetes/alertmanager-chart.yaml"));
+    let manifest = include_str!("../../config/pod/kubernetes/alertmanager.yaml");
+    let statefulset = Yaml::load_from_str(manifest).expect("YAML").pop().expect("a document");
+
+    // The first two tests cover the other files for the operator.
+    let (of_operator, of_chart) = (load("failureThreshold: 10"), load("{}"));
+    for (container, default_probe) in [
+        (&stack["alertmanager"]["alertmanagerSpec"]["containers"][0], Some(&of_operator)),
+        (&chart, Some(&of_chart)),
+        (&statefulset["spec"]["template"]["spec"]["containers"][0], None),
+    ] {
+        let wait = launcher_wait(container);
+        assert_eq!(wait, 60, "the guides state this wait");
+        if let Some(probe) = container.as_mapping_get("livenessProbe").or(default_probe) {
+            assert!(wait + START <= earliest_kill(probe), "{probe:?}");
+        }
+    }
+}
+
+#[test]
+fn chart_and_examples_have_the_version_of_the_binary() {
+    let version = env!("CARGO_PKG_VERSION");
+    let chart = load(include_str!("../../config/kubernetes/chart/Chart.yaml"));
+    assert_eq!([chart["version"].as_str(), chart["appVersion"].as_str()], [Some(version); 2]);
+    for example in [
+        include_str!("../../config/kubernetes/kube-prometheus-stack.yaml"),
+        include_str!("../../config/kubernetes/alertmanager-chart.yaml"),
+        include_str!("../../config/pod/kubernetes/alertmanager.yaml"),
+    ] {
+        assert!(example.contains(&format!("image: &image hushwire:{version} ")), "{example}");
+    }
+}
+
+#[test]
+fn pages_name_the_files_of_this_release() {
+    for page in PAGES {
+        let mut names = page.split("hushwire").filter_map(|rest| rest.strip_prefix(['-', ':']));
+        let is_version = |it: &str| it.starts_with(|c: char| c.is_ascii_digit());
+        let stale = names.find(|it| is_version(it) && !it.starts_with(env!("CARGO_PKG_VERSION")));
+        assert_eq!(stale, None);
+    }
+}
+
+/// Without `--version`, Helm takes the latest chart. The stand-ins of scripts/kubernetes.sh have only one version.
+#[test]
+fn commands_pin_the_version_of_the_community_charts() {
+    let text = PAGES.concat().replace("\\\n", " ");
+    let is_command =
+        |line: &&str| line.starts_with("helm ") && line.contains(" prometheus-community/");
+    let commands: Vec<_> = text.lines().filter(is_command).collect();
+    assert!(!commands.is_empty());
+    for command in commands {
+        assert!(command.contains(" --version "), "{command}");
+    }
+}
+
+/// A symbolic link breaks in a copy of the chart, and Flux drops it.
+#[test]
+fn chart_has_copies_of_the_alerts_and_the_dashboard() {
+    let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
+    for name in ["alerts.yml", "dashboard.json"] {
+        let copy = config.join("kubernetes/chart/files").join(name);
+        assert!(!copy.is_symlink(), "{} is a link", copy.display());
+        assert!(
+            fs::read(copy).unwrap() == fs::read(config.join("prometheus").join(name)).unwrap(),
+            "run: cp config/prometheus/{name} config/kubernetes/chart/files/"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs promtool: scripts/test.sh runs it"]
+fn alerts_fire_for_their_reasons_alone() {
+    let mut promtool = Command::new("promtool");
+    promtool.args(["test", "rules", "tests/alerts.yml"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    let output = promtool.output().expect("promtool is there: apt-get install prometheus");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn every_alert_links_to_its_runbook() {
+    let runbook = include_str!("../../config/prometheus/README.md");
+    let documents = Yaml::load_from_str(include_str!("../../config/prometheus/alerts.yml"));
+    let rules = documents.expect("YAML")[0]["groups"][0]["rules"].clone();
+    let rules = rules.as_sequence().expect("rules");
+    assert!(!rules.is_empty());
+    for rule in rules.iter().filter(|rule| !rule.contains_mapping_key("record")) {
+        let name = rule["alert"].as_str().expect("a name");
+        let link = rule["annotations"]["runbook_url"].as_str().expect("a link");
+        assert!(
+            link.ends_with(&format!("/prometheus/README.md#{}", name.to_lowercase())),
+            "{link}"
+        );
+        assert!(runbook.contains(&format!("\n### {name}\n")), "{name} has no runbook");
+    }
+}

@@ -1,0 +1,8 @@
+//! The guides, manual pages and example files agree with the program, and with each other.
+
+mod deployment;
+#[path = "../support/guides.rs"]
+mod guides;
+mod manual;
+mod readme;
+mod shell;

@@ -1,0 +1,19 @@
+//! What `doctor`, `status` and the metrics say about real faults.
+//!
+//! - [`doctor`]: each cause that `hushwire doctor` can name; [`evidence`]: no false verdicts
+//! - [`agreement`]: status, doctor and history name the same cause; [`cut`]: also for a link that is cut in one direction
+//! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
+//! - [`stray`]: a member outside the overlay is detected
+//! - [`history`]: `doctor --at` names earlier outages, also after a reboot
+//! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
+//! - [`queries`]: all machines show the same cluster
+
+pub(crate) mod agreement;
+pub(crate) mod cut;
+pub(crate) mod doctor;
+pub(crate) mod evidence;
+pub(crate) mod history;
+pub(crate) mod metrics;
+pub(crate) mod paging;
+pub(crate) mod queries;
+pub(crate) mod stray;

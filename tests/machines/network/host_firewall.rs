@@ -1,0 +1,271 @@
+//! Machines with a firewall of their own that denies by default, and the rules for it in config/network/README.md.
+
+use std::io::ErrorKind;
+
+use hushwire::health::status::Refused;
+use hushwire::tunnel::{GossipPort, Trouble};
+
+use crate::diagnosis::doctor::diagnosed;
+use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::lab::{Family, Lab, overlay, with_port};
+use crate::support::machine::Machine;
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::{millis, seconds, wait_for};
+
+const README: &str = include_str!("../../../config/network/README.md");
+
+#[test]
+fn gossip_passes_ufw_with_the_rules_of_the_readme() {
+    let lab = Lab::new(2);
+    for number in [1, 2] {
+        let machine = lab.machine(number);
+        with_own_etc(machine);
+        shell(machine, "ufw default deny incoming && ufw --force enable");
+    }
+    cluster_forms_with(&lab, "ufw allow in on hush0", |machine| {
+        rules("ufw").iter().for_each(|rule| shell(machine, rule));
+    });
+}
+
+/// The package installs the zone for hush0, so the README has no rule for it.
+#[test]
+fn gossip_passes_firewalld_with_the_zone_of_the_package() {
+    let lab = Lab::new(2);
+    let processes: Vec<_> = (1..=2)
+        .flat_map(|number| {
+            let machine = lab.machine(number);
+            with_own_etc(machine);
+            // Hide the zone of a package that is installed on the host.
+            shell(machine, "cp -r /usr/lib/firewalld/zones /run && rm -f /run/zones/hushwire.xml");
+            shell(machine, "mount --bind /run/zones /usr/lib/firewalld/zones");
+            shell(machine, "mkdir -p /run/dbus");
+            let bus = machine.start("dbus-daemon", &["--system", "--nofork", "--nopidfile"]);
+            wait_for("the system bus", seconds(20), || {
+                let test = ["-S", "/run/dbus/system_bus_socket"];
+                machine.attempt("test", &test).status.success().then_some(())
+            });
+            let firewall = machine.start("firewalld", &["--nofork", "--nopid"]);
+            wait_for("firewalld", seconds(60), || {
+                machine.attempt("firewall-cmd", &["--state"]).status.success().then_some(())
+            });
+            [firewall, bus]
+        })
+        .collect();
+    let zone = concat!(env!("CARGO_MANIFEST_DIR"), "/config/firewalld/hushwire.xml");
+    let rule = "firewall-cmd --permanent --zone=hushwire --change-interface=hush0";
+    cluster_forms_with(&lab, rule, |machine| {
+        shell(machine, &format!("cp {zone} /etc/firewalld/zones/"));
+        rules("firewalld").iter().for_each(|rule| shell(machine, rule));
+    });
+    drop(processes);
+}
+
+#[test]
+fn gossip_passes_nftables_with_the_rules_of_the_readme() {
+    let lab = Lab::new(2);
+    for number in [1, 2] {
+        let table = "table inet host { chain input { type filter hook input priority filter; policy drop; \
+                     ct state established,related accept; iifname lo accept; meta l4proto { icmp, ipv6-icmp } accept; }; }";
+        lab.machine(number).run("nft", &[table]);
+    }
+    cluster_forms_with(&lab, "iifname \"hush0\" accept", |machine| {
+        for rule in rules("nftables") {
+            machine.run("nft", &[&format!("add rule inet host input {rule}")]);
+        }
+    });
+}
+
+/// Each side learns of it by new connections, also of a firewall that rejects.
+#[test]
+fn firewall_is_named_on_its_machine_and_on_the_peer() {
+    for last_rule in ["", "reject with icmpx admin-prohibited"] {
+        let lab = Lab::new(2);
+        let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        let host = format!(
+            "table inet host {{ chain input {{ type filter hook input priority filter; policy drop; \
+             ct state established,related accept; iifname lo accept; udp dport 51820 accept; {last_rule}; }}; }}"
+        );
+        lab.machine(2).run("nft", &[&host.replace("; ; ", "; ")]);
+        let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+        wait_for_trouble(&tunnels[0], "machine2", Some(Trouble::FirewallThere));
+        wait_for_trouble(&tunnels[1], "machine1", Some(Trouble::FirewallIn));
+        let text = diagnosed(&tunnels[1], "a firewall here", &["this machine: Host firewall"]);
+        assert!(text.contains("\n      iifname \"hush0\" accept\n"), "{text}");
+        lab.machine(2).run("nft", &["insert rule inet host input iifname hush0 accept"]);
+        alertmanagers.iter().for_each(|each| {
+            each.wait_until_ready(&members(2, Family::V4));
+        });
+        wait_for_trouble(&tunnels[0], "machine2", None);
+        wait_for_trouble(&tunnels[1], "machine1", None);
+    }
+}
+
+/// Nobody has to connect first. The firewall and the kernel are as strict as they can be.
+#[test]
+fn firewall_is_named_without_a_connection_of_a_peer() {
+    for (family, place) in [(Family::V4, ""), (Family::V6, ""), (Family::V4, "ip netns exec am ")] {
+        let lab = Lab::new(2);
+        let machine = lab.machine(1);
+        shell(machine, "ip netns add am");
+        shell(machine, &format!("{place}sysctl --quiet net.ipv4.conf.all.rp_filter=1"));
+        let host = "table inet host { chain input { type filter hook input priority filter; policy drop; \
+                    ct state invalid drop; ct state established,related accept; iifname lo accept; \
+                    udp dport 51820 accept; meta l4proto { icmp, ipv6-icmp } accept; }; }";
+        shell(machine, &format!("{place}nft '{host}'"));
+        let identities = Identity::all(2, Family::V4, &[family]);
+        let netns = if place.is_empty() { "" } else { "[interface]\nnetns = \"/run/netns/am\"\n" };
+        let files = [format!("{netns}{GOSSIP_ONLY}"), GOSSIP_ONLY.to_owned()];
+        let files = files.map(|head| shared_file(&head, &identities));
+        let start = |number: usize| {
+            Tunnel::start(lab.machine(number), &identities[number - 1], &files[number - 1])
+        };
+        let wait_for_port = |tunnel: &Tunnel<'_>, expected| {
+            let what = format!("{expected:?} with {family:?} {place}");
+            let (_, time) = wait_for(&what, seconds(60), || {
+                let status = tunnel.try_status()?;
+                (status.interface.gossip_port == expected).then_some(())
+            });
+            println!("== {what} after {time:.1?}");
+        };
+        let first = start(1);
+        wait_for_port(&first, GossipPort::Dropped);
+        let doctor = first.hushwire("doctor", &[]).stdout;
+        let doctor = String::from_utf8_lossy(&doctor);
+        assert!(doctor.contains("\n      iifname \"hush0\" accept\n"), "{doctor}");
+        let tunnels = [first, start(2)];
+        wait_for_trouble(&tunnels[0], "machine2", Some(Trouble::FirewallIn));
+        wait_for_port(&tunnels[1], GossipPort::Closed);
+        assert_eq!(tunnels[1].peer("machine1").trouble, None);
+
+        shell(machine, &format!("{place}nft add rule inet host input iifname hush0 accept"));
+        wait_for_port(&tunnels[0], GossipPort::Closed);
+        assert_eq!(tunnels[0].peer("machine2").trouble, None);
+        let gossip = with_port(&overlay(2, family), 9094);
+        let listener = lab.machine(2).listen(&gossip).expect("the port is free");
+        wait_for_port(&tunnels[1], GossipPort::Open);
+        listener.set_nonblocking(true).expect("it is open");
+        let error = listener.accept().expect_err("the program has a connection");
+        assert_eq!(error.kind(), ErrorKind::WouldBlock);
+        for tunnel in &tunnels {
+            assert_eq!(tunnel.status().interface.refused, Refused::default());
+        }
+    }
+}
+
+#[test]
+fn firewall_for_what_leaves_is_named_on_its_machine() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let host = "table inet host { chain output { type filter hook output priority filter; policy drop; \
+                ct state established,related accept; oifname lo accept; udp dport 51820 accept; \
+                meta l4proto { icmp, ipv6-icmp } accept; }; }";
+    lab.machine(1).run("nft", &[host]);
+    wait_for_trouble(&tunnels[0], "machine2", Some(Trouble::FirewallOut));
+    let output = tunnels[0].hushwire("doctor", &[]).stdout;
+    let text = String::from_utf8_lossy(&output);
+    assert!(text.contains("\n      oifname \"hush0\" accept\n"), "{text}");
+    lab.machine(1).run("nft", &["add rule inet host output oifname hush0 accept"]);
+    wait_for_trouble(&tunnels[0], "machine2", None);
+
+    lab.machine(1).run("nft", &["flush chain inet host output"]);
+    let expected = ["machine2: One direction", "Alertmanager: Gossip port"];
+    let text = diagnosed(&tunnels[0], "a firewall here that drops the tunnel", &expected);
+    assert!(text.contains("`udp dport 51820 accept`"), "{text}");
+}
+
+/// A container of Alertmanager may be stopped for days, and nobody has a firewall.
+#[test]
+fn machine_without_its_interface_refuses_connections() {
+    let lab = Lab::new(2);
+    let identities = Identity::all(2, Family::V4, &[Family::V4, Family::V6]);
+    let file = shared_file(GOSSIP_ONLY, &identities);
+    let mut first = Tunnel::start(lab.machine(1), &identities[0], &file);
+    first.wait_until_attached();
+    let file = format!("[interface]\nnetns = \"/run/netns/none\"\n{file}");
+    let _second = Tunnel::start(lab.machine(2), &identities[1], &file);
+    for family in [Family::V4, Family::V6] {
+        let gossip = with_port(&overlay(2, family), 9094).parse().expect("an address");
+        wait_for("a refusal", seconds(30), || {
+            let refused = lab.machine(1).connect(gossip, millis(500)).err()?;
+            (refused.kind() == ErrorKind::ConnectionRefused).then_some(())
+        });
+    }
+}
+
+/// A container that starts slowly has its interface long before that is up.
+#[test]
+fn machine_whose_interface_is_down_refuses_connections() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    lab.machine(1).wait_for_echo(&overlay(2, Family::V4));
+    let parent = tunnels[1].processes()[0].to_string();
+    // Else the parent sets it up again.
+    lab.machine(2).run("kill", &["-STOP", &parent]);
+    lab.machine(2).ip("link set hush0 down");
+    let gossip = with_port(&overlay(2, Family::V4), 9094).parse().expect("an address");
+    wait_for("a refusal", seconds(30), || {
+        let refused = lab.machine(1).connect(gossip, seconds(8)).err()?;
+        (refused.kind() == ErrorKind::ConnectionRefused).then_some(())
+    });
+    lab.machine(2).run("kill", &["-CONT", &parent]);
+}
+
+/// Alertmanager can start before the interface has its address. The peer drops such packets.
+#[test]
+fn connection_from_before_the_overlay_is_no_sign_of_a_firewall() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    lab.machine(2).wait_for_echo(&overlay(1, Family::V4));
+    for _ in 0..4 {
+        let connect = ["--interface", "192.0.2.1", "--max-time", "1.2", "http://10.99.0.2:9094"];
+        assert!(!lab.machine(1).attempt("curl", &connect).status.success());
+    }
+    assert_eq!(tunnels[0].peer("machine2").trouble, None);
+}
+
+/// Waits until a machine reports this trouble with a peer that is up.
+#[track_caller]
+fn wait_for_trouble(tunnel: &Tunnel<'_>, peer: &str, expected: Option<Trouble>) {
+    wait_for(&format!("{expected:?} with {peer}"), seconds(120), || {
+        let peer = tunnel.peer(peer);
+        (peer.up && peer.trouble == expected).then_some(())
+    });
+}
+
+/// Returns the rules for a firewall from the README's table.
+fn rules(firewall: &str) -> Vec<&'static str> {
+    let row = README.lines().find(|line| line.starts_with(&format!("| {firewall} | `")));
+    row.expect("the README has a row").split('`').skip(1).step_by(2).collect()
+}
+
+fn shell(machine: &Machine, command: &str) {
+    machine.run("sh", &["-c", command]);
+}
+
+/// Gives a machine its own copy of `/etc`, in which a firewall can keep its settings.
+fn with_own_etc(machine: &Machine) {
+    shell(
+        machine,
+        "mkdir -p /run/etc/upper /run/etc/work && \
+         mount -t overlay -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work etc /etc",
+    );
+}
+
+/// The tunnel and the cluster must come up once `open` has applied the rules. Before, the firewall must be closed, and
+/// `hushwire doctor` has this line for it.
+fn cluster_forms_with(lab: &Lab, rule: &str, open: impl Fn(&Machine)) {
+    let tunnels = Tunnel::start_all(lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let alertmanagers = Alertmanager::start_all(lab, &tunnels);
+    let gossip = with_port(&overlay(2, Family::V4), 9094).parse().expect("an address");
+    let is_open = || lab.machine(1).connect(gossip, millis(500)).is_ok();
+    assert!(!is_open(), "the firewall does not deny by default");
+    wait_for_trouble(&tunnels[0], "machine2", Some(Trouble::FirewallIn));
+    let doctor = tunnels[0].hushwire("doctor", &[]).stdout;
+    let doctor = String::from_utf8_lossy(&doctor);
+    assert!(doctor.contains(&format!("\n      {rule}\n")), "{doctor}");
+    (1..=2).for_each(|number| open(lab.machine(number)));
+    wait_for("a connection to the other Alertmanager", seconds(20), || is_open().then_some(()));
+    alertmanagers.iter().for_each(|each| {
+        each.wait_until_ready(&members(2, Family::V4));
+    });
+}

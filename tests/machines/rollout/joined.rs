@@ -1,0 +1,186 @@
+//! A live cluster moves by a rolling restart: what `hushwire wait --joined`, `doctor` and the log say on the way.
+//!
+//! `attach` needs systemd, so tests/boot/rolling.sh tests it, and counts the notifications.
+
+use nix::sys::signal::Signal;
+
+use crate::diagnosis::doctor::{assert_says, filter};
+use crate::rollout::migration::tls_flag;
+use crate::security::strict::labels;
+use crate::support::alertmanager::Alertmanager;
+use crate::support::lab::{Family, Lab};
+use crate::support::tunnel::{Identity, Tunnel};
+use crate::support::{Scratch, seconds, wait_for};
+
+#[test]
+fn check_passes_before_and_after_each_move_and_the_rest_is_named() {
+    let lab = Lab::new(3);
+    let label = labels(lab.machine(1)).pop().expect("one is empty");
+    let flags =
+        |number| [old_flags(number), label.iter().map(ToString::to_string).collect()].concat();
+    let mut members =
+        [1, 2, 3].map(|number| Alertmanager::start(lab.machine(number), &flags(number)));
+    let mut tunnels = start_tunnels(&lab, 3);
+    // `doctor` comes first, because the check would show the label to the daemon.
+    let doctor = doctor_says(&tunnels[0], "still in plaintext: machine1, machine2 and machine3");
+    assert_says(&doctor, "Here, run `hushwire attach");
+    assert_says(&joined(&tunnels[0]), "still to move: machine1, machine2 and machine3");
+
+    members[0].restart_through(&tunnels[0].launcher(&[]), &flags(1));
+    for tunnel in &tunnels {
+        assert_says(&joined(tunnel), "still to move: machine2 and machine3");
+    }
+    let doctor = doctor_says(&tunnels[0], "on machine3, run `hushwire attach");
+    assert!(!doctor.contains("strict ="), "{doctor}");
+    wait_for("the log to name the others", seconds(60), || {
+        tunnels[0]
+            .process()
+            .log()
+            .contains("still in plaintext: machine2 and machine3")
+            .then_some(())
+    });
+
+    members[1].restart_through(&tunnels[1].launcher(&[]), &flags(2));
+    assert_says(&joined(&tunnels[1]), "joined: machine1 and machine3 still to move: machine3");
+    members[2].restart_through(&tunnels[2].launcher(&[]), &flags(3));
+    assert!(joined(&tunnels[2]).ends_with("\njoined: machine1 and machine2\n"));
+    doctor_says(&tunnels[0], "strict = \"root\"");
+}
+
+#[test]
+fn machine_without_a_member_and_listed_member_that_is_gone_block_nothing() {
+    let lab = Lab::new(3);
+    let mut members = with_slow_probes(&lab);
+    let mut tunnels = start_tunnels(&lab, 3);
+    assert_says(&joined(&tunnels[0]), "joined: machine2 and machine3");
+
+    members[2].process().kill();
+    assert_says(&joined(&tunnels[0]), "no member: on machine3, nothing listens on 10.99.0.3:9094");
+    tunnels[2].terminate();
+    assert_says(&joined(&tunnels[0]), "no member: the tunnel to machine3 is down");
+    assert_eq!(members[0].cluster().1.len(), 3);
+}
+
+#[test]
+fn live_member_that_the_tunnel_does_not_reach_fails_the_check() {
+    let lab = Lab::new(3);
+    let mut members = with_slow_probes(&lab);
+    let mut tunnels = start_tunnels(&lab, 2);
+    wait_for_refusal(&tunnels[0], "the live member 192.0.2.3:9094 is on no machine of");
+    // It stalls while the command waits, and is still listed.
+    std::thread::scope(|scope| {
+        let wait = scope.spawn(|| tunnels[0].hushwire("wait", &["--joined", "--timeout", "12"]));
+        let pings = |member: &mut Alertmanager<'_>| {
+            member.process().log().matches("Stream connection").count()
+        };
+        let before = pings(&mut members[2]);
+        wait_for("two pings", seconds(30), || (pings(&mut members[2]) >= before + 2).then_some(()));
+        members[2].process().signal(Signal::SIGSTOP);
+        assert_eq!(wait.join().expect("no panic").status.code(), Some(1));
+        members[2].process().signal(Signal::SIGCONT);
+    });
+    members[2].process().terminate(seconds(20));
+    joined(&tunnels[0]);
+
+    let one_address = vec!["--cluster.listen-address=192.0.2.2:9094".to_owned()];
+    members[1].restart(&[old_flags(2), one_address].concat());
+    wait_for_refusal(&tunnels[0], "the live member 192.0.2.2:9094 does not answer on the overlay");
+    wait_for_refusal(&tunnels[1], "nothing listens on 10.99.0.2:9094");
+    doctor_says(&tunnels[1], "First run `hushwire attach UNIT --migrate listen`");
+
+    members[1].restart(&old_flags(2));
+    joined(&tunnels[0]);
+    tunnels[1].terminate();
+    wait_for_refusal(&tunnels[0], "does not answer on the overlay; the tunnel to machine2 is down");
+}
+
+#[test]
+fn firewall_on_either_interface_fails_the_check() {
+    let lab = Lab::new(2);
+    let _members =
+        [1, 2].map(|number| Alertmanager::start(lab.machine(number), &old_flags(number)));
+    // It lets the responses to this machine's own connections in.
+    let block = |number| filter(lab.machine(number), "input", "iifname hush0 tcp dport 9094 drop");
+    block(1);
+    let tunnels = start_tunnels(&lab, 2);
+    let at_once = tunnels[0].hushwire("wait", &["--joined", "--timeout", "5"]);
+    assert_eq!(at_once.status.code(), Some(1));
+    wait_for_refusal(&tunnels[0], "a host firewall drops gossip");
+
+    lab.machine(1).run("nft", &["delete table inet host"]);
+    joined(&tunnels[0]);
+    block(2);
+    wait_for_refusal(&tunnels[0], "a host firewall drops gossip");
+}
+
+#[test]
+fn separate_members_run_alone() {
+    let lab = Lab::new(2);
+    let _members =
+        [1, 2].map(|number| Alertmanager::start(lab.machine(number), &old_flags(number)[..1]));
+    let tunnels = start_tunnels(&lab, 2);
+    wait_for_refusal(&tunnels[0], "machine1's Alertmanager runs alone");
+    let doctor = doctor_says(&tunnels[0], "(machine2) is outside the overlay: it runs alone");
+    assert_says(&doctor, "! it runs alone");
+}
+
+#[test]
+fn member_with_tls_is_refused_without_a_wait() {
+    let (lab, scratch) = (Lab::new(1), Scratch::new("tls"));
+    let _member =
+        Alertmanager::start(lab.machine(1), &[old_flags(1).remove(0), tls_flag(&scratch)]);
+    let output = start_tunnels(&lab, 1)[0].hushwire("wait", &["--joined"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.starts_with("hushwire: Alertmanager has --cluster.tls-config"), "{said}");
+}
+
+/// Returns the flags of a member that listens on all addresses. It joins the first two machines.
+fn old_flags(number: usize) -> Vec<String> {
+    let peers = (1..=2).filter(|peer| *peer != number);
+    let peers = peers.map(|peer| format!("--cluster.peer=192.0.2.{peer}:9094"));
+    [format!("--cluster.advertise-address=192.0.2.{number}:9094")]
+        .into_iter()
+        .chain(peers)
+        .collect()
+}
+
+/// Starts three members that go on listing one that no longer answers.
+fn with_slow_probes(lab: &Lab) -> [Alertmanager<'_>; 3] {
+    [1, 2, 3].map(|number| {
+        let slow = vec!["--cluster.probe-interval=1h".to_owned()];
+        Alertmanager::start(lab.machine(number), &[old_flags(number), slow].concat())
+    })
+}
+
+fn start_tunnels(lab: &Lab, count: usize) -> Vec<Tunnel<'_>> {
+    Tunnel::start_all(lab, &Identity::all(count, Family::V4, &[Family::V4]))
+}
+
+/// Waits as a script does, and returns the output.
+#[track_caller]
+fn joined(tunnel: &Tunnel<'_>) -> String {
+    let output = tunnel.hushwire("wait", &["--joined", "--timeout", "120"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[track_caller]
+fn wait_for_refusal(tunnel: &Tunnel<'_>, reason: &str) {
+    wait_for(reason, seconds(60), || {
+        let output = tunnel.hushwire("wait", &["--joined", "--timeout", "1"]);
+        let said = String::from_utf8_lossy(&output.stderr);
+        println!("{said}");
+        (said.contains(reason) && output.status.code() == Some(1)).then_some(())
+    });
+}
+
+/// Waits until `doctor` prints these words, and returns its text.
+#[track_caller]
+fn doctor_says(tunnel: &Tunnel<'_>, words: &str) -> String {
+    let (said, _) = wait_for(words, seconds(60), || {
+        let said = tunnel.said("doctor");
+        println!("{said}");
+        said.split_whitespace().collect::<Vec<_>>().join(" ").contains(words).then_some(said)
+    });
+    said
+}

@@ -1,0 +1,23 @@
+//! Attacks on the tunnel, and ways in which gossip or a key could leak.
+//!
+//! - [`attacker`]: a peer with a valid key, and its [`attempts`] to pass the filter
+//! - [`outsider`]: a neighbour without a key sends [`crafted`] packets outside of the tunnel
+//! - [`attacks`]: bypasses of the tunnel that version 0.1 allowed
+//! - [`closed`]: no gossip leaves in plaintext while hushwire does not run
+//! - [`unlisted`]: nor for members that the file here does not have
+//! - [`strict`]: a member outside the overlay gets no plaintext, and no page is blocked
+//! - [`rulesets`]: rules of all firewalls are flushed, saved and loaded
+//! - [`keys`]: keys in memory, in outputs, and their rotation
+//! - [`privileges`]: capabilities and file access of each process
+
+pub(crate) mod attacker;
+pub(crate) mod attacks;
+pub(crate) mod attempts;
+pub(crate) mod closed;
+pub(crate) mod crafted;
+pub(crate) mod keys;
+pub(crate) mod outsider;
+pub(crate) mod privileges;
+pub(crate) mod rulesets;
+pub(crate) mod strict;
+pub(crate) mod unlisted;

@@ -1,0 +1,332 @@
+//! The capabilities and file access of hushwire's processes.
+
+use std::fs;
+use std::io::Write;
+use std::net::{TcpListener, TcpStream};
+
+use hushwire::sys::sandbox::{self, Files, Landlock};
+use landlock::{AccessFs, CompatLevel, Compatible, Ruleset, RulesetAttr};
+use nix::sys::signal::Signal;
+
+use crate::network::names::{self, fake_program};
+use crate::security::keys::places;
+use crate::support::alertmanager::Alertmanager;
+use crate::support::lab::{Family, Lab};
+use crate::support::machine::Machine;
+use crate::support::process::Process;
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::{Scratch, older, seconds, wait_for};
+use crate::wireguard::bare::Device;
+
+// Capabilities of linux/capability.h.
+const NET_BIND_SERVICE: u64 = 1 << 10;
+const NET_ADMIN: u64 = 1 << 12;
+const SYS_PTRACE: u64 = 1 << 19;
+const SYS_ADMIN: u64 = 1 << 21;
+
+/// Asserts that each thread of a process has exactly these capabilities and cannot get others.
+#[track_caller]
+fn assert_rights(what: &str, process: u32, capabilities: u64) {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("it runs");
+    let statuses = threads.filter_map(|thread| {
+        // A thread may have ended.
+        fs::read_to_string(thread.expect("an entry").path().join("status")).ok()
+    });
+    for status in statuses {
+        let field = |name: &str| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name));
+            line.unwrap_or_else(|| panic!("no {name}")).trim()
+        };
+        let set = |name| u64::from_str_radix(field(name), 16).expect("a set of capabilities");
+        let sets = ["CapInh:", "CapPrm:", "CapEff:", "CapBnd:", "CapAmb:"].map(set);
+        let thread = field("Name:");
+        assert_eq!(sets, [0, capabilities, capabilities, 0, 0], "{what}, thread {thread}");
+        assert_eq!(field("NoNewPrivs:"), "1", "{what}, thread {thread}");
+    }
+    let limits = fs::read_to_string(format!("/proc/{process}/limits")).expect("it runs");
+    let cores = limits.lines().find(|line| line.starts_with("Max core file size"));
+    let zeros = cores.expect("such a line").split_whitespace().filter(|word| *word == "0");
+    assert_eq!(zeros.count(), 2, "{what} can write a core dump: {limits}");
+}
+
+#[test]
+fn parent_keeps_network_capabilities_and_worker_none() {
+    let lab = Lab::new(1);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    lab.machine(1).ip("netns add am");
+    let elsewhere = "[interface]\nnetns = \"/run/netns/am\"";
+    let network = NET_ADMIN | NET_BIND_SERVICE;
+    for (head, parent) in [("", network), (elsewhere, network | SYS_ADMIN)] {
+        let file = shared_file(head, &identities);
+        let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], &file);
+        tunnel.wait_until_attached();
+        assert_rights("parent", tunnel.process().id(), parent);
+        assert_rights("worker", tunnel.worker(), 0);
+        let status = fs::read_to_string(format!("/proc/{}/status", tunnel.worker()));
+        assert!(status.expect("it runs").contains("\nSeccomp:\t2\n"), "the worker has no filter");
+        let shown = String::from_utf8(tunnel.hushwire("status", &[]).stdout).expect("text");
+        assert!(
+            shown.contains("CAP_NET_ADMIN") && shown.contains("worker no capability"),
+            "{shown}"
+        );
+        tunnel.terminate();
+    }
+}
+
+/// Docker's API is root on the machine, so the process that asks it can do nothing else.
+#[test]
+fn process_that_asks_docker_has_no_capability() {
+    let lab = Lab::new(1);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let file = shared_file("[interface]\nnetns = \"docker:am\"", &identities);
+    let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], &file);
+    let asks = |process: &u32| {
+        let command = fs::read_to_string(format!("/proc/{process}/cmdline")).unwrap_or_default();
+        command.contains("container") && command.contains("/run/docker.sock")
+    };
+    // It asks once it has given up its rights.
+    let (process, _) = wait_for("its first answer", seconds(10), || {
+        let status = tunnel.try_status()?;
+        let has_answer = status.interface.detail.contains("Docker is not running");
+        tunnel.processes().into_iter().find(asks).filter(|_| has_answer)
+    });
+    assert_rights("process that asks Docker", process, 0);
+    let parent = NET_ADMIN | NET_BIND_SERVICE | SYS_ADMIN | SYS_PTRACE;
+    assert_rights("parent", tunnel.process().id(), parent);
+}
+
+#[test]
+fn worker_cannot_read_files_and_resolver_cannot_write_them() {
+    let confined = std::thread::spawn(|| {
+        let landlock = sandbox::confine(&Files::default()).expect("Landlock, or a kernel without");
+        (landlock, fs::read("/etc/passwd").is_err())
+    });
+    let (expected, is_refused) = confined.join().expect("it does not panic");
+    assert_eq!(is_refused, expected != Landlock::NotInForce);
+    let directory = Scratch::new("written");
+    let file = directory.path().join("file");
+    let only_reads = std::thread::spawn(move || {
+        sandbox::only_read().expect("Landlock, or a kernel without");
+        (fs::read("/etc/passwd").is_ok(), fs::write(file, "").is_err())
+    });
+    assert_eq!(only_reads.join().expect("it does not panic"), (true, is_refused));
+    let lab = Lab::new(1);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    assert_eq!(tunnels[0].status().rights.landlock, expected);
+}
+
+/// `wg` can set a firewall mark and a port below 1024, also after the interface was moved to another namespace.
+#[test]
+fn bare_device_keeps_capabilities_for_wg() {
+    let lab = Lab::new(1);
+    let device = Device::start(lab.machine(1));
+    assert_rights("bare device", device.id(), NET_ADMIN | NET_BIND_SERVICE | SYS_ADMIN);
+}
+
+/// The resolver runs `getent`, whose input comes from the network. This one reports what it can reach, through the
+/// socket of a name service.
+#[test]
+fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
+    let machine = Machine::new("machine1");
+    let (_directory, path) = fake_program(
+        "getent",
+        "for file in /etc/passwd \"$KEYS/private.key\" \"$KEYS/cluster.psk\" /run/elsewhere/copy.key; do
+           if [ \"$(cat \"$file\")\" ]; then read=\"$read ${file##*/}\"; fi
+         done
+         if wg show hush0 private-key | grep -q =; then read=\"$read socket\"; fi
+         if socat -u /dev/null UNIX-CONNECT:/run/docker.sock; then read=\"$read docker\"; fi
+         echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/systemd/resolve/io.systemd.Resolve",
+    );
+    let identities = names::identities();
+    let file = shared_file("[interface]\npreshared_key_file = \"cluster.psk\"", &identities);
+    let keys = Tunnel::write_files(&identities[0], &file);
+    let directory = keys.path().display().to_string();
+    let copy = "cd $0; cp -p private.key cluster.psk; mkdir /run/elsewhere; cp private.key /run/elsewhere/copy.key";
+    machine.run("sh", &["-ec", copy, &directory]);
+    machine.run("mkdir", &["-p", "/run/systemd/resolve", "/run/wireguard"]);
+    // Landlock then allows the control socket, as it does for other users and on older kernels. The worker must refuse.
+    machine.run("ln", &["-s", "wireguard", "/run/nscd"]);
+    let _servers = ["/run/docker.sock", "/run/systemd/resolve/io.systemd.Resolve"].map(|socket| {
+        let listen = format!("UNIX-LISTEN:{socket},fork");
+        let server = machine.start("socat", &["-u", &listen, "OPEN:/run/read,creat,append"]);
+        wait_for(socket, seconds(10), || {
+            machine.attempt("test", &["-S", socket]).status.success().then_some(())
+        });
+        server
+    });
+    let (keys, config) = (format!("KEYS={directory}"), format!("{directory}/hushwire.toml"));
+    let environment = [&path, &keys, "CREDENTIALS_DIRECTORY=/run/elsewhere"];
+    let _hushwire =
+        machine.start("env", &[&environment[..], &[HUSHWIRE, "up", "--config", &config]].concat());
+    let (report, _) = wait_for("a lookup", seconds(20), || {
+        let report = String::from_utf8(machine.attempt("cat", &["/run/read"]).stdout).ok()?;
+        Some(report.split_once('.').map(|_| report.lines().next())??.to_owned())
+    });
+    let has_landlock = std::thread::spawn(|| sandbox::confine(&Files::default()).expect("it may"));
+    let expected = match has_landlock.join().expect("no panic") {
+        Landlock::NotInForce => "read passwd private.key cluster.psk copy.key docker.",
+        _ if !can_restrict_sockets() => "read passwd docker.",
+        _ => "read passwd.",
+    };
+    assert_eq!(report, expected);
+    assert!(machine.run("wg", &["show", "hush0", "private-key"]).contains('='), "root is refused");
+}
+
+/// Returns true if Landlock can restrict Unix sockets, as it can since Linux 7.1.
+fn can_restrict_sockets() -> bool {
+    let ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+    ruleset.handle_access(AccessFs::ResolveUnix).is_ok()
+}
+
+/// The servers send the first byte of a response and no more, so that the decoder stays while it is inspected.
+#[test]
+fn commands_decode_responses_in_a_child_without_privileges_or_keys() {
+    const PUSH_PULL: u8 = 6;
+    let lab = Lab::new(1);
+    let (machine, identities) = (lab.machine(1), Identity::all(1, Family::V4, &[Family::V4]));
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    let config = tunnels[0].config_path().display().to_string();
+    let key = &identities[0].private_key;
+    assert!(!places(tunnels[0].worker(), key.as_bytes()).is_empty(), "the search finds no key");
+    // Without root, these tests run in a user namespace that may have no other user.
+    let has_nobody = machine.attempt("setpriv", &["--reuid=65534", "true"]).status.success();
+    let unprivileged = if has_nobody { "65534" } else { "0" };
+    let (wait, doctor) = ("wait --cluster --timeout 60", "doctor");
+    for (before, command, format, user) in [
+        ("env", wait, "state", unprivileged),
+        ("env", doctor, "state", unprivileged),
+        ("env", doctor, "status", unprivileged),
+        // As in a pod, where it cannot change its user.
+        ("setpriv --bounding-set=-all,+setpcap", wait, "state", "0"),
+        ("unshare --user --map-root-user", wait, "state", "0"),
+    ] {
+        let what = format!("the decoder of the {format} for `{before} hushwire {command}`");
+        let gossip = machine.listen("10.99.0.1:9094").expect("a free port");
+        let api = (format == "status").then(|| machine.listen("127.0.0.1:9093").expect("a port"));
+        let words = before.split(' ').chain([HUSHWIRE]).chain(command.split(' '));
+        let words: Vec<_> = words.chain(["--config", &config]).collect();
+        let (mut parent, mut clients) = (machine.start(words[0], &words[1..]), Vec::new());
+        let (decoder, _) = wait_for(&what, seconds(60), || {
+            if parent.ended().is_some() {
+                parent = machine.start(words[0], &words[1..]);
+            }
+            clients.extend(begin_response(&gossip, PUSH_PULL));
+            clients.extend(api.iter().filter_map(|api| begin_response(api, b'H')));
+            frozen_decoder(&parent, format)
+        });
+
+        assert_rights(&what, decoder, 0);
+        let read = |file| fs::read_to_string(format!("/proc/{decoder}/{file}")).expect("it runs");
+        let status = read("status");
+        for ids in ["Uid", "Gid"] {
+            assert!(status.contains(&format!("\n{ids}:\t{user}\t{user}\t{user}\t")), "{status}");
+        }
+        assert!(status.contains("\nSeccomp:\t2\n"), "{what} has no filter");
+        assert_eq!(read("environ"), "", "{what}");
+        let descriptors = fs::read_dir(format!("/proc/{decoder}/fd")).expect("it runs");
+        assert_eq!(descriptors.count(), 3, "{what}");
+        assert_eq!(places(decoder, key.as_bytes()), [], "{what}");
+        assert_eq!(places(decoder, key.to_base64().as_bytes()), [], "{what}");
+
+        // Its connection is still open.
+        parent.kill();
+        wait_for("the decoder to exit with its command", seconds(10), || {
+            let command = fs::read(format!("/proc/{decoder}/cmdline")).unwrap_or_default();
+            command.is_empty().then_some(())
+        });
+    }
+}
+
+/// As `ExecStartPost=` in a hardened unit, where a failure would stop Alertmanager.
+#[test]
+fn only_an_unprivileged_command_decodes_by_itself_if_a_filter_forbids_the_sandbox() {
+    let lab = Lab::new(1);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let config = tunnels[0].config_path().display().to_string();
+    let filter = older::without(libc::SYS_capset, None, libc::EPERM);
+    let wait = |user: &str, timeout: &str| {
+        let mut words = vec!["--user", user];
+        words.extend(filter.iter().map(String::as_str));
+        words.extend([HUSHWIRE, "wait", "--cluster", "--timeout", timeout, "--config", &config]);
+        let output = lab.machine(1).attempt("unshare", &words);
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let (is_done, said) = wait("--map-user=1000", "120");
+    assert!(is_done, "{said}");
+    wait_for("the refusal for root", seconds(60), || {
+        let (is_done, said) = wait("--map-user=0", "2");
+        assert!(!is_done, "{said}");
+        said.contains("cannot decode").then_some(())
+    });
+}
+
+/// Accepts a waiting client, and sends it the first byte of a response.
+fn begin_response(listener: &TcpListener, first: u8) -> Option<TcpStream> {
+    listener.set_nonblocking(true).expect("an option of sockets");
+    let (mut client, _) = listener.accept().ok()?;
+    client.write_all(&[first]).ok().map(|()| client)
+}
+
+/// Returns a decoder that is in its sandbox, and suspends its command, which would kill it at a deadline.
+fn frozen_decoder(command: &Process, format: &str) -> Option<u32> {
+    // Threads come and go.
+    let of_threads = |file| {
+        let threads = fs::read_dir(format!("/proc/{}/task", command.id())).expect("it exists");
+        threads
+            .flatten()
+            .flat_map(|it| fs::read_to_string(it.path().join(file)))
+            .collect::<Vec<_>>()
+    };
+    let find = || {
+        let children = of_threads("children").join(" ");
+        children.split_whitespace().flat_map(str::parse).find(|child: &u32| {
+            let read = |file| fs::read_to_string(format!("/proc/{child}/{file}"));
+            let is_decoder = read("cmdline").is_ok_and(|it| it.ends_with(&format!("\0{format}\0")));
+            // It reads standard input only in its sandbox. A filter alone may be that of a container.
+            let reading = format!("{} 0x0 ", libc::SYS_read);
+            is_decoder && read("syscall").is_ok_and(|call| call.starts_with(&reading))
+        })
+    };
+    find()?;
+    command.signal(Signal::SIGSTOP);
+    wait_for("the command to stop", seconds(10), || {
+        let is_halted = |stat: &String| stat.contains(") T ") || stat.contains(") Z ");
+        of_threads("stat").iter().all(is_halted).then_some(())
+    });
+    let decoder = find();
+    if decoder.is_none() {
+        command.signal(Signal::SIGCONT);
+    }
+    decoder
+}
+
+/// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.
+pub(crate) fn start_traced<'lab>(
+    machine: &'lab Machine,
+    head: &str,
+    calls: &str,
+) -> (Tunnel<'lab>, impl Fn() -> String) {
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let strace = ["strace", "-D", "-o", "/run/trace", "-e", calls];
+    let file = shared_file(head, &identities);
+    let mut tunnel = Tunnel::start_through(machine, &identities[0], &file, &strace);
+    tunnel.wait_until_attached();
+    (tunnel, || machine.run("cat", &["/run/trace"]))
+}
+
+#[test]
+fn parent_opens_no_key_file_at_a_start_or_a_reload() {
+    let machine = Machine::new("machine1");
+    let (mut tunnel, trace) = start_traced(&machine, "", "trace=/^open");
+    let first = tunnel.worker();
+    tunnel.process().signal(Signal::SIGHUP);
+    wait_for("the reload", seconds(20), || {
+        (tunnel.try_status()?.worker_pid != first).then_some(())
+    });
+    let trace = trace();
+    assert!(
+        trace.matches("/hushwire.toml").count() >= 2 && !trace.contains("private.key"),
+        "{trace}"
+    );
+}
