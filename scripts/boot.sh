@@ -14,7 +14,7 @@ readonly USAGE='usage: [JOBS=3] scripts/boot.sh [--short] [RELEASE] [STEP...]
   JOBS     how many steps run at a time'
 readonly PROGRAMS='ip:iproute2 unshare:util-linux nsenter:util-linux flock:util-linux ping:iputils-ping perl:perl-base
   tcpdump:tcpdump curl:curl prometheus-alertmanager:prometheus-alertmanager amtool:prometheus-alertmanager
-  prometheus:prometheus busybox:busybox-static nft:nftables openssl:openssl socat:socat'
+  prometheus:prometheus busybox:busybox-static nft:nftables openssl:openssl socat:socat haproxy:haproxy'
 # The last commits of earlier versions, to test upgrades and rollbacks.
 declare -rA COMMITS=([0.1]=ca651cb [0.2]=e3dc3ef [0.3]=2c05149 [0.6]=b129cf7 [0.7]=8dd9883)
 

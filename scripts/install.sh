@@ -114,7 +114,7 @@ collect_pages() {
   sed -i -E 's#\[([^]]*)\]\((\.\./\.\./)?((config/README|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
     s#\]\(config/#](#g; s#\]\(\.\./\.\./README#](../README#g' "$1"/README.md "$1"/*/README.md
   # The names of code blocks and table rows are for the tests, and a pager would show them.
-  find "$1" -name '*.md' -exec sed -i '/^ *<!-- block:[^ ]* -->$/d; s/ <!-- row:[^ ]* -->//' {} +
+  find "$1" -name '*.md' -exec sed -i '/^ *<!-- .* -->$/d; s/ <!-- row:[^ ]* -->//' {} +
 }
 
 install_files() {

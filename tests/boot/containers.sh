@@ -224,8 +224,13 @@ build_hushwire_image() {
 }
 
 create_sidecar_keys() {
-  on_workstation "$(guide_block block:sidecar-keys | sed "s/docker run/$engine run/")"
+  on_workstation "$(engine_block block:sidecar-keys block:pod-keys)"
   on_both replace_host_names
+}
+
+# engine_block DOCKER PODMAN: prints the one of these blocks that is for the reader's engine.
+engine_block() {
+  if [[ $engine == docker ]]; then guide_block "$1"; else guide_block "$2"; fi
 }
 
 replace_host_names() {
@@ -238,8 +243,12 @@ install_sidecar_unit() {
 }
 
 sidecar_switch() {
+  local stop
+  stop=$(guide_block block:stop-compose-service | sed 's#:/alertmanager#&/data#')
   with_live_projects pod
-  shrink_without_package "$(guide_block block:stop-compose-service)"
+  shrink_without_package "$stop"
+  on_both prepare_sidecar
+  stop_remaining_member "$stop"
   on_both move_to_sidecar
   check_sidecars "$(guide_block block:sidecar-check)"
   on_both keeps_ports
@@ -255,6 +264,8 @@ podman_quadlet() {
   on_both start_quadlets
   cluster_is_live
   shrink_without_package "$(guide_block block:stop-quadlet)"
+  on_both prepare_pod
+  stop_remaining_member "$(guide_block block:stop-quadlet)"
   on_both move_to_pod
   check_sidecars "$(guide_block block:pod-check)"
   nothing_is_lost
@@ -289,31 +300,49 @@ shrink_without_package() {
   type_in "$(guide_block block:sidecar-top | sed "s/ alertmanager / $(alertmanager_container) /")"
   said '65534 /bin/alertmanager'
   create_sidecar_keys
-  while read -r command; do on_both type_in "$command"; done < <(guide_block block:sidecar-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
+  while read -r command; do
+    on_both type_in "$command"
+  done < <(engine_block block:sidecar-tunnel-test block:pod-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
+  type_in "$(guide_block block:list-alertmanagers)"
+  said "${HOSTS[1]}:9093"
   use_machine 2
-  stops_with 0 "$1"
+  stops_with saved "$1"
 }
 
-# stops_with STATUS COMMANDS
+# stop_remaining_member COMMANDS
+stop_remaining_member() {
+  use_machine 1
+  type_in "$(guide_block block:export-silences)"
+  stops_with saved "$1"
+}
+
+# stops_with VERDICT COMMANDS
 stops_with() {
   type_in "$2"
-  [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the exit status is not $1: $(<"$work/said")"
+  [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the stop does not print \"$1\": $(<"$work/said")"
+}
+
+prepare_sidecar() {
+  project pod '[+ ]' >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:sidecar-trial)"
 }
 
 move_to_sidecar() {
-  project pod '[+ ]' >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:sidecar-trial)"
-  type_in "$(guide_block block:sidecar-deploy)"
+  type_in "$(guide_block block:sidecar-up)"
   check_moved_member
   install_sidecar_unit
 }
 
 # machine1 changes its own unit, and machine2 takes the shipped one.
-move_to_pod() {
+prepare_pod() {
   type_in "$(guide_block block:pod-trial | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
   said 'alertmanager, version'
   cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
   ((machine == 2)) || write_quadlet '[+ ]'
+  type_in "$(guide_block block:quadlet-check)"
+}
+
+move_to_pod() {
   type_in "$(guide_block block:quadlet-start)"
   check_moved_member
 }
@@ -363,7 +392,7 @@ killed_quadlet_is_noticed() {
   write_quadlet '[- ]'
   sed -i "/^PublishPort/d; s#^Exec=\(.*\)#Entrypoint=/bin/sh\nExec=-c '/bin/alertmanager \1; true'#" "$tree$QUADLETS/alertmanager.container"
   type_in 'systemctl daemon-reload; systemctl start alertmanager'
-  stops_with 137 "$(guide_block block:stop-quadlet)"
+  stops_with 'NOT SAVED' "$(guide_block block:stop-quadlet)"
   succeeds systemctl unmask alertmanager
 }
 

@@ -124,8 +124,7 @@ growing_cluster() {
   gets_silence earlier
 
   use_machine 2
-  save_compose_file
-  type_in "$(guide_block block:docker-up)"
+  type_in "$(guide_block block:docker-first-start)"
   on_both type_in "$(guide_block block:docker-check)"
   gets_silence earlier
 

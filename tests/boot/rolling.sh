@@ -222,21 +222,18 @@ tls_switch() {
 }
 
 tls_three_steps() {
-  local number
+  local name
   expects_plaintext=true
   create_certificate "IP:${HOSTS[1]},IP:${HOSTS[2]},IP:10.99.0.1,IP:10.99.0.2"
   with_live_services 2 tls_flags
   start_tunnels
-  for number in 1 2 3; do on_both restart_with "$(migration_step "$number")"; done
+  for name in block:migration-listen block:migration-advertise block:migration-finish; do
+    on_both restart_with "$(guide_block "$name")"
+  done
   on_both listens_on_overlay
-  for number in 2 1; do on_both restart_with "$(migration_step "$number")"; done
+  for name in block:migration-advertise block:migration-listen; do on_both restart_with "$(guide_block "$name")"; done
   on_both restart_with "hushwire detach $DEBIAN --restore"
   nothing_is_lost
-}
-
-# migration_step NUMBER: prints the command in that row of the guide's table.
-migration_step() {
-  grep "^| $1 | \`" config/migration/README.md | cut -d '`' -f 2 | sed "s/UNIT/$DEBIAN/" | grep . || fail "the guide has no step $1"
 }
 
 restart_with() {
@@ -264,15 +261,21 @@ switch_and_back() {
   refuses_to_move "$1"
   type_block block:switch-check
   said "${HOSTS[1]}:9093"
-  grep --quiet earlier "$work/silences.json" || fail 'the export lacks the silence'
   type_block block:switch-stop
+  said saved
   on_both $2
   sed -i '/^\[filter\]/a strict = "prometheus"' "$work/hushwire.toml"
   type_block block:quick-start-roll-out
-  : >"$work/clear"
   type_block block:switch-attach
+  type_block block:switch-stop-last
+  said saved
+  grep --quiet earlier "$work/silences.json" || fail 'the export lacks the silence'
+  : >"$work/clear"
+  type_block block:switch-start
   said 'joined: machine1'
   passes_doctor
+  on_both gets_silence earlier
+  on_workstation "$(guide_block block:switch-import)"
   no_payload
 
   type_block block:switch-stop

@@ -37,6 +37,21 @@ fn every_block_that_a_test_names_is_in_one_guide() {
     }
 }
 
+/// Procedures repeat commands, and the tests type only the named block.
+#[test]
+fn every_copy_of_a_block_equals_it() {
+    let mut count = 0;
+    for path in guides::guides() {
+        for marked in fs::read_to_string(&path).unwrap().split("<!-- copy of ").skip(1) {
+            let (name, rest) = marked.split_once(" -->").unwrap();
+            let copies = contents(rest, |tag| matches!(tag, Tag::CodeBlock(_)));
+            assert_eq!(copies[0], guides::block(name), "{}: a copy of {name}", path.display());
+            count += 1;
+        }
+    }
+    assert!(count > 0, "no copies found");
+}
+
 #[test]
 fn every_command_in_a_code_block_is_accepted() {
     let mut count = 0;
