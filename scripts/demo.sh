@@ -6,7 +6,7 @@
 # directory, and removes everything at the end, also after an error.
 set -euo pipefail
 
-readonly GOSSIP='disk 7 of db3 is out until Friday 18:00 - ask Mahdi, not Zoe'
+readonly GOSSIP='disk 7 of db3 is out until Friday 18:00 - a spare is ordered'
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
   tcpdump:tcpdump curl:curl cc:build-essential prometheus-alertmanager:prometheus-alertmanager'
 
