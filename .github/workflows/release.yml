@@ -1,4 +1,4 @@
-# Not yet run on GitHub: only actionlint has checked this workflow. CONTRIBUTING.md lists its variables and secrets.
+# Not yet run on GitHub: only actionlint has checked this workflow. RELEASING.md lists its variables and secrets.
 name: release
 
 on:
