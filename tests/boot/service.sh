@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
 
-# Follows the README, then the advice of `hushwire doctor` once the rule for the overlay is gone.
+# Follows the network guide, then the advice of `hushwire doctor` once the rule for the overlay is gone.
 host_firewalls() {
   with_package_flags
   on ufw --force enable >/dev/null || fail 'ufw does not start'
@@ -18,7 +18,7 @@ host_firewalls() {
 host_firewall() {
   local name=$1
   shift
-  grep "^| $name |" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
+  grep "<!-- row:rules-$name -->" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
   on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
   on systemctl restart prometheus-alertmanager
   is_whole_within 30
@@ -32,7 +32,7 @@ host_firewall() {
   on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
   until_true 30 on hushwire doctor || fail "$(cat "$work/rules") does not cure it"
   is_whole_within 30
-  echo "$name: the README and the doctor are right"
+  echo "$name: the guide and the doctor are right"
 }
 
 # Connects from here, as Alertmanager does once a minute.
