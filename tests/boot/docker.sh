@@ -9,14 +9,16 @@ readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storag
 engine=docker
 declare -A selectors=([machine1]=monitoring/alertmanager [machine2]=monitoring/alertmanager)
 
+# The README's quick start.
 docker_new_cluster() {
   with_docker_hosts
-  on_both save_compose_file
   on_workstation "$(guide_block block:docker-new-keys)"
   on_workstation "$(guide_block block:docker-attach)" >"$work/said"
-  said 'it does not exist yet'
-  on_both type_in "$(guide_block block:docker-up)"
-  on_both type_in "$(guide_block block:docker-check)"
+  shows block:docker-attached
+  on_both type_in "$(guide_block block:docker-first-start)"
+  use_machine 2 && type_in "$(guide_block block:docker-check)"
+  use_machine 1 && type_in "$(guide_block block:docker-check)"
+  shows block:docker-checked
   on_both logs_no_warning
 
   start_prometheus 2
@@ -131,16 +133,15 @@ growing_cluster() {
   add_machine 3
   prepare_machine
   prepare_docker_host
-  save_compose_file
   on_workstation "$(guide_block block:docker-add-machine)"
-  type_in "$(guide_block block:docker-up)"
+  type_in "$(guide_block block:docker-first-start)"
   type_in "$(guide_block block:docker-check)"
   gets_silence earlier
   on_both counts_members 3
   on_both type_in "$(guide_block block:docker-check)"
 }
 
-# Both machines have the same file and the same gossip, so their CPU times compare the recipe with the quick start.
+# Both machines have the same file and the same gossip, so their CPU times compare the two recipes.
 container_and_service() {
   local before after
   with_docker_hosts

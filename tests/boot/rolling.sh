@@ -1,4 +1,4 @@
-# Steps that type the quick start and the migration guide, on machines with Debian's service.
+# Steps that type the systemd guide and the migration guide, on machines with Debian's service.
 #
 # In a live cluster, each alert must be paged once, the silence must stay, and no plaintext may follow the last move.
 # shellcheck shell=bash
@@ -34,7 +34,7 @@ quick_start() {
   on_both add_private_address
   on_both succeeds systemctl enable --now "$DEBIAN"
   on_both counts_members 1
-  on_workstation "$(guide_block block:quick-start-init | sed '1s/ > / --strict prometheus&/')"
+  on_workstation "$(guide_block block:service-new-keys)"
   password_delay=10 type_block block:quick-start-start
   type_block block:quick-start-attach
   passes_doctor
@@ -254,6 +254,18 @@ proxy_switch() {
   switch_and_back 'It gossips through a proxy' stop_proxy start_proxy
 }
 
+proxied_services() {
+  proxies=()
+  capture_port 9443
+  with_live_services 2 open_proxy_flags start_proxy
+  start_tunnels
+  move_members
+  add_offered_strict
+  on_both stop_proxy
+  passes_doctor
+  stays_encrypted
+}
+
 # switch_and_back TEXT REMOVE RESTORE: `attach` refuses with the text. The commands remove and restore the old transport.
 # shellcheck disable=SC2086 # they may have an argument
 switch_and_back() {
@@ -296,11 +308,15 @@ type_block() {
   tee "$work/said" <"$work/typed"
 }
 
-# shows NAME: the last output has the text of this block.
+# shows NAME: the last output has the text of this block, in which "…" stands for more lines.
 shows() {
-  local shown
-  shown=$(guide_block "$1")
-  [[ $(<"$work/said") == *"$shown"* ]] || fail "the guide shows $1, but the output is: $(<"$work/said")"
+  local shown rest part
+  shown=$(guide_block "$1")$'\n…\n' rest=$(<"$work/said")
+  while [[ $shown ]]; do
+    part=${shown%%$'\n…\n'*} shown=${shown#*$'\n…\n'}
+    [[ $rest == *"$part"* ]] || fail "the guide shows $1, but the output is: $(<"$work/said")"
+    rest=${rest#*"$part"}
+  done
 }
 
 start_tunnels() {
@@ -462,6 +478,10 @@ tls_flags() {
 
 proxy_flags() {
   echo --cluster.listen-address=127.0.0.1:9094 --cluster.advertise-address=127.0.0.1:8084 --cluster.peer=127.0.0.1:8084
+}
+
+open_proxy_flags() {
+  proxy_flags | sed s/127.0.0.1:9094/0.0.0.0:9094/
 }
 
 # This host's socat carries TCP and UDP from the local port 8084 to the other machine's member.

@@ -91,7 +91,7 @@ fn diagram_is_that_of_the_demo() {
     assert!(blocks(README, "text").iter().any(is_diagram));
 }
 
-/// Types step 1 of the quick start, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
+/// Types the `init` commands of the systemd guide, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
 fn create_shared_file(directory: &Path) -> String {
     const SSH: &str =
         r#"ssh() { host=${1#root@}; shift 2; "$0" "$@" --config "${host%%.*}/hushwire.toml"; }"#;
@@ -133,7 +133,6 @@ fn readme_and_docker_guide_show_the_same_recipe_as_the_shipped_file() {
     let lines = include_str!("../../config/docker/compose.yml").split_inclusive('\n');
     let shipped: String = lines.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(guides::block("block:docker-compose-file"), shipped);
-    assert_eq!(guides::block("block:docker-compose-in-readme"), shipped);
     assert_eq!(
         guides::block("block:docker-keys-in-readme"),
         guides::block("block:docker-new-keys")
