@@ -263,6 +263,8 @@ proxied_services() {
   add_offered_strict
   on_both stop_proxy
   passes_doctor
+  # Until now, the members have redialled their old peer through the proxies, which do not encrypt here.
+  : >"$work/clear"
   stays_encrypted
 }
 
