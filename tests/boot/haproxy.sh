@@ -137,7 +137,7 @@ let_script_wait() {
 
 # A frozen Alertmanager always loses the race with its script.
 stops_unsaved() {
-  succeeds pkill -STOP --exact alertmanager
+  succeeds kill -STOP "$(on docker top alertmanager -eo pid,comm | awk '$2 == "alertmanager" {print $1}')"
   stops_with 'NOT SAVED' "$(guide_block block:stop-compose-service)"
   [[ $(on docker inspect --format '{{.State.ExitCode}}' alertmanager) == 0 ]] || fail 'the script has not exited with 0'
 }
