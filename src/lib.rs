@@ -12,8 +12,8 @@
 //!
 //! # Map
 //!
-//! A module imports only those below it, and only the worker and the commands can load a key; tests/structure/architecture.rs
-//! checks both. Each file begins with what it is for.
+//! A module imports only those below it, and only the worker and the commands can load a key;
+//! tests/structure/architecture.rs checks both. Each file begins with what it is for.
 //!
 //! - `main.rs`, [`cli`]: the commands, each with its arguments, help and output. A command never knows the daemon's
 //!   internals: it has the control socket and the state directory, and the daemon may be another version.
@@ -47,8 +47,9 @@
 //! `../config/README.md` lists the units, packages and guides, and `../tests/README.md` the tests.
 //!
 //! The library exists for the binary and its tests. The public items of versions 0.3 to 0.7 keep compiling, though the
-//! enums that 0.4 added may gain variants. Everything new is `pub(crate)`. When a public type must grow, its released form
-//! moves to `compat/`, with a conversion and a hidden re-export, and one complete private type takes its place.
+//! enums that 0.4 added may gain variants. Everything new is `pub(crate)`, except for `cli::main`. When a public type must
+//! grow, its released form moves to `compat/`, with a conversion and a hidden re-export, and one complete private type takes
+//! its place.
 //!
 //! # Add a flag
 //!

@@ -4,7 +4,10 @@
 //! Values are parsed by the rules of the configuration, so that a command never gets an invalid one.
 
 pub mod commands;
+mod entry;
+mod environment;
 mod help;
+mod logging;
 mod mistyped;
 mod render;
 #[cfg(test)]
@@ -23,6 +26,10 @@ use crate::alertmanager::decoder;
 use crate::config::{ValueError, values};
 use crate::doctor::Pod;
 use crate::net::ip::is_single;
+
+// Only for main.rs, which is a crate of its own.
+#[doc(hidden)]
+pub use entry::main;
 
 // The types of versions 0.3 to 0.7.
 #[doc(hidden)]

@@ -3,8 +3,7 @@
 //! When a public type must grow, its released form moves here, with a conversion to the private type that replaces it.
 //! An old path below a module that still exists is a hidden re-export in that module.
 //!
-//! No other module uses these items, except for `state.rs`, which lets hushwire talk to an earlier version. main.rs is
-//! a crate of its own, and enters through `cli.rs` like any other caller.
+//! No other module uses these items, except for `state.rs`, which lets hushwire talk to an earlier version.
 
 #[doc(hidden)]
 pub mod members;

@@ -1,6 +1,6 @@
 //! Gives lines on standard error their priority in systemd's journal, as `journalctl -p warning` needs.
 //!
-//! The journal removes the prefix, so the text stays the same. main.rs includes this file too, which keeps it private.
+//! The journal removes the prefix, so the text stays the same.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;

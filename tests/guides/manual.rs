@@ -14,6 +14,8 @@ use hushwire::config::{Environment, load};
 use hushwire::tunnel::DropReason;
 use tempfile::TempDir;
 
+use crate::guides::{ROOT, files_below};
+
 const PROGRAM: &str = include_str!("../../config/man/hushwire.8");
 const CONFIGURATION: &str = include_str!("../../config/man/hushwire.toml.5");
 
@@ -78,14 +80,29 @@ fn program_manual_is_complete() {
         assert!(title.contains(&version), "{title}");
     }
 
-    // Only main.rs reads the environment.
-    let source = include_str!("../../src/main.rs");
-    let names = ["variable(\"", "text(\""].iter().flat_map(|call| source.split(call).skip(1));
-    let names: BTreeSet<_> = names.map(|rest| rest.split('"').next().unwrap()).collect();
-    assert!(names.len() > 10, "{names:?}");
+    let names = environment_variables();
+    assert!(["LOG_LEVEL", "MAINPID"].iter().all(|name| names.contains(*name)), "{names:?}");
+    let words: Vec<_> = section("ENVIRONMENT").split_whitespace().collect();
     for name in names {
-        assert!(section("ENVIRONMENT").contains(name), "${name} is not in config/man/hushwire.8");
+        assert!(words.contains(&&*name), "${name} is not in config/man/hushwire.8");
     }
+}
+
+/// Returns the variables that any file of `src/` reads, by `std::env` or by the functions of `cli/environment.rs`.
+fn environment_variables() -> BTreeSet<String> {
+    let is_name = |word: &&str| {
+        !word.is_empty() && word.bytes().all(|c| matches!(c, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+    };
+
+    let mut names = BTreeSet::new();
+    for path in files_below(&Path::new(ROOT).join("src")) {
+        let source = String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned();
+        for call in ["var(\"", "var_os(\"", "variable(\"", "text(\""] {
+            let arguments = source.split(call).skip(1).filter_map(|rest| rest.split('"').next());
+            names.extend(arguments.filter(is_name).map(str::to_owned));
+        }
+    }
+    names
 }
 
 /// A directory to install into.

@@ -1,7 +1,7 @@
 //! The subcommands, and the functions that they share. A command's file has its arguments, its help and its code.
 //!
 //! A command writes its result to `out` and its remarks to standard error, and returns a [`Failure`]. It
-//! never exits the process: main.rs does.
+//! never exits the process: `cli/entry.rs` does.
 
 pub(crate) mod alertmanager_flags;
 mod attach;
@@ -120,7 +120,7 @@ impl Command {
     }
 }
 
-/// The environment variables of the process, which main.rs reads once.
+/// The environment variables of the process, which `cli/environment.rs` reads once.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     pub config: config::Environment,

@@ -1,0 +1,56 @@
+//! Reads the environment variables that the commands get as arguments.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use super::commands::{DeviceEnvironment, Environment};
+use crate::config;
+use crate::doctor::Pod;
+use crate::process::ServiceEnvironment;
+
+pub(super) fn read() -> Environment {
+    Environment {
+        config: config::Environment {
+            credentials_directory: variable("CREDENTIALS_DIRECTORY")
+                .map(Into::into)
+                .or_else(key_copies),
+            service: None,
+        },
+        device: DeviceEnvironment {
+            tun: text("WG_TUN_FD"),
+            control: text("WG_UAPI_FD"),
+            foreground: text("WG_PROCESS_FOREGROUND").as_deref() == Some("1"),
+            by_wg_quick: variable("WG_QUICK_USERSPACE_IMPLEMENTATION").is_some(),
+            keep_output: text("LOG_LEVEL").is_some_and(|level| level != "silent"),
+        },
+        service: ServiceEnvironment {
+            notify_socket: variable("NOTIFY_SOCKET"),
+            watchdog_usec: text("WATCHDOG_USEC"),
+            watchdog_pid: text("WATCHDOG_PID"),
+            listen_fds: text("LISTEN_FDS"),
+            listen_pid: text("LISTEN_PID"),
+            listen_fdnames: text("LISTEN_FDNAMES"),
+        },
+        state_directory: variable("STATE_DIRECTORY").map(Into::into),
+    }
+}
+
+/// Returns the Kubernetes pod of this process, if there is one.
+pub(super) fn pod() -> Option<Pod> {
+    variable("KUBERNETES_SERVICE_HOST").map(|_| Pod { namespace: text("POD_NAMESPACE") })
+}
+
+/// Returns the directory that replaces `$CREDENTIALS_DIRECTORY` before systemd 247, if the unit has created it.
+fn key_copies() -> Option<PathBuf> {
+    variable("HUSHWIRE_KEY_COPIES").map(PathBuf::from).filter(|copies| copies.exists())
+}
+
+pub(super) fn text(name: &str) -> Option<String> {
+    variable(name).map(|value| value.to_string_lossy().into_owned())
+}
+
+/// Returns the value of an environment variable. An empty value counts as unset.
+#[allow(clippy::disallowed_methods, reason = "this module reads the environment")]
+pub(super) fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}

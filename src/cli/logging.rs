@@ -1,0 +1,85 @@
+//! Sets up the log of a daemon: its level, its format, and its priorities in the journal.
+
+use std::io::{self, IsTerminal, Write};
+
+use clap::ValueEnum;
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use super::LogLevel;
+use super::environment::{text, variable};
+use crate::sys::{journal, log};
+
+/// Starts the log on standard error, at the level of the argument, else of `$LOG_LEVEL`, else `info`.
+pub(super) fn start(argument: Option<LogLevel>) {
+    let given = text("LOG_LEVEL");
+    let known = given.as_deref().and_then(|value| LogLevel::from_str(value, true).ok());
+    let level = match argument.or(known).unwrap_or(LogLevel::Info) {
+        LogLevel::Silent => LevelFilter::OFF,
+        LogLevel::Error => LevelFilter::ERROR,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Debug => LevelFilter::DEBUG,
+        LogLevel::Trace => LevelFilter::TRACE,
+    };
+    log::start();
+    let lines = tracing_subscriber::fmt::layer()
+        .compact()
+        .with_target(false)
+        .with_writer(LogWriter(Level::INFO))
+        .with_ansi(io::stderr().is_terminal() && variable("NO_COLOR").is_none());
+    // boringtun logs a line for each packet. hushwire logs the same events once per peer.
+    let filter = Targets::new().with_default(level).with_target("boringtun", LevelFilter::OFF);
+    // The journal adds the time to each line.
+    if variable("JOURNAL_STREAM").is_some() {
+        tracing_subscriber::registry().with(lines.without_time()).with(filter).init();
+    } else {
+        tracing_subscriber::registry().with(lines).with(filter).init();
+    }
+    if argument.is_none()
+        && known.is_none()
+        && let Some(given) = given
+    {
+        // Other programs have other levels, and a platform may set one variable for all of them.
+        tracing::warn!(
+            given,
+            allowed = "silent, error, warn, info, debug, trace",
+            "unknown level in LOG_LEVEL; the level is info"
+        );
+    }
+}
+
+/// Logs the error with which the process exits, at any level. It does not block if nobody reads standard error.
+pub(super) fn fatal(message: String) {
+    let _ = LogWriter(Level::ERROR).write_all(format!("{message}\n").as_bytes());
+}
+
+/// Writes complete lines of one level to the log.
+struct LogWriter(Level);
+
+impl Write for LogWriter {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(lines);
+        log::Writer.write_all(journal::with_priority(self.0, &text).as_bytes())?;
+        Ok(lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl MakeWriter<'_> for LogWriter {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        Self(self.0)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
+        Self(*event.level())
+    }
+}
