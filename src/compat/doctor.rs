@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use super::config::Config;
 use crate::config::Errors;
 use crate::control::uapi::ClientError;
-use crate::doctor::{Daemon, Finding, facts, find_conflicts, run_checks};
+use crate::doctor::{Daemon, Finding, Place, facts, find_conflicts, run_checks};
 use crate::health::cluster::Cluster;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
+use crate::health::warning::Warning;
 
 /// The current state of this machine, as far as hushwire knows it.
 pub struct Facts {
@@ -53,10 +54,13 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         errors: facts.errors.clone(),
         config: facts.config.as_ref().map(Config::to_current),
         public_key: facts.public_key.clone(),
-        conflicts: facts.conflicts.clone(),
+        conflicts: facts.conflicts.iter().map(Warning::other).collect(),
         kept: facts.kept.clone(),
     };
-    run_checks(&current, running.as_ref(), None, false).into_iter().map(Finding::from).collect()
+    run_checks(&current, running.as_ref(), None, Place::Unknown)
+        .into_iter()
+        .map(Finding::from)
+        .collect()
 }
 
 /// Returns an error of the same kind and text. An I/O error cannot be cloned.

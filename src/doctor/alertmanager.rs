@@ -13,6 +13,7 @@ use super::finding::{Check, THIS_MACHINE};
 use super::missing_members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
+use super::recipe::Recipe;
 use super::stray::{self, LocalView, Stray};
 use super::{latency, paging, parallel, timers};
 use crate::alertmanager::flags::Flags;
@@ -156,6 +157,15 @@ impl<'a> LocalAlertmanager<'a> {
         }
     }
 
+    /// Returns true if it has no gossip port at all: it does not run, or runs alone.
+    pub(super) fn is_missing(&self) -> bool {
+        match &self.launch {
+            _ if self.is_listening() => false,
+            Some(launch) => is_alone(launch),
+            None => self.gossip.iter().all(|listener| self.is_in_overlay(listener)),
+        }
+    }
+
     /// Returns all checks. The members of the `healthy` peers must be in the cluster.
     ///
     /// If this member is among the `strays`, it moves from there into the failure that has its cause and fix.
@@ -165,17 +175,22 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
         strays: &mut Vec<Stray>,
+        recipe: &Recipe,
         is_pod: bool,
     ) -> Vec<Check> {
         let mut checks = Vec::new();
         if self.is_listening() {
-            checks = self.check_listening(facts, netns, healthy, strays, is_pod);
+            checks = self.check_listening(facts, netns, healthy, strays, recipe, is_pod);
             if let Some(failure) = checks.iter_mut().find(|check| check.is_failure()) {
                 self.absorb_own_stray(failure, facts, netns, strays);
             }
+        } else if self.is_missing() {
+            checks.extend(
+                recipe.unless_explained(|| self.explain_absence(facts, netns, strays, recipe)),
+            );
         } else {
             // The other checks would fail for the same reason.
-            checks.push(self.explain_absence(facts, netns, strays));
+            checks.push(self.explain_absence(facts, netns, strays, recipe));
         }
 
         if self.runs_alone() {
@@ -190,11 +205,12 @@ impl<'a> LocalAlertmanager<'a> {
         facts: &Facts,
         netns: &OverlayNetns,
         strays: &mut Vec<Stray>,
+        recipe: &Recipe,
     ) -> Check {
         let mut failure = match &self.launch {
             Some(launch) => launch.clone(),
             None => {
-                let port = self.check_port();
+                let port = self.check_port(recipe);
                 match live_cluster::advice(self.config, || self.launcher_fix()) {
                     Some(Advice::Member(next_step)) => {
                         return self.absorb_live_strays(port, strays).with_fix(next_step);
@@ -251,6 +267,7 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
         strays: &[Stray],
+        recipe: &Recipe,
         is_pod: bool,
     ) -> Vec<Check> {
         // The kernel accepts connections for a frozen process, so its peers may see nothing wrong yet.
@@ -259,7 +276,7 @@ impl<'a> LocalAlertmanager<'a> {
         }
 
         let Observed { flags, process, .. } = &self.observed;
-        let mut checks = vec![self.check_port()];
+        let mut checks = vec![self.check_port(recipe)];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
         if let Some(flags) = flags
             && process.is_some_and(|process| process.is_alertmanager())
@@ -310,10 +327,10 @@ impl<'a> LocalAlertmanager<'a> {
     }
 
     /// Checks where the gossip port is open.
-    fn check_port(&self) -> Check {
+    fn check_port(&self, recipe: &Recipe) -> Check {
         let own = self.own;
         match self.gossip.iter().find(|listener| !self.is_in_overlay(listener)) {
-            Some(outside) => self.explain_open_port(outside),
+            Some(outside) => self.explain_open_port(outside, recipe),
             None if self.is_listening() => {
                 Check::passed(format!("it listens on {own}, and nowhere outside the overlay"))
             }
@@ -323,7 +340,7 @@ impl<'a> LocalAlertmanager<'a> {
     }
 
     /// Returns the failure for a gossip port that is open outside the overlay.
-    fn explain_open_port(&self, other: &Listener) -> Check {
+    fn explain_open_port(&self, other: &Listener, recipe: &Recipe) -> Check {
         let program = other.process.map_or("a program".to_owned(), |process| process.name());
         let (ip, port) = (other.address.ip(), other.address.port());
 
@@ -362,6 +379,8 @@ impl<'a> LocalAlertmanager<'a> {
             // A process on another port belongs to another cluster.
             let address = SocketAddr::new(self.own.ip(), port);
             failure.with_fix(format!("let it listen on {address} alone"))
+        } else if let Some(fix) = recipe.unpublish() {
+            failure.with_fix(fix)
         } else if self.is_listening() {
             failure
         } else {
@@ -396,7 +415,7 @@ impl<'a> LocalAlertmanager<'a> {
         let expected = self.config.peers.iter().filter(|peer| self.config.gossips_with(peer));
         // An unknown address may be that of a peer whose failure is reported already.
         if healthy.len() < expected.count() {
-            checks.retain(|check| check.cause != Some(Cause::UnknownMember));
+            checks.retain(|check| check.cause() != Some(Cause::UnknownMember));
         }
 
         let listed: Vec<_> = listed.iter().map(|(address, _)| address.ip()).collect();
@@ -473,6 +492,11 @@ pub(super) fn check_launch() -> Option<Check> {
         }
     }
     None
+}
+
+/// Returns true if a failure of [`check_launch`] is about an Alertmanager that runs alone.
+pub(super) fn is_alone(launch: &Check) -> bool {
+    launch.cause() == Some(Cause::RunningAlone)
 }
 
 /// Returns the failure for an Alertmanager that runs alone. Unless a launcher is its parent, nothing will restart it.

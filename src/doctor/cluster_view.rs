@@ -6,6 +6,7 @@ use super::facts::Facts;
 use super::finding::{Check, Subject};
 use super::host_firewall::{self, Direction};
 use super::settle::Daemon;
+use super::{likely, redirect};
 use crate::cause::{Cause, Rank};
 use crate::health::cluster::{Cluster, Machine, PeerReport, Report};
 use crate::health::correlate::{self, Diagnosis, witness};
@@ -87,14 +88,26 @@ impl ClusterView {
 
     /// Returns a failure for each diagnosis, under the machine that needs the fix.
     pub(super) fn checks(&self, facts: &Facts, status: &Status) -> Vec<Check> {
-        let mut checks = Vec::new();
-        for diagnosis in &self.diagnoses {
-            let message = diagnosis.message(&self.cluster);
-            let check =
-                Check::diagnosed(diagnosis.kind, message, self.fix(diagnosis, facts, status));
-            checks.push(check.about(self.subject(diagnosis)));
+        // The checks of this machine and its Alertmanager say more about these.
+        let has_own_check = |it: &Diagnosis| {
+            matches!(it.kind, Cause::NoInterface | Cause::NoAlertmanager)
+                && self.subject(it) == Subject::ThisMachine
+        };
+        let diagnoses = self.diagnoses.iter().filter(|it| !has_own_check(it));
+        diagnoses.map(|diagnosis| self.failure(diagnosis, facts, status)).collect()
+    }
+
+    fn failure(&self, diagnosis: &Diagnosis, facts: &Facts, status: &Status) -> Check {
+        let (cause, subject) = (diagnosis.kind, self.subject(diagnosis));
+        let fix = likely::fix(facts, cause, &subject, self.fix(diagnosis, facts, status));
+
+        if cause == Cause::IngressFirewall
+            && subject == Subject::ThisMachine
+            && let Some(redirect) = redirect::check(facts, status, &fix)
+        {
+            return redirect;
         }
-        checks
+        Check::diagnosed(cause, diagnosis.message(&self.cluster), fix).about(subject)
     }
 
     /// Returns the fix for a diagnosis, with the rule to add where a firewall may be the cause.
@@ -118,8 +131,12 @@ impl ClusterView {
     fn subject(&self, diagnosis: &Diagnosis) -> Subject {
         let machines = self.cluster.machines.iter().enumerate();
         let others = machines.filter(|(it, _)| *it != self.own && diagnosis.at.contains(it));
-        let names: Vec<_> = others.map(|(_, it)| it.label()).collect();
-        if names.is_empty() { Subject::ThisMachine } else { Subject::Machines(names.join(" and ")) }
+        let names: Vec<_> = others.map(|(_, it)| it.label().to_owned()).collect();
+        match &names[..] {
+            [] => Subject::ThisMachine,
+            [peer] => Subject::Peer(peer.clone()),
+            _ => Subject::Between(names),
+        }
     }
 
     fn diagnoses_of(&self, peer: &PeerStatus) -> impl Iterator<Item = &Diagnosis> {

@@ -24,18 +24,17 @@ use crate::sys::udp::Udp;
 pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     let interface = running.map(|status| &status.interface);
     let (name, listen_port) = (&config.interface.name, config.interface.listen_port);
+    let from_error = |error: Error| Warning::other(error.to_string());
 
-    let mut texts = Vec::new();
+    let mut found = Vec::new();
     if interface.is_none_or(|running| running.name != *name) {
-        texts.extend(overlay::name_conflict(name).map(|error| error.to_string()));
+        found.extend(overlay::name_conflict(name).map(from_error));
     }
-    texts.extend(ipv6(config).map(|error| error.to_string()));
-    texts.extend(namespace(config));
+    found.extend(ipv6(config).map(from_error));
+    found.extend(namespace(config));
     if interface.is_none_or(|running| running.listen_port != listen_port) {
-        texts.extend(port(listen_port));
+        found.extend(port(listen_port).map(Warning::other));
     }
-
-    let mut found: Vec<_> = texts.into_iter().map(Warning::other).collect();
     found.extend(metrics(config, running));
     found.extend(tcp(config, running));
 
@@ -56,17 +55,18 @@ fn overlaps(config: &Config, own_names: &[String]) -> Vec<Warning> {
 }
 
 /// Returns a conflict if the configured namespace is missing. A permission error does not count.
-fn namespace(config: &Config) -> Option<String> {
+fn namespace(config: &Config) -> Option<Warning> {
     match config.interface.netns.as_ref()? {
         Netns::At(path) => {
             let error = Namespace::open(path).err()?;
             let is_known = error.kind() != io::ErrorKind::PermissionDenied;
-            is_known.then(|| Error::Namespace { path: path.clone(), error }.to_string())
+            is_known
+                .then(|| Warning::other(Error::Namespace { path: path.clone(), error }.to_string()))
         }
-        Netns::Process(number) => engine::find_process(*number).err(),
+        Netns::Process(number) => engine::find_process(*number).err().map(Warning::other),
         Netns::Container(container) => match engine::find(container, engine::LIMIT) {
             Ok(_) | Err(Absent::Denied(_)) => None,
-            Err(absent) => Some(absent.to_string()),
+            Err(absent) => Some(Warning::new(Kind::NoContainer, absent.to_string())),
         },
     }
 }

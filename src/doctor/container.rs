@@ -80,7 +80,13 @@ pub(super) fn is_driver(interface: &InterfaceStatus) -> bool {
 }
 
 /// Returns the Alertmanagers that gossip outside the overlay, while no container has the interface.
-pub(super) fn check_detached(facts: &Facts, status: &DaemonState) -> Vec<Check> {
+///
+/// `unpublish` is the fix for an open port, if the container that publishes it is known.
+pub(super) fn check_detached(
+    facts: &Facts,
+    status: &DaemonState,
+    unpublish: Option<&str>,
+) -> Vec<Check> {
     let expects_container = status.interface.netns.is_some() || is_driver(&status.interface);
     let Some(config) = &facts.config else { return Vec::new() };
     if !expects_container || status.interface.attached || !config.interface.has_alertmanager {
@@ -97,7 +103,8 @@ pub(super) fn check_detached(facts: &Facts, status: &DaemonState) -> Vec<Check> 
             "`docker ps --filter publish={port}` shows its container. If that is the member, {}",
             redeploy()
         );
-        checks.push(Check::failed_here(Cause::OpenPort, &detail).with_fix(fix));
+        checks
+            .push(Check::failed_here(Cause::OpenPort, &detail).with_fix(unpublish.unwrap_or(&fix)));
     }
 
     for process in live_cluster::processes() {
@@ -105,7 +112,7 @@ pub(super) fn check_detached(facts: &Facts, status: &DaemonState) -> Vec<Check> 
             && process.launch_mode().is_none()
             && process.flags().gossip_port().is_some()
         {
-            checks.push(Check::skipped(format!(
+            checks.push(Check::note(format!(
                 "container {id:.12} runs an Alertmanager outside the overlay, without the launcher; it may be \
                  another cluster's"
             )));

@@ -1,19 +1,16 @@
 //! Checks of a peer's endpoints on the underlay: DNS resolution, and reachability over UDP and TCP.
 
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
-use std::sync::mpsc;
-use std::thread;
 use std::time::Duration;
 
+use super::dns::resolve;
 use super::facts::Facts;
-use super::finding::{Check, THIS_MACHINE};
-use super::{host_firewall, parallel};
+use super::finding::{Check, Subject, THIS_MACHINE};
+use super::{host_firewall, likely, parallel};
 use crate::cause::{Cause, Context};
 use crate::health::status::PeerStatus;
-use crate::process::resolver::{self, Question};
 
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval and number of datagrams that may trigger an ICMP error. Linux sends one error a second, and usually to
 /// hushwire.
@@ -31,7 +28,7 @@ pub(super) fn check_silent(
 ) -> Vec<Option<Check>> {
     if peer.udp_endpoints().next().is_none() {
         let is_absent = peer.configured_endpoints.is_empty() && !is_running;
-        return vec![is_absent.then(|| failure(Cause::NeverConnected, peer, ""))];
+        return vec![is_absent.then(|| silence(facts, Cause::NeverConnected, peer, ""))];
     }
     parallel::map(peer.udp_endpoints(), |endpoint| {
         check_silent_endpoint(facts, peer, endpoint, is_running, is_pod)
@@ -48,14 +45,14 @@ pub(super) fn check_spare(peer: &PeerStatus) -> Vec<Check> {
     }
 
     let silent: Vec<_> = peer.silent_endpoints.iter().map(ToString::to_string).collect();
-    vec![Check::skipped(format!("{} did not answer when last tried", silent.join(" and ")))]
+    vec![Check::note(format!("{} did not answer when last tried", silent.join(" and ")))]
 }
 
 fn check_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Check> {
     let addresses = match resolve(endpoint) {
         Ok(addresses) => addresses,
         Err(error) if error.kind() == ErrorKind::TimedOut => {
-            return Some(Check::skipped(format!("DNS is slow for {endpoint}: {error}")));
+            return Some(Check::note(format!("DNS is slow for {endpoint}: {error}")));
         }
         // The peer may have connected from its side.
         Err(error) => return Some(unresolved(peer, endpoint, &error)),
@@ -101,7 +98,7 @@ pub(super) fn check_fallback(peer: &PeerStatus) -> Check {
 
     let messages: Vec<_> = failures.iter().map(|check| check.message.as_str()).collect();
     let summary = failure(Cause::NoTcpFallback, peer, &messages.join("; "));
-    let is_refused = failures.iter().any(|check| check.cause == Some(Cause::TcpRefused));
+    let is_refused = failures.iter().any(|check| check.cause() == Some(Cause::TcpRefused));
     if is_refused { summary } else { summary.with_fix(first_fix) }
 }
 
@@ -154,41 +151,22 @@ fn check_silent_endpoint(
     }
     // If the peer is running, the error comes from a firewall, which the reports locate better.
     (!is_running && is_port_unreachable(endpoint))
-        .then(|| failure(Cause::PortUnreachable, peer, &endpoint.to_string()))
+        .then(|| silence(facts, Cause::PortUnreachable, peer, &endpoint.to_string()))
 }
 
 fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
     Check::failed(cause, Context { machine: peer.label(), peer: THIS_MACHINE, detail })
 }
 
-fn unresolved(peer: &PeerStatus, endpoint: &str, error: &io::Error) -> Check {
-    failure(Cause::Unresolved, peer, &format!("{endpoint}: {error}"))
+/// Returns a failure that only says where datagrams end, with their likely cause in its fix.
+fn silence(facts: &Facts, cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
+    let context = Context { machine: peer.label(), peer: THIS_MACHINE, detail };
+    let subject = Subject::Peer(peer.label().to_owned());
+    Check::failed(cause, context).with_fix(likely::fix(facts, cause, &subject, cause.fix(context)))
 }
 
-/// Returns the addresses of an endpoint, at least one. It uses the resolver of the running hushwire, which waits far longer.
-pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(address) = endpoint.parse() {
-        return Ok(vec![address]);
-    }
-
-    let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
-    let (output, input) = io::pipe()?;
-    // Dropping it kills the process, which also ends the thread.
-    let _lookup = Question::start(name, input)?;
-
-    let (sender, response) = mpsc::channel();
-    thread::spawn(move || {
-        let mut bytes = Vec::new();
-        // After an error, use the addresses that have arrived.
-        let _ = output.take(resolver::MAX_OUTPUT_LEN).read_to_end(&mut bytes);
-        sender.send(bytes)
-    });
-
-    let Ok(bytes) = response.recv_timeout(RESOLVE_TIMEOUT) else {
-        return Err(io::Error::new(ErrorKind::TimedOut, "no answer after 2 s"));
-    };
-    let addresses = resolver::addresses(&bytes, port.parse().unwrap_or_default());
-    if addresses.is_empty() { Err(io::Error::other("no address found")) } else { Ok(addresses) }
+fn unresolved(peer: &PeerStatus, endpoint: &str, error: &io::Error) -> Check {
+    failure(Cause::Unresolved, peer, &format!("{endpoint}: {error}"))
 }
 
 /// Returns true if datagrams to an endpoint trigger ICMP "port unreachable".

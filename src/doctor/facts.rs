@@ -8,6 +8,7 @@ use crate::config::{Errors, Peer};
 use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
 use crate::health::status::{PeerStatus, Status};
+use crate::health::warning::Warning;
 
 /// The current state of this machine, as far as hushwire knows it.
 pub(crate) struct Facts {
@@ -23,7 +24,7 @@ pub(crate) struct Facts {
     /// The public key that belongs to the private key file, if that can be read.
     pub(crate) public_key: Option<String>,
     /// The conflicts of the file with this machine, each with its fix.
-    pub(crate) conflicts: Vec<String>,
+    pub(crate) conflicts: Vec<Warning>,
     /// The path of the last good configuration.
     pub(crate) kept: PathBuf,
 }

@@ -1,5 +1,7 @@
 //! The result of one check, and its form in `hushwire doctor --json`.
 
+use std::fmt;
+
 use serde::Serialize;
 
 use crate::cause::{Cause, Context};
@@ -11,32 +13,66 @@ pub(super) const THIS_MACHINE: &str = "this machine";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     ThisMachine,
-    /// A peer, or two other machines such as `machine2 and machine3`.
-    Machines(String),
+    Peer(String),
+    /// The path between other machines.
+    Between(Vec<String>),
     Alertmanager,
     /// The cluster of another program, such as Grafana.
     GossipPort(u16),
 }
 
-/// The result of one check. Only a failure and a warning have a cause.
+impl Subject {
+    pub(super) fn is_on_this_machine(&self) -> bool {
+        !matches!(self, Self::Peer(_) | Self::Between(_))
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ThisMachine => f.write_str(THIS_MACHINE),
+            Self::Peer(name) => f.write_str(name),
+            Self::Between(names) => f.write_str(&names.join(" and ")),
+            Self::Alertmanager => f.write_str("Alertmanager"),
+            Self::GossipPort(port) => write!(f, "gossip port {port}"),
+        }
+    }
+}
+
+/// What a check has concluded. Only a failure changes the exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Passed,
+    /// The check could not run.
+    Skipped,
+    /// An observation that proves no failure.
+    Note,
+    /// Gossip works, but pages can be late, repeated or lost.
+    Warning(Cause),
+    Failed(Cause),
+}
+
+/// The result of one check.
 #[derive(Clone, Debug)]
 pub(crate) struct Check {
     pub(super) subject: Subject,
-    outcome: Outcome,
-    pub(super) cause: Option<Cause>,
+    pub(super) verdict: Verdict,
     pub(super) message: String,
     pub(super) fix: Option<String>,
 }
 
 impl Check {
     pub(super) fn passed(message: impl Into<String>) -> Self {
-        let (subject, outcome) = (Subject::ThisMachine, Outcome::Good);
-        Self { subject, outcome, cause: None, message: message.into(), fix: None }
+        let (subject, verdict) = (Subject::ThisMachine, Verdict::Passed);
+        Self { subject, verdict, message: message.into(), fix: None }
     }
 
-    /// Returns a check that could not run, or an observation that proves no failure.
     pub(super) fn skipped(message: impl Into<String>) -> Self {
-        Self { outcome: Outcome::NotChecked, ..Self::passed(message) }
+        Self { verdict: Verdict::Skipped, ..Self::passed(message) }
+    }
+
+    pub(super) fn note(message: impl Into<String>) -> Self {
+        Self { verdict: Verdict::Note, ..Self::passed(message) }
     }
 
     pub(super) fn failed(cause: Cause, context: Context<'_>) -> Self {
@@ -48,18 +84,12 @@ impl Check {
         Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
     }
 
-    /// Returns advice about what can delay or repeat pages, which does not change the exit code.
     pub(super) fn warning(cause: Cause, detail: &str) -> Self {
-        Self { outcome: Outcome::Good, ..Self::failed_here(cause, detail) }
+        Self { verdict: Verdict::Warning(cause), ..Self::failed_here(cause, detail) }
     }
 
     pub(super) fn diagnosed(cause: Cause, message: String, fix: String) -> Self {
-        Self {
-            outcome: Outcome::Failed,
-            cause: Some(cause),
-            fix: Some(fix),
-            ..Self::passed(message)
-        }
+        Self { verdict: Verdict::Failed(cause), fix: Some(fix), ..Self::passed(message) }
     }
 
     /// Replaces the general fix with one for this machine, or adds advice to a check that passed.
@@ -82,8 +112,21 @@ impl Check {
     }
 
     pub(super) fn is_failure(&self) -> bool {
-        self.outcome == Outcome::Failed
+        matches!(self.verdict, Verdict::Failed(_))
     }
+
+    pub(super) fn cause(&self) -> Option<Cause> {
+        match self.verdict {
+            Verdict::Warning(cause) | Verdict::Failed(cause) => Some(cause),
+            Verdict::Passed | Verdict::Skipped | Verdict::Note => None,
+        }
+    }
+}
+
+/// A finding with its verdict, which the public [`Outcome`] cannot express.
+pub(crate) struct Entry {
+    pub(crate) verdict: Verdict,
+    pub(crate) finding: Finding,
 }
 
 /// One check as it is printed. Scripts read the field names in `doctor --json`.
@@ -100,14 +143,7 @@ pub struct Finding {
     pub manual: Option<&'static str>,
 }
 
-impl Finding {
-    /// Returns true for a warning. It has the result `good`, because [`Outcome`] cannot gain a variant.
-    pub(crate) fn is_warning(&self) -> bool {
-        self.result == Outcome::Good && self.manual.is_some()
-    }
-}
-
-/// The verdict of a check.
+/// The `result` in `doctor --json`. A warning counts as good, and a note as not checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
@@ -120,16 +156,15 @@ pub enum Outcome {
 impl From<Check> for Finding {
     fn from(check: Check) -> Self {
         Self {
-            about: match check.subject {
-                Subject::ThisMachine => THIS_MACHINE.to_owned(),
-                Subject::Machines(names) => names,
-                Subject::Alertmanager => "Alertmanager".to_owned(),
-                Subject::GossipPort(port) => format!("gossip port {port}"),
+            about: check.subject.to_string(),
+            result: match check.verdict {
+                Verdict::Passed | Verdict::Warning(_) => Outcome::Good,
+                Verdict::Skipped | Verdict::Note => Outcome::NotChecked,
+                Verdict::Failed(_) => Outcome::Failed,
             },
-            result: check.outcome,
+            manual: check.cause().map(Cause::section),
             found: check.message,
             cure: check.fix,
-            manual: check.cause.map(Cause::section),
         }
     }
 }

@@ -8,6 +8,7 @@ use super::{drift, find_conflicts};
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Errors, parser};
 use crate::control::uapi::ClientError;
+use crate::health::warning::Warning;
 use crate::process::LastKnownGood;
 use crate::process::unit::sandbox;
 
@@ -92,18 +93,21 @@ impl Sources<'_> {
 }
 
 /// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings that repeat them.
-fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<String> {
+fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<Warning> {
     let found = find_conflicts(config, daemon.as_ref().map(|daemon| &daemon.state));
     if let Some(Daemon { state, .. }) = daemon {
         state.warnings.retain(|warning| !found.iter().any(|conflict| conflict.repeats(warning)));
     }
-    found.into_iter().map(|conflict| conflict.text).collect()
+    found
 }
 
 /// Returns why the systemd service cannot read a configuration or its keys.
-fn unreadable_for_service(path: &Path) -> Vec<String> {
+fn unreadable_for_service(path: &Path) -> Vec<Warning> {
     let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
     // Another check reports the errors of the file.
     let key_files = parsed.map(|config| config.key_files.all).unwrap_or_default();
-    sandbox::obstacles(path, &key_files).into_iter().map(|obstacle| obstacle.text).collect()
+    sandbox::obstacles(path, &key_files)
+        .into_iter()
+        .map(|obstacle| Warning::other(obstacle.text))
+        .collect()
 }

@@ -9,13 +9,14 @@ use super::container;
 use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
+use super::recipe::Recipe;
 use crate::cause::{Cause, Context};
 use crate::config::model::Keys;
 use crate::config::{Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::health::state::DaemonState;
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
-use crate::health::warning::Kind;
+use crate::health::warning::{Kind, Warning};
 use crate::overlay;
 use crate::process::unit::Unit;
 use crate::sys::platform::Platform;
@@ -25,7 +26,7 @@ use crate::text::wrap::duration;
 const CLOCK_STEP_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// Checks a machine on which hushwire does not answer, for the first reason why it cannot start.
-pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
+pub(super) fn check_stopped(facts: &Facts, error: &ClientError, recipe: &Recipe) -> Vec<Check> {
     let ClientError::NotRunning { interface, start, .. } = error else {
         return vec![Check::failed_here(Cause::Unresponsive, &error.to_string())];
     };
@@ -46,9 +47,9 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
         return vec![failure.with_fix(Platform::detect().tun_fix())];
     }
 
-    let mut checks = match overlay::has_firewall(interface) {
-        Ok(true) => vec![not_running],
-        Ok(false) => vec![Check::failed_here(Cause::Unprotected, "")],
+    let (failure, firewall) = match overlay::has_firewall(interface) {
+        Ok(true) => (not_running, None),
+        Ok(false) => (Check::failed_here(Cause::Unprotected, ""), None),
         Err(overlay::Error::Firewall(error)) if is_evidence(error.kind()) => {
             if error.kind() != ErrorKind::PermissionDenied {
                 return vec![Check::failed_here(Cause::NoNftables, &error.to_string())];
@@ -56,32 +57,35 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError) -> Vec<Check> {
             let failure = Check::failed_here(Cause::NoNetAdmin, "");
             return vec![failure.with_fix(Platform::detect().net_admin_fix())];
         }
-        Err(error) => vec![not_running, firewall_not_checked(error)],
+        Err(error) => (not_running, Some(firewall_not_checked(error))),
     };
-    for conflict in &facts.conflicts {
-        checks.push(Check::failed_here(Cause::Conflict, conflict));
+    // That also explains conflicts: systemd holds the interface and the port while the service fails to start.
+    if recipe.lacks_drop_in() {
+        return Vec::from_iter(firewall);
+    }
+
+    let mut checks = vec![failure];
+    checks.extend(firewall);
+    for conflict in facts.conflicts.iter().filter(|it| !recipe.explains(it)) {
+        checks.push(Check::failed_here(Cause::Conflict, &conflict.text));
     }
     checks
 }
 
-/// Checks the machine of a running hushwire.
+/// Checks a running hushwire, its files and its interface.
 pub(super) fn check_running(
     facts: &Facts,
     status: &DaemonState,
     keys: Option<&Keys>,
+    recipe: &Recipe,
 ) -> Vec<Check> {
     let interface = &status.interface;
     let has_new_key = facts.public_key.as_ref().is_some_and(|key| *key != interface.public_key);
     let mut checks = vec![check_version(status)];
 
     if let Some(running) = &status.configuration {
-        // A new key comes with a changed file, and one reload fixes both.
-        let file = check_file(facts, status, running);
-        if !has_new_key || file.cause != Some(Cause::NotReloaded) {
-            checks.push(file);
-        }
-
-        checks.extend(check_conflicts(facts, status));
+        checks.extend(check_file(facts, status, running, recipe, has_new_key));
+        checks.extend(check_conflicts(facts, status, recipe));
         if let Some(unit) = Unit::find(&running.path).filter(Unit::is_disabled) {
             checks.push(Check::warning(Cause::NotEnabled, &unit.name));
         }
@@ -96,9 +100,15 @@ pub(super) fn check_running(
         checks.push(Check::failed_here(Cause::KeyNotReloaded, ""));
     }
 
-    checks.push(check_interface(facts, interface));
+    checks.extend(check_interface(facts, interface, recipe));
+    checks
+}
+
+/// Checks the firewall table, the forwarding of packets and the clock.
+pub(super) fn check_system(facts: &Facts, status: &Status) -> Vec<Check> {
+    let mut checks = Vec::new();
     if status.configuration.is_some() {
-        checks.push(check_firewall(facts, &interface.name));
+        checks.push(check_firewall(facts, &status.interface.name));
     }
     if let Some(config) = &facts.config {
         for setting in missing_forwarding(&config.interface) {
@@ -114,14 +124,16 @@ pub(super) fn check_running(
 }
 
 /// Returns the conflicts of the file with this machine, and the warnings of the running hushwire.
-fn check_conflicts(facts: &Facts, status: &DaemonState) -> Vec<Check> {
+fn check_conflicts(facts: &Facts, status: &DaemonState, recipe: &Recipe) -> Vec<Check> {
     // The checks of Alertmanager say more about a member outside the overlay.
     let warnings = status.warnings.iter();
     let warnings =
         warnings.filter(|warning| !matches!(warning.kind, Kind::Outside(_) | Kind::NoSocketList));
 
     let mut checks = Vec::new();
-    for text in facts.conflicts.iter().chain(warnings.map(|warning| &warning.text)) {
+    for Warning { text, .. } in
+        facts.conflicts.iter().chain(warnings).filter(|it| !recipe.explains(it))
+    {
         // The check of the interface names a missing container.
         if !status.interface.detail.ends_with(&format!(": {text}")) {
             checks.push(Check::failed_here(Cause::Conflict, text));
@@ -164,17 +176,28 @@ fn check_version(status: &Status) -> Check {
     }
 }
 
-fn check_file(facts: &Facts, status: &Status, running: &ConfigurationStatus) -> Check {
+/// Checks that the file is valid and loaded. Returns `None` if another failure says why it is not loaded.
+fn check_file(
+    facts: &Facts,
+    status: &Status,
+    running: &ConfigurationStatus,
+    recipe: &Recipe,
+    has_new_key: bool,
+) -> Option<Check> {
     if let Some(errors) = &facts.errors {
-        invalid_file(errors)
-    } else if running.problem.is_some() {
-        Check::failed_here(Cause::RolledBack, "")
+        return Some(invalid_file(errors));
+    }
+
+    let can_load = !recipe.lacks_drop_in();
+    if running.problem.is_some() {
+        can_load.then(|| Check::failed_here(Cause::RolledBack, ""))
     } else if let Some(reason) = &running.refusal {
-        Check::failed_here(Cause::ReloadRefused, reason)
+        can_load.then(|| Check::failed_here(Cause::ReloadRefused, reason))
     } else if let Some(drift) = Drift::detect(status, facts.kept.parent()) {
-        Check::failed(Cause::NotReloaded, drift.context())
+        // A new key comes with a changed file, and one reload fixes both.
+        (can_load && !has_new_key).then(|| Check::failed(Cause::NotReloaded, drift.context()))
     } else {
-        Check::passed(format!("{} has no errors, and is loaded", running.path.display()))
+        Some(Check::passed(format!("{} has no errors, and is loaded", running.path.display())))
     }
 }
 
@@ -214,11 +237,13 @@ fn check_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Option<C
     Some(Check::failed(Cause::PresharedKeyNotReloaded, Context::between(THIS_MACHINE, &stale)))
 }
 
-fn check_interface(facts: &Facts, interface: &InterfaceStatus) -> Check {
+fn check_interface(facts: &Facts, interface: &InterfaceStatus, recipe: &Recipe) -> Option<Check> {
     if !interface.attached {
-        let failure = Check::failed_here(Cause::NoInterface, &interface.detail);
-        let fix = container::detached_fix(facts, interface);
-        return failure.with_fix(fix.unwrap_or_else(|| "hushwire retries by itself".to_owned()));
+        return recipe.unless_explained(|| {
+            let failure = Check::failed_here(Cause::NoInterface, &interface.detail);
+            let fix = container::detached_fix(facts, interface);
+            failure.with_fix(fix.unwrap_or_else(|| "hushwire retries by itself".to_owned()))
+        });
     }
 
     let list = |all: &[ipnet::IpNet]| {
@@ -228,7 +253,7 @@ fn check_interface(facts: &Facts, interface: &InterfaceStatus) -> Check {
     if !interface.missing.is_empty() {
         message += &format!(", without {}: IPv6 is disabled", list(&interface.missing));
     }
-    Check::passed(message)
+    Some(Check::passed(message))
 }
 
 fn check_firewall(facts: &Facts, interface: &str) -> Check {

@@ -135,7 +135,7 @@ impl DropCounters {
         }
 
         // The counters are sorted by their cause.
-        failures.dedup_by_key(|failure| failure.cause);
+        failures.dedup_by_key(|failure| failure.cause());
         failures
     }
 }

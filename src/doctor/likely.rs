@@ -1,4 +1,4 @@
-//! Adds the likely cause to the fix for a silent peer, where the configuration or a kernel setting shows one.
+//! Finds the likely cause of a silent peer, where the configuration or a kernel setting shows one.
 //!
 //! It sends no probe and proves nothing, so it changes neither a message nor the exit status.
 
@@ -7,15 +7,26 @@ use std::fs;
 use std::net::IpAddr;
 
 use super::facts::Facts;
-use super::finding::{Check, Subject};
-use super::{endpoints, kernel, parallel};
+use super::finding::Subject;
+use super::{dns, kernel, parallel};
 use crate::cause::{Cause, Rank};
 use crate::config::{self, Peer, parser};
 use crate::overlay;
 
-/// Extends the fix of each failure that is nothing but missing datagrams.
-pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
-    let Some(config) = &facts.config else { return };
+/// Returns the fix for a failure. If that is nothing but missing datagrams, the likely cause precedes the general fix.
+pub(super) fn fix(facts: &Facts, cause: Cause, subject: &Subject, general: String) -> String {
+    if is_unexplained(cause)
+        && let Some(likely) = find(facts, subject)
+    {
+        // With a direction, both machines are known to run.
+        let condition = if cause.rank() == Rank::Direction { "" } else { "if both run, " };
+        return format!("{condition}{likely}. Otherwise, {general}");
+    }
+    general
+}
+
+fn find(facts: &Facts, subject: &Subject) -> Option<String> {
+    let config = facts.config.as_ref()?;
 
     // The configuration of a machine lacks its own endpoints. Another check reports the errors of the file.
     let all =
@@ -28,22 +39,13 @@ pub(super) fn add_causes(facts: &Facts, checks: &mut [Check]) {
     let with_peer =
         |peer: &Peer| reverse_path_filter(own?, peer).or_else(|| shared_router(own?, peer));
 
-    for check in checks {
-        let Some(cause) = check.cause.filter(|cause| is_unexplained(*cause)) else { continue };
-        let likely = match &check.subject {
-            Subject::Machines(names) => match names.split_once(" and ") {
-                Some((one, other)) => {
-                    named(one).zip(named(other)).and_then(|(one, other)| shared_router(one, other))
-                }
-                None => named(names).and_then(with_peer),
-            },
-            _ => config.peers.iter().find_map(with_peer),
-        };
-
-        let (Some(likely), Some(general)) = (likely, &check.fix) else { continue };
-        // With a direction, both machines are known to run.
-        let condition = if cause.rank() == Rank::Direction { "" } else { "if both run, " };
-        check.fix = Some(format!("{condition}{likely}. Otherwise, {general}"));
+    match subject {
+        Subject::Peer(name) => with_peer(named(name)?),
+        Subject::Between(names) => match &names[..] {
+            [one, other] => shared_router(named(one)?, named(other)?),
+            _ => None,
+        },
+        _ => config.peers.iter().find_map(with_peer),
     }
 }
 
@@ -117,7 +119,7 @@ fn shared_router(one: &Peer, other: &Peer) -> Option<String> {
 fn addresses(machine: &Peer) -> Vec<BTreeSet<IpAddr>> {
     parallel::map(machine.udp_endpoints(), |endpoint| {
         // The check of the endpoints reports a name that does not resolve.
-        let resolved = endpoints::resolve(&endpoint.to_string()).unwrap_or_default();
+        let resolved = dns::resolve(&endpoint.to_string()).unwrap_or_default();
         resolved.iter().map(|address| address.ip()).collect()
     })
 }

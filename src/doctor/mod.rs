@@ -2,11 +2,14 @@
 //!
 //! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need active probes or
 //! another process. It states what it observed, names a cause only with evidence, and passes only what it has checked.
+//!
+//! A cause is found before its symptoms: `recipe` and `cluster_view` tell the later checks what is explained already.
 
 mod alertmanager;
 mod cluster_view;
 mod conflicts;
 pub(crate) mod container;
+mod dns;
 pub(crate) mod drift;
 mod endpoints;
 pub(crate) mod facts;
@@ -34,7 +37,7 @@ mod volumes_from;
 use std::{io, thread};
 
 pub(crate) use conflicts::find_conflicts;
-pub(crate) use finding::Check;
+pub(crate) use finding::{Check, Entry, Verdict};
 pub use finding::{Finding, Outcome};
 pub(crate) use gather::Sources;
 pub use host::missing_forwarding;
@@ -50,7 +53,6 @@ pub use crate::{
     health::correlate::diagnose as causes,
 };
 
-use crate::cause::Cause;
 use crate::config::model::Keys;
 use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
@@ -63,6 +65,25 @@ use finding::Subject;
 use gather::Gathered;
 use kernel::DropCounters;
 use peers::PeerResult;
+use recipe::Recipe;
+
+/// Where the checks run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    Host,
+    Pod,
+    /// A caller of the library has brought the facts, so the containers of this machine are not inspected.
+    Unknown,
+}
+
+impl Place {
+    fn recipe(self, facts: &facts::Facts, is_missing: bool) -> Recipe {
+        match self {
+            Self::Host => Recipe::inspect(facts, is_missing),
+            Self::Pod | Self::Unknown => Recipe::default(),
+        }
+    }
+}
 
 #[doc(hidden)]
 pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
@@ -73,18 +94,19 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 ///
 /// # Errors
 /// This user may not query the running hushwire.
-pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Finding>, ClientError> {
-    let (facts, mut checks) = settle::allow_for_join(|| {
+pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>, ClientError> {
+    let place = if pod.is_some() { Place::Pod } else { Place::Host };
+    let (facts, checks) = settle::allow_for_join(|| {
         let Gathered { facts, daemon, keys } = sources.gather()?;
-        let checks = run_checks(&facts, daemon.as_ref(), keys.as_ref(), pod.is_some());
+        let checks = run_checks(&facts, daemon.as_ref(), keys.as_ref(), place);
         Ok((facts, checks))
     })?;
 
-    match pod {
-        Some(pod) => pod.adapt(&facts, &mut checks),
-        None => recipe::refine(&facts, &mut checks),
-    }
-    Ok(checks.into_iter().map(Finding::from).collect())
+    let entry = |check: Check| {
+        let cure = pod.and_then(|pod| pod.fix(&facts, &check)).or_else(|| check.fix.clone());
+        Entry { verdict: check.verdict, finding: Finding { cure, ..check.into() } }
+    };
+    Ok(checks.into_iter().map(entry).collect())
 }
 
 /// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.
@@ -94,18 +116,13 @@ pub(crate) fn run_checks(
     facts: &facts::Facts,
     running: Option<&Daemon>,
     keys: Option<&Keys>,
-    is_pod: bool,
+    place: Place,
 ) -> Vec<Check> {
     let Some(running @ Daemon { state: status, .. }) = running else {
-        let launch = alertmanager::check_launch().map(|check| check.about(Subject::Alertmanager));
-        let mut checks = match &facts.status {
-            Err(error) => host::check_stopped(facts, error),
-            Ok(_) => Vec::new(),
-        };
-        checks.extend(launch);
-        return checks;
+        return check_stopped(facts, place);
     };
 
+    let is_pod = place == Place::Pod;
     let netns = OverlayNetns::of(status, facts.config.as_ref());
     thread::scope(|scope| {
         let alertmanager = scope.spawn(|| {
@@ -115,37 +132,47 @@ pub(crate) fn run_checks(
         });
 
         let counters = DropCounters::read(status);
-        let mut checks = host::check_running(facts, status, keys);
-        if let Some(error) = &running.cluster_error {
-            checks
-                .push(Check::skipped(format!("the other machines' reports not checked: {error}")));
-        }
-
+        let of_system = host::check_system(facts, status);
         let mut view = ClusterView::new(facts, running);
         let mut results = peers::check_all(facts, status, &netns, &view, is_pod);
         for result in &results {
             result.report_to(&mut view);
         }
-        checks.extend(check_kernel(status, &counters, &mut view, &mut results));
+        let drops = check_kernel(status, &counters, &mut view, &mut results);
+
+        let (local, mut strays) = join(alertmanager);
+        let launch = if local.is_none() { alertmanager::check_launch() } else { None };
+        let is_missing = !status.interface.attached
+            || launch.as_ref().is_some_and(alertmanager::is_alone)
+            || local.iter().flatten().any(LocalAlertmanager::is_missing);
+        let recipe = place.recipe(facts, is_missing);
+
+        let mut checks = host::check_running(facts, status, keys, &recipe);
+        checks.extend(of_system);
+        if let Some(error) = &running.cluster_error {
+            checks
+                .push(Check::skipped(format!("the other machines' reports not checked: {error}")));
+        }
+        checks.extend(drops);
 
         let mut diagnoses = view.checks(facts, status);
-        redirect::refine(facts, status, &mut diagnoses);
-        add_in_order(&mut checks, diagnoses, &results);
-        likely::add_causes(facts, &mut checks);
+        checks.extend(take_own(&mut diagnoses, &checks));
+        checks.extend(recipe.check_of_service());
+        checks.extend(by_peer(diagnoses, &results));
 
         // Only a peer without a failure can be expected in the cluster.
         results.retain(|result| result.is_healthy() && !view.has_diagnosis(result.peer));
         let other_ports = other_ports::check(facts, &netns, &results);
         results.retain(|result| facts.gossips_with(result.peer));
 
-        let (local, mut strays) = join(alertmanager);
         let mut of_alertmanager = match local {
-            Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, is_pod),
+            Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, &recipe, is_pod),
             Some(Err(error)) => vec![not_entered(&error)],
-            None => check_without_member(status, &netns),
+            None => check_without_member(status, &netns, launch, &recipe),
         };
-        of_alertmanager.extend(container::check_detached(facts, status));
+        of_alertmanager.extend(container::check_detached(facts, status, recipe.unpublish()));
         of_alertmanager.extend(strays.iter().map(|stray| stray::failure(facts, &netns, stray)));
+        of_alertmanager.extend(recipe.checks_of_containers());
 
         checks.extend(of_alertmanager.into_iter().map(|check| check.about(Subject::Alertmanager)));
         checks.extend(other_ports);
@@ -153,9 +180,39 @@ pub(crate) fn run_checks(
     })
 }
 
+/// Checks a machine on which hushwire does not answer.
+fn check_stopped(facts: &facts::Facts, place: Place) -> Vec<Check> {
+    let launch = alertmanager::check_launch();
+    let recipe = place.recipe(facts, launch.as_ref().is_some_and(alertmanager::is_alone));
+
+    let mut checks = match &facts.status {
+        Err(error) => host::check_stopped(facts, error, &recipe),
+        Ok(_) => Vec::new(),
+    };
+    checks.extend(recipe.check_of_service());
+
+    let launch = unexplained_launch(launch, &recipe);
+    let of_alertmanager = launch.into_iter().chain(recipe.checks_of_containers());
+    checks.extend(of_alertmanager.map(|check| check.about(Subject::Alertmanager)));
+    checks
+}
+
+/// Returns the failure of the launcher, unless the recipe explains why Alertmanager runs alone.
+fn unexplained_launch(launch: Option<Check>, recipe: &Recipe) -> Option<Check> {
+    match launch? {
+        alone if alertmanager::is_alone(&alone) => recipe.unless_explained(|| alone),
+        migration => Some(migration),
+    }
+}
+
 /// Returns the checks of a machine on which no Alertmanager can be expected to work.
-fn check_without_member(status: &Status, netns: &OverlayNetns) -> Vec<Check> {
-    let mut checks = Vec::from_iter(alertmanager::check_launch());
+fn check_without_member(
+    status: &Status,
+    netns: &OverlayNetns,
+    launch: Option<Check>,
+    recipe: &Recipe,
+) -> Vec<Check> {
+    let mut checks = Vec::from_iter(unexplained_launch(launch, recipe));
     // The checks of routes, other gossip ports and stray members need the namespace too.
     if status.interface.attached
         && let Err(error) = netns.inside(|| ())
@@ -169,18 +226,19 @@ fn not_entered(error: &io::Error) -> Check {
     Check::skipped(format!("not checked: {}", OverlayNetns::explain(error)))
 }
 
-/// Adds the diagnoses and the results of the peers to the checks of this machine, grouped by their subject.
-fn add_in_order(checks: &mut Vec<Check>, mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) {
-    let of_this_machine: Vec<_> = diagnoses
+/// Takes out the diagnoses of this machine, and returns those whose cause none of its `checks` has.
+fn take_own(diagnoses: &mut Vec<Check>, checks: &[Check]) -> Vec<Check> {
+    diagnoses
         .extract_if(.., |diagnosis| diagnosis.subject == Subject::ThisMachine)
-        // The checks of this machine and its Alertmanager say more about these.
-        .filter(|diagnosis| diagnosis.cause != Some(Cause::NoAlertmanager))
-        .filter(|diagnosis| checks.iter().all(|check| check.cause != diagnosis.cause))
-        .collect();
-    checks.extend(of_this_machine);
+        .filter(|diagnosis| checks.iter().all(|check| check.cause() != diagnosis.cause()))
+        .collect()
+}
 
+/// Returns the results and diagnoses of the other machines, grouped by their subject.
+fn by_peer(mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) -> Vec<Check> {
+    let mut checks = Vec::new();
     for result in results {
-        let subject = Subject::Machines(result.peer.label().to_owned());
+        let subject = Subject::Peer(result.peer.label().to_owned());
         let about_peer = |check: &Check| check.clone().about(subject.clone());
         checks.extend(result.checks.iter().map(about_peer));
         checks.extend(diagnoses.extract_if(.., |diagnosis| diagnosis.subject == subject));
@@ -189,6 +247,7 @@ fn add_in_order(checks: &mut Vec<Check>, mut diagnoses: Vec<Check>, results: &[P
 
     // The rest is between other machines.
     checks.extend(diagnoses);
+    checks
 }
 
 /// Returns the drops on this machine that explain unexplained silence or loss, which is then not blamed on a peer.
@@ -205,7 +264,7 @@ fn check_kernel(
     let drops = counters.explain(status, &peers);
     if drops.is_empty() {
         let note = kernel::socket_drops_note(status);
-        return Vec::from_iter(note.map(Check::skipped));
+        return Vec::from_iter(note.map(Check::note));
     }
 
     for result in &mut affected {

@@ -73,7 +73,7 @@ fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
     if let Some((name, _)) =
         replies.iter().find(|(_, reply)| *reply != Err(ErrorKind::ConnectionRefused))
     {
-        return Some(Check::skipped(format!(
+        return Some(Check::note(format!(
             "{name} is no member, and does not answer on this port: if it should be one, check the firewalls"
         )));
     }

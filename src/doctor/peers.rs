@@ -82,13 +82,13 @@ impl<'a> PeerResult<'a> {
     }
 
     pub(super) fn has_loss(&self) -> bool {
-        self.checks.iter().any(|it| it.cause == Some(Cause::PacketLoss))
+        self.checks.iter().any(|it| it.cause() == Some(Cause::PacketLoss))
     }
 
     /// Withdraws the advice about the path, because this machine drops packets itself.
     pub(super) fn attribute_to_this_machine(&mut self) {
         self.tcp_fallback.clear();
-        for loss in self.checks.iter_mut().filter(|it| it.cause == Some(Cause::PacketLoss)) {
+        for loss in self.checks.iter_mut().filter(|it| it.cause() == Some(Cause::PacketLoss)) {
             loss.fix = Some("first fix the drops on this machine".to_owned());
         }
     }
@@ -352,7 +352,7 @@ impl Prober<'_> {
             );
             let advice =
                 format!("`hushwire doctor` on {} measures the loss towards it", peer.label());
-            checks.push(Check::skipped(observed).with_fix(advice));
+            checks.push(Check::note(observed).with_fix(advice));
         }
         checks
     }

@@ -1,9 +1,9 @@
-//! Turns fixes into kubectl commands for a sidecar in Kubernetes, where there is no shell, no systemd and no file to edit.
+//! The fixes for a sidecar in Kubernetes, where there is no shell, no systemd and no file to edit.
 
 use std::fs;
 
 use super::facts::Facts;
-use super::finding::{Check, Subject};
+use super::finding::Check;
 use crate::cause::PodFix;
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::config::model::Config;
@@ -20,23 +20,19 @@ pub struct Pod {
 }
 
 impl Pod {
-    /// Replaces the fixes that are meant for a host.
-    pub(crate) fn adapt(&self, facts: &Facts, checks: &mut [Check]) {
+    /// Returns the fix for a check in this pod; `None` if that for a host holds here too.
+    pub(super) fn fix(&self, facts: &Facts, check: &Check) -> Option<String> {
+        let kind = check.cause()?.pod_fix();
+        if kind == PodFix::Redirect {
+            let port = facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
+            return Some(mesh_exclusions(port));
+        }
+
+        let (advice, command) = fix(kind, check.subject.is_on_this_machine(), &sys::host_name())?;
         // A pod without a service account token lacks the file.
         let namespace = self.namespace.clone().or_else(|| fs::read_to_string(NAMESPACE_FILE).ok());
         let kubectl = format!("kubectl -n {}", namespace.as_deref().unwrap_or("NAMESPACE").trim());
-        let pod = sys::host_name();
-        let port = facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
-
-        for check in checks {
-            let Some(kind) = check.cause.map(|cause| cause.pod_fix()) else { continue };
-            let is_here = !matches!(check.subject, Subject::Machines(_));
-            if let Some((advice, command)) = fix(kind, is_here, &pod) {
-                check.fix = Some(format!("{advice}:\n{kubectl} {command}"));
-            } else if kind == PodFix::Redirect {
-                check.fix = Some(mesh_exclusions(port));
-            }
-        }
+        Some(format!("{advice}:\n{kubectl} {command}"))
     }
 }
 

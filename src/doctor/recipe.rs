@@ -1,4 +1,4 @@
-//! Finds the step or line of the Docker guide that was left out, and reports it in place of its symptoms.
+//! Finds the step or line of the Docker guide that was left out. The other checks then omit its symptoms.
 //!
 //! It reads the definitions of containers from Docker, and sends no request to a container.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::container::is_driver;
 use super::facts::Facts;
-use super::finding::{Check, Subject};
+use super::finding::Check;
 use super::volumes_from;
 use crate::alertmanager::container::{
     self, Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT,
@@ -19,83 +19,116 @@ use crate::config::model::Config;
 use crate::config::netns::{Container, Selector};
 use crate::config::{self, Netns, parser};
 use crate::container::engine::{Absent, Details, Docker};
+use crate::health::warning::{Kind, Warning};
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::Unit;
 use crate::text::shell;
 
 /// The time for all requests to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(4);
-/// The failures that a mistake in the container's setup explains.
-const SYMPTOMS: [Cause; 3] = [Cause::NoInterface, Cause::NoAlertmanager, Cause::RunningAlone];
-/// The further ones that a missing drop-in explains.
-const SYMPTOMS_OF_UNIT: [Cause; 5] = [
-    Cause::NotRunning,
-    Cause::Unprotected,
-    Cause::RolledBack,
-    Cause::ReloadRefused,
-    Cause::NotReloaded,
-];
 
-/// Replaces symptoms with their cause, and adds what else the containers' definitions show.
-pub(super) fn refine(facts: &Facts, checks: &mut Vec<Check>) {
-    let Some(config) = &facts.config else { return };
-    let drop_in = check_drop_in(facts, config);
-    if let Some(failure) = &drop_in {
-        remove(checks, &[&SYMPTOMS[..], &SYMPTOMS_OF_UNIT].concat());
-        if facts.status.is_err() {
-            // systemd holds the interface and the port while the service fails to start.
-            remove(checks, &[Cause::Conflict]);
+/// How this machine follows the Docker guide. The default is a machine without containers.
+#[derive(Default)]
+pub(super) struct Recipe {
+    /// The failure if the service may not enter a container.
+    drop_in: Option<Check>,
+    /// The mistake that keeps the member off the overlay.
+    mistake: Option<Check>,
+    /// Names the running containers, of which one may be the missing member.
+    candidates: Option<String>,
+    /// The fix if the member on the overlay still publishes its gossip port.
+    unpublish: Option<String>,
+    /// The findings that explain no other one.
+    further: Vec<Check>,
+}
+
+impl Recipe {
+    /// Inspects the service and the containers. `is_missing` says that the interface or the member's gossip port is missing.
+    pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Self {
+        let Some(config) = &facts.config else { return Self::default() };
+        let mut recipe = Self { drop_in: check_drop_in(facts, config), ..Self::default() };
+
+        let has_containers =
+            matches!(config.interface.netns, Some(Netns::Container(_))) || container::is_host();
+        if has_containers && let Err(error) = recipe.read_containers(facts, config, is_missing) {
+            recipe.further = volumes_from::check_stored();
+            // A sidecar has no socket, and neither has a host with only podman.
+            if config.docker_socket.exists() && !recipe.is_reported_as_conflict(facts, &error) {
+                recipe.further.push(Check::skipped(format!("containers not checked: {error}")));
+            }
         }
-        let end = checks.iter().take_while(|it| it.subject == Subject::ThisMachine).count();
-        checks.insert(end, failure.clone());
-    }
-    if !matches!(config.interface.netns, Some(Netns::Container(_))) && !container::is_host() {
-        return;
+        recipe
     }
 
-    let found = match check_containers(facts, config, drop_in.is_none(), checks) {
-        Ok(found) => found,
-        Err(error) => without_docker(config, &error, checks),
-    };
-
-    let end = checks.iter().take_while(|it| !matches!(it.subject, Subject::GossipPort(_))).count();
-    checks.splice(end..end, found.into_iter().map(|check| check.about(Subject::Alertmanager)));
-}
-
-/// Returns what the definitions of the containers show. `may_enter` is false if the drop-in is missing.
-fn check_containers(
-    facts: &Facts,
-    config: &Config,
-    may_enter: bool,
-    checks: &mut Vec<Check>,
-) -> Result<Vec<Check>, Absent> {
-    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
-    let all = container::find_all(&docker)?;
-
-    let mut bad_references = Vec::new();
-    for container in &all {
-        bad_references.extend(volumes_from::check(container, &docker)?);
+    /// Returns true if the service cannot start with its files, or load them, for want of the drop-in.
+    pub(super) fn lacks_drop_in(&self) -> bool {
+        self.drop_in.is_some()
     }
 
-    let mut found = Vec::new();
-    if may_enter && let Some(setup) = Setup::new(facts, config, &all, &docker) {
-        found = setup.check(checks);
+    /// Returns true if a conflict of the file with this machine only follows from a mistake here.
+    pub(super) fn explains(&self, conflict: &Warning) -> bool {
+        self.mistake.is_some() && conflict.kind == Kind::NoContainer
     }
-    found.extend(bad_references);
-    Ok(found)
-}
 
-/// Returns the findings for a Docker that does not answer.
-fn without_docker(config: &Config, error: &Absent, checks: &[Check]) -> Vec<Check> {
-    let mut found = volumes_from::check_stored();
-
-    // A sidecar has no socket, and neither has a host with only podman.
-    let reason = error.to_string();
-    let is_reported = checks.iter().any(|check| check.message.contains(&reason));
-    if config.docker_socket.exists() && !is_reported {
-        found.push(Check::skipped(format!("containers not checked: {reason}")));
+    /// Returns the failure for a missing interface or member, unless its cause is known.
+    pub(super) fn unless_explained(&self, symptom: impl FnOnce() -> Check) -> Option<Check> {
+        match &self.candidates {
+            _ if self.drop_in.is_some() || self.mistake.is_some() => None,
+            Some(candidates) => Some(symptom().with_further_advice(candidates)),
+            None => Some(symptom()),
+        }
     }
-    found
+
+    pub(super) fn unpublish(&self) -> Option<&str> {
+        self.unpublish.as_deref()
+    }
+
+    pub(super) fn check_of_service(&self) -> Option<Check> {
+        self.drop_in.clone()
+    }
+
+    pub(super) fn checks_of_containers(self) -> impl Iterator<Item = Check> {
+        self.mistake.into_iter().chain(self.further)
+    }
+
+    fn read_containers(
+        &mut self,
+        facts: &Facts,
+        config: &Config,
+        is_missing: bool,
+    ) -> Result<(), Absent> {
+        let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
+        let all = container::find_all(&docker)?;
+
+        let mut bad_references = Vec::new();
+        for container in &all {
+            bad_references.extend(volumes_from::check(container, &docker)?);
+        }
+
+        if !self.lacks_drop_in()
+            && let Some(setup) = Setup::new(facts, config, &all, &docker)
+        {
+            let member = setup.member();
+            self.unpublish = member.and_then(|member| setup.unpublish(member));
+            match member {
+                Some(member) if is_missing => self.mistake = setup.broken_definition(member),
+                Some(member) => self.further = setup.risks(member),
+                None if is_missing => {
+                    self.mistake = setup.wrong_selection();
+                    self.candidates = setup.candidates();
+                }
+                None => {}
+            }
+        }
+        self.further.extend(bad_references);
+        Ok(())
+    }
+
+    /// Returns true if the checks of this machine show the same error of Docker.
+    fn is_reported_as_conflict(&self, facts: &Facts, error: &Absent) -> bool {
+        let are_shown = facts.status.is_ok() || !self.lacks_drop_in();
+        are_shown && facts.conflicts.contains(&Warning::new(Kind::NoContainer, error.to_string()))
+    }
 }
 
 /// Returns a failure if the files name a container, and the service may not enter one.
@@ -151,33 +184,17 @@ impl<'a> Setup<'a> {
         Some(Self { config, all, docker, selector, selected })
     }
 
-    /// Returns the findings, and removes or improves the checks that they explain.
-    fn check(&self, checks: &mut Vec<Check>) -> Vec<Check> {
-        let ours = self.all.iter().filter(|container| self.is_meant_for_us(container));
-        let (members, others): (Vec<_>, Vec<_>) = ours.partition(|it| self.gets_interface(it));
-        let has_symptom = checks.iter().any(|check| is_caused(check, &SYMPTOMS));
+    /// Returns the container that has the launcher, and gets the interface.
+    fn member(&self) -> Option<&'a Inspected> {
+        self.all.iter().find(|it| self.is_meant_for_us(it) && self.gets_interface(it))
+    }
 
-        let cause = match (members.first(), others.first()) {
-            _ if !has_symptom => None,
-            (Some(member), _) => self.broken_definition(member),
-            (None, Some(other)) => Some(self.not_selected(other)),
-            (None, None) => self.other_program(),
-        };
-        if let Some(cause) = cause {
-            remove(checks, &SYMPTOMS);
-            // A container that does not run also counts as a conflict of the file with this machine.
-            checks.retain(|it| {
-                !(is_caused(it, &[Cause::Conflict]) && it.message.contains("container "))
-            });
-            return vec![cause];
+    /// Returns why there is no [`Self::member`], if the interface goes to the wrong place.
+    fn wrong_selection(&self) -> Option<Check> {
+        match self.all.iter().find(|container| self.is_meant_for_us(container)) {
+            Some(other) => Some(self.not_selected(other)),
+            None => self.other_program(),
         }
-
-        let Some(member) = members.first() else {
-            self.suggest_running(checks);
-            return Vec::new();
-        };
-        self.blame_published_port(member, checks);
-        if has_symptom { Vec::new() } else { self.risks(member) }
     }
 
     /// Returns true if a container should run, and has the launcher for this overlay.
@@ -231,19 +248,16 @@ impl<'a> Setup<'a> {
         Some(failure(&message, fix + &running.unwrap_or_default()))
     }
 
-    /// Adds the running containers to the fix for a missing one. They may be another team's, so it is only a hint.
-    fn suggest_running(&self, checks: &mut [Check]) {
-        let Some(running) = container::name_running(self.all) else { return };
+    /// Names the running containers if the selected one is missing. They may be another team's, so it is only a hint.
+    fn candidates(&self) -> Option<String> {
+        let running = container::name_running(self.all)?;
         let is_selected_running = self.selected.as_ref().is_some_and(|it| it.should_run());
         if is_selected_running
             || self.selector.is_none() && self.all.iter().any(|it| self.gets_interface(it))
         {
-            return;
+            return None;
         }
-        let symptoms = checks.iter_mut().filter(|check| is_caused(check, &SYMPTOMS));
-        for fix in symptoms.filter_map(|check| check.fix.as_mut()) {
-            *fix += &format!("\n{running}. For this machine's member, run {}", self.attach("NAME"));
-        }
+        Some(format!("{running}. For this machine's member, run {}", self.attach("NAME")))
     }
 
     /// Returns the line whose absence keeps the member from starting, or from finding its address.
@@ -302,18 +316,16 @@ impl<'a> Setup<'a> {
         None
     }
 
-    /// Names the cause of an open gossip port on the host, if the member on the overlay still publishes its own.
-    fn blame_published_port(&self, member: &Inspected, checks: &mut [Check]) {
+    /// Returns the fix for an open gossip port on the host, if the member on the overlay still publishes its own.
+    fn unpublish(&self, member: &Inspected) -> Option<String> {
         let (port, name) = (self.config.gossip_port(), member.details.name());
         let mode = member.process.and_then(|process| process.launch_mode());
         if mode != Some(LaunchMode::Overlay) || !member.details.publishes(port) {
-            return;
+            return None;
         }
-        for check in checks.iter_mut().filter(|check| check.cause == Some(Cause::OpenPort)) {
-            check.fix = Some(format!(
-                "container {name} still publishes port {port}: delete those lines, and deploy it again"
-            ));
-        }
+        Some(format!(
+            "container {name} still publishes port {port}: delete those lines, and deploy it again"
+        ))
     }
 
     /// Returns the lines that a working member lacks for its next boot, stop or replacement.
@@ -321,7 +333,7 @@ impl<'a> Setup<'a> {
         let (details, mut risks) = (&member.details, Vec::new());
         let (name, is_service) = (details.name(), details.service().is_some());
         let mut note = |problem: String, fix: String| {
-            risks.push(Check::skipped(format!("container {name} {problem}")).with_fix(fix));
+            risks.push(Check::note(format!("container {name} {problem}")).with_fix(fix));
         };
 
         if let Some(file) = self.example_configuration(member) {
@@ -422,13 +434,4 @@ fn is_default(config: &Config) -> bool {
 
 fn failure(message: &str, fix: String) -> Check {
     Check::failed_here(Cause::ContainerSetup, message).with_fix(fix)
-}
-
-fn is_caused(check: &Check, causes: &[Cause]) -> bool {
-    let is_here = matches!(check.subject, Subject::ThisMachine | Subject::Alertmanager);
-    is_here && check.cause.is_some_and(|cause| causes.contains(&cause))
-}
-
-fn remove(checks: &mut Vec<Check>, causes: &[Cause]) {
-    checks.retain(|check| !is_caused(check, causes));
 }

@@ -7,8 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use super::facts::Facts;
-use super::finding::{Check, Subject};
-use crate::cause::Cause;
+use super::finding::Check;
+use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
 use crate::health::status::Status;
 
@@ -16,20 +16,17 @@ use crate::health::status::Status;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const POLLS: usize = 32;
 
-/// Replaces the diagnosis of a firewall on this machine if the filter is what refuses the probes.
-pub(super) fn refine(facts: &Facts, status: &Status, diagnoses: &mut [Check]) {
-    let is_firewall = |it: &&mut Check| {
-        it.subject == Subject::ThisMachine && it.cause == Some(Cause::IngressFirewall)
-    };
-    if let Some(firewall) = diagnoses.iter_mut().find(is_firewall)
-        && let Some(config) = &facts.config
-        && keeps_refusing(status)
-    {
-        let redirect = Check::failed_here(Cause::Redirect, &config.gossip_port().to_string());
-        // A peer that sends to a closed port is counted too.
-        let fixes = [&redirect.fix, &firewall.fix].map(|fix| fix.clone().unwrap_or_default());
-        *firewall = redirect.with_fix(fixes.join(". If there is none, "));
+/// Returns a failure if the filter is what refuses the lost ingress probes of this machine.
+pub(super) fn check(facts: &Facts, status: &Status, firewall_fix: &str) -> Option<Check> {
+    let port = facts.config.as_ref()?.gossip_port().to_string();
+    if !keeps_refusing(status) {
+        return None;
     }
+
+    let context = Context { detail: &port, ..Context::default() };
+    // A peer that sends to a closed port is counted too.
+    let fix = format!("{}. If there is none, {firewall_fix}", Cause::Redirect.fix(context));
+    Some(Check::failed(Cause::Redirect, context).with_fix(fix))
 }
 
 /// Returns true if the filter has refused inbound packets, and refuses more by the next probe.

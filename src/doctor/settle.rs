@@ -91,10 +91,21 @@ pub(crate) fn allow_for_join<E>(
 }
 
 fn may_be_joining(checks: &[Check]) -> bool {
+    // A container counts as set up wrongly only while its member is missing.
     let is_transient = |it: &Check| {
-        matches!(it.cause, Some(Cause::NoAlertmanager | Cause::MissingMember | Cause::NotAPeer))
+        matches!(
+            it.cause(),
+            Some(
+                Cause::NoAlertmanager
+                    | Cause::MissingMember
+                    | Cause::NotAPeer
+                    | Cause::ContainerSetup
+            )
+        )
     };
-    failures(checks).next().is_some() && failures(checks).all(is_transient)
+    let is_unrelated = |it: &Check| it.cause() == Some(Cause::VolumesFrom);
+    failures(checks).any(is_transient)
+        && failures(checks).all(|it| is_transient(it) || is_unrelated(it))
 }
 
 fn failures(checks: &[Check]) -> impl Iterator<Item = &Check> {

@@ -39,6 +39,8 @@ pub(crate) enum Kind {
     Outside(Outside),
     /// The kernel does not list sockets, so the parent cannot follow Alertmanager.
     NoSocketList,
+    /// Docker names no process for the configured container. Only commands find this, so it is never sent.
+    NoContainer,
     /// No reader needs to tell this one from others.
     Other,
 }

@@ -10,7 +10,7 @@ use super::{Environment, Failure, check, interface_name, outages, start_command}
 use crate::cli::Running;
 use crate::config;
 use crate::config::loader;
-use crate::doctor::{self, Finding, Outcome, Pod, Sources};
+use crate::doctor::{self, Entry, Finding, Outcome, Pod, Sources, Verdict};
 use crate::text::wrap;
 
 /// Diagnose why gossip fails, and suggest a fix
@@ -69,24 +69,22 @@ pub(super) fn run(
         load: &|path| check::load(path, environment),
         parse: &|text, path| loader::parse(text, path, &environment.config),
     };
-    let findings = doctor::run(&sources, pod).map_err(Failure::failed)?;
+    let entries = doctor::run(&sources, pod).map_err(Failure::failed)?;
 
     let text = match arguments.json {
-        true => to_json(&findings).map_err(Failure::failed)? + "\n",
-        false => render(&findings),
+        true => to_json(&entries).map_err(Failure::failed)? + "\n",
+        false => render(&entries),
     };
     out.write_all(text.as_bytes())?;
     out.flush()?;
 
-    match findings.iter().filter(|finding| finding.result == Outcome::Failed).count() {
+    match entries.iter().filter(|entry| entry.finding.result == Outcome::Failed).count() {
         0 => Ok(()),
-        failed => {
-            Err(Failure::failed(format_args!("{failed} of {} checks failed", findings.len())))
-        }
+        failed => Err(Failure::failed(format_args!("{failed} of {} checks failed", entries.len()))),
     }
 }
 
-fn to_json(findings: &[Finding]) -> serde_json::Result<String> {
+fn to_json(entries: &[Entry]) -> serde_json::Result<String> {
     #[derive(Serialize)]
     struct Marked<'a> {
         #[serde(flatten)]
@@ -95,25 +93,28 @@ fn to_json(findings: &[Finding]) -> serde_json::Result<String> {
         warning: bool,
     }
 
-    let marked = findings.iter().map(|finding| Marked { finding, warning: finding.is_warning() });
+    let marked = entries.iter().map(|Entry { verdict, finding }| Marked {
+        finding,
+        warning: matches!(verdict, Verdict::Warning(_)),
+    });
     serde_json::to_string_pretty(&Vec::from_iter(marked))
 }
 
 /// Returns the findings as text, with a heading for each subject.
-fn render(findings: &[Finding]) -> String {
+fn render(entries: &[Entry]) -> String {
     let (mut text, mut subject) = (String::new(), "");
-    for finding in findings {
+    for Entry { verdict, finding } in entries {
         if finding.about != subject {
             subject = &finding.about;
             text += if text.is_empty() { "" } else { "\n" };
             text += &wrap::words(String::new(), 2, subject);
         }
 
-        let mark = match finding.result {
-            Outcome::Good if finding.is_warning() => "!",
-            Outcome::Good => "✓",
-            Outcome::Failed => "✗",
-            Outcome::NotChecked => "-",
+        let mark = match verdict {
+            Verdict::Passed => "✓",
+            Verdict::Skipped | Verdict::Note => "-",
+            Verdict::Warning(_) => "!",
+            Verdict::Failed(_) => "✗",
         };
         text += &wrap::words(format!("  {mark} "), 4, &finding.found);
 
@@ -136,17 +137,25 @@ fn render(findings: &[Finding]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cause::Cause;
 
     #[test]
     fn each_subject_has_a_heading_and_each_failure_a_fix() {
-        let finding = |about: &str, result, found: &str, fix: Option<&str>, manual| Finding {
-            about: about.into(),
-            result,
-            found: found.into(),
-            cure: fix.map(Into::into),
-            manual,
+        let finding = |about: &str, result, found: &str, fix: Option<&str>, manual| Entry {
+            verdict: match result {
+                Outcome::Good => Verdict::Passed,
+                Outcome::NotChecked => Verdict::Skipped,
+                Outcome::Failed => Verdict::Failed(Cause::Silent),
+            },
+            finding: Finding {
+                about: about.into(),
+                result,
+                found: found.into(),
+                cure: fix.map(Into::into),
+                manual,
+            },
         };
-        let findings = [
+        let entries = [
             finding("this machine", Outcome::Good, "hush0 is up with 10.99.0.1", None, None),
             finding(
                 "this machine",
@@ -172,7 +181,7 @@ mod tests {
             ),
         ];
         assert_eq!(
-            render(&findings),
+            render(&entries),
             "\
 this machine
   ✓ hush0 is up with 10.99.0.1

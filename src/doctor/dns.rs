@@ -1,0 +1,37 @@
+//! Resolves the name of an endpoint, within the time that a check may take.
+
+use std::io::{self, ErrorKind, Read};
+use std::net::SocketAddr;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use crate::process::resolver::{self, Question};
+
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the addresses of an endpoint, at least one. It uses the resolver of the running hushwire, which waits far longer.
+pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = endpoint.parse() {
+        return Ok(vec![address]);
+    }
+
+    let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
+    let (output, input) = io::pipe()?;
+    // Dropping it kills the process, which also ends the thread.
+    let _lookup = Question::start(name, input)?;
+
+    let (sender, response) = mpsc::channel();
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        // After an error, use the addresses that have arrived.
+        let _ = output.take(resolver::MAX_OUTPUT_LEN).read_to_end(&mut bytes);
+        sender.send(bytes)
+    });
+
+    let Ok(bytes) = response.recv_timeout(RESOLVE_TIMEOUT) else {
+        return Err(io::Error::new(ErrorKind::TimedOut, "no answer after 2 s"));
+    };
+    let addresses = resolver::addresses(&bytes, port.parse().unwrap_or_default());
+    if addresses.is_empty() { Err(io::Error::other("no address found")) } else { Ok(addresses) }
+}
