@@ -332,52 +332,49 @@ impl<'a> Setup<'a> {
     fn risks(&self, member: &Inspected) -> Vec<Check> {
         let (details, mut risks) = (&member.details, Vec::new());
         let (name, is_service) = (details.name(), details.service().is_some());
-        let mut note = |problem: String, fix: String| {
-            risks.push(Check::note(format!("container {name} {problem}")).with_fix(fix));
+        let note = |problem: &str| Check::note(format!("container {name} {problem}"));
+        let warning = |problem: &str| {
+            Check::warning(Cause::ContainerSetup, &format!("container {name} {problem}"))
         };
 
         if let Some(file) = self.example_configuration(member) {
             let problem = format!("runs with the image's own {file}, which pages nobody");
-            note(problem, "mount your configuration there".to_owned());
+            risks.push(warning(&problem).with_fix("mount your configuration there"));
         }
         if let Some(storage) = member.ephemeral_storage() {
             let problem =
                 format!("loses its storage, {}, when it is replaced", shell::quote(storage));
-            note(problem, "mount a named volume there".to_owned());
+            risks.push(warning(&problem).with_fix("mount a named volume there"));
         } else if let Some(volume) = member.storage().and_then(|it| member.anonymous_volume(&it)) {
             let problem =
                 "has its storage in an anonymous volume, which a new container may not get";
-            note(problem.to_owned(), format!("mount that volume by its name, {}", volume.name));
+            let fix = format!("mount that volume by its name, {}", volume.name);
+            risks.push(note(problem).with_fix(fix));
         }
         if !details.is_on_host_network() && !details.is_swarm_task() && !details.publishes_any() {
-            let problem = "publishes no port, so only its networks reach its API".to_owned();
-            note(
-                problem,
-                "unless a proxy serves it, publish port 9093 for each Prometheus".to_owned(),
-            );
+            let problem = "publishes no port, so only its networks reach its API";
+            let fix = "unless a proxy serves it, publish port 9093 for each Prometheus";
+            risks.push(note(problem).with_fix(fix));
         }
         if member.stops_too_fast() {
             let line = match is_service {
                 true => format!("stop_grace_period: {STOP_TIMEOUT}s"),
                 false => format!("--stop-timeout {STOP_TIMEOUT}"),
             };
-            note(
-                "may be killed at a stop before it has saved its silences".to_owned(),
-                add(details, &line, "service"),
-            );
+            let problem = "may be killed at a stop before it has saved its silences";
+            risks.push(note(problem).with_fix(add(details, &line, "service")));
         }
         if is_service && !details.is_swarm_task() && !details.has_restart_policy() {
-            let problem = "has no restart policy, so Docker does not start it at a boot".to_owned();
-            note(problem, add(details, "restart: unless-stopped", "service"));
+            let problem = "has no restart policy, so Docker does not start it at a boot";
+            risks.push(note(problem).with_fix(add(details, "restart: unless-stopped", "service")));
         }
 
         let needs_wait = self.selector.is_some() && member.launcher().is_some();
         if needs_wait && !member.has_launcher_option("--wait") {
-            let message = format!(
-                "container {name} waits only 2 s for its interface, so at a boot it may start alone and page twice"
-            );
+            let problem =
+                "waits only 2 s for its interface, so at a boot it may start alone and page twice";
             let fix = "add --wait=30 after `hushwire exec`, and deploy it again";
-            risks.push(Check::warning(Cause::ContainerSetup, &message).with_fix(fix));
+            risks.push(warning(problem).with_fix(fix));
         }
         risks
     }

@@ -228,9 +228,12 @@ container_slips() {
 
   sed '/restart:\|ports:\|stop_grace\|- alertmanager:\|- ..alertmanager.yml/d; s/ --wait=30,//' config/docker/compose.yml | deploy
   until_true 60 offers_line 'add --wait=30' || fail "doctor misses --wait: $(<"$work/said")"
-  for text in 'publishes no port' 'restart: unless-stopped' 'stop_grace_period: 30s' 'in an anonymous volume' "the image's own"; do
+  for text in 'publishes no port' 'restart: unless-stopped' 'stop_grace_period: 30s' 'in an anonymous volume' \
+    "! container alertmanager runs with the image's own"; do
     said "$text"
   done
+  sed 's#--storage.path=.*#--storage.path=/dev/shm/data#' config/docker/compose.yml | deploy
+  until_true 60 offers_line '! container alertmanager loses its storage' || fail "doctor does not warn: $(<"$work/said")"
   sed 's/"9093:9093"/&, "9094:9094"/' config/docker/compose.yml | deploy
   doctor_says 'still publishes port 9094'
 
