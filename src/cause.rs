@@ -454,7 +454,8 @@ causes! {
     }
     OpenPort = "open_port", Identified, "Open port", Launcher {
         message: "{detail}",
-        fix: "stop that program if nothing needs it, or close this port to others",
+        fix: "if that is a proxy, remove the sections for gossip from it once all members have moved. Stop it only if it \
+            serves nothing else. For any other program, close this port to other hosts",
     }
     AdvertisedAddress = "advertised_address", Identified, "Advertised address", Launcher {
         message: "it advertises {detail}",

@@ -235,6 +235,8 @@ fn cause_in_alertmanager_is_named() {
     let intruder = lab.machine(1).listen("192.0.2.1:9094").expect("cannot listen");
     let text = diagnosed(&tunnels[0], "another program", &["Alertmanager: Open port"]);
     assert!(text.contains("listens on 192.0.2.1:9094"), "{text}");
+    assert_says(&text, "remove the sections for gossip");
+    assert_says(&text, "Stop it only if it serves nothing else");
     drop(intruder);
 
     drop(first);
