@@ -228,13 +228,13 @@ impl<'a> LocalAlertmanager<'a> {
     /// Moves the members of a live cluster from `strays` into one failure: each has the same cause and next step.
     fn absorb_live_strays(&self, mut failure: Check, strays: &mut Vec<Stray>) -> Check {
         // The flags of a member that listens on one address are not known here.
-        let has_tls = self.observed.flags.as_ref().is_some_and(Flags::has_tls)
-            || strays.iter().any(Stray::has_tls);
+        let may_be_encrypted = self.observed.flags.as_ref().is_some_and(Flags::has_tls)
+            || strays.iter().any(Stray::may_be_encrypted);
         let live = strays.extract_if(.., |stray| stray.may_be_live());
         let outside: BTreeSet<_> = live.map(|stray| stray.label()).collect();
 
         if !outside.is_empty() {
-            let place = if has_tls { "outside the overlay" } else { "in plaintext" };
+            let place = if may_be_encrypted { "outside the overlay" } else { "in plaintext" };
             failure.add_observation(&format!("still {place}: {}", text::list(&outside)));
         }
         failure

@@ -50,8 +50,13 @@ impl Stray {
         self.state != State::Gone
     }
 
-    pub(super) fn has_tls(&self) -> bool {
-        self.state == State::Tls
+    /// Returns true if TLS protects its gossip, or a local proxy may.
+    pub(super) fn may_be_encrypted(&self) -> bool {
+        self.state == State::Tls || self.is_proxied()
+    }
+
+    fn is_proxied(&self) -> bool {
+        self.address.ip().is_loopback()
     }
 
     /// Returns the name of its machine, else its address.
@@ -199,6 +204,7 @@ pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Che
         (State::Alone, _) => "it runs alone, and notifies on its own",
         (State::Tls, _) => "only TLS protects its gossip",
         (State::Gone, _) => "it no longer answers, and delays notifications while it is listed",
+        _ if stray.is_proxied() => "it gossips through a proxy, which it needs until it has moved",
         (_, Err(_)) => "its gossip is unencrypted unless a firewall blocks it",
         (_, Ok(None)) => "members that list it send it silences in plaintext",
         (_, Ok(Some(users))) => effect_of_strict(facts, netns, &users, *address),

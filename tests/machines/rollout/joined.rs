@@ -5,12 +5,25 @@
 use nix::sys::signal::Signal;
 
 use crate::diagnosis::doctor::{assert_says, filter};
-use crate::rollout::migration::tls_flag;
+use crate::rollout::migration::{behind_forwarders, forwarders, tls_flag};
 use crate::security::strict::labels;
 use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{Scratch, seconds, wait_for};
+
+#[test]
+fn doctor_sends_proxied_members_on_all_addresses_to_the_rolling_restart() {
+    let lab = Lab::new(2);
+    let _proxies = [(1, 2), (2, 1)].map(|(own, peer)| forwarders(lab.machine(own), peer));
+    let [mut flags, _] = behind_forwarders();
+    flags.retain(|flag| !flag.starts_with("--cluster.listen-address"));
+    let _members = [1, 2].map(|number| Alertmanager::start(lab.machine(number), &flags));
+    let tunnels = start_tunnels(&lab, 2);
+
+    let doctor = doctor_says(&tunnels[0], "keep the proxies");
+    assert!(!doctor.contains("switch") && !doctor.contains("plaintext"), "{doctor}");
+}
 
 #[test]
 fn check_passes_before_and_after_each_move_and_the_rest_is_named() {
