@@ -356,11 +356,7 @@ impl<'a> Setup<'a> {
             let fix = "unless a proxy serves it, publish port 9093 for each Prometheus";
             risks.push(note(problem).with_fix(fix));
         }
-        if member.stops_too_fast() {
-            let line = match is_service {
-                true => format!("stop_grace_period: {STOP_TIMEOUT}s"),
-                false => format!("--stop-timeout {STOP_TIMEOUT}"),
-            };
+        if let Some(line) = missing_stop_timeout(member) {
             let problem = "may be killed at a stop before it has saved its silences";
             risks.push(note(problem).with_fix(add(details, &line, "service")));
         }
@@ -408,6 +404,15 @@ fn shares_netns(container: &Inspected, other: &Details) -> bool {
     container.process.zip(other).is_some_and(|(process, other)| process.shares_netns(other))
 }
 
+/// Returns the line that gives a member enough time to stop, if it is known to lack that.
+fn missing_stop_timeout(member: &Inspected) -> Option<String> {
+    let details = &member.details;
+    (details.shows_stop_timeout() && member.stops_too_fast()).then(|| match details.service() {
+        Some(_) => format!("stop_grace_period: {STOP_TIMEOUT}s"),
+        None => format!("--stop-timeout {STOP_TIMEOUT}"),
+    })
+}
+
 /// Returns the fix for a missing line. `section` is where a Compose file has it.
 fn add(container: &Details, line: &str, section: &str) -> String {
     let place = match container.service() {
@@ -431,4 +436,25 @@ fn is_default(config: &Config) -> bool {
 
 fn failure(message: &str, fix: String) -> Check {
     Check::failed_here(Cause::ContainerSetup, message).with_fix(fix)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn stop_timeout_is_requested_only_where_the_container_would_show_it() {
+        let missing = |labels: Value| {
+            let details = serde_json::from_value(json!({"Config": {"Labels": labels}})).unwrap();
+            missing_stop_timeout(&Inspected { details, process: None })
+        };
+        let service = "com.docker.compose.service";
+
+        assert_eq!(missing(json!({})).unwrap(), "--stop-timeout 30");
+        assert_eq!(missing(json!({service: "am"})).unwrap(), "stop_grace_period: 30s");
+        assert_eq!(missing(json!({service: "am", "io.podman.compose.project": "a"})), None);
+        assert_eq!(missing(json!({"com.docker.swarm.task.id": "1"})), None);
+    }
 }

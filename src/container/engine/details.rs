@@ -129,6 +129,11 @@ impl Details {
         self.config.labels.contains_key("com.docker.swarm.task.id")
     }
 
+    /// Returns false for Swarm and podman-compose, which do not store `stop_grace_period` in the container.
+    pub(crate) fn shows_stop_timeout(&self) -> bool {
+        !self.is_swarm_task() && !self.config.labels.contains_key("io.podman.compose.project")
+    }
+
     pub(crate) fn is_on_host_network(&self) -> bool {
         self.host_config.network_mode == "host"
     }
