@@ -399,8 +399,7 @@ causes! {
     }
     ReversePathFilter = "reverse_path_filter", Located, "Local drops", Network {
         message: "the reverse path filter of {machine} drops packets: {detail}",
-        fix: "route {peer} through the interface on which its datagrams arrive, or run \
-            `sysctl net.ipv4.conf.all.rp_filter=2`",
+        fix: "route {peer} through the interface on which its datagrams arrive",
     }
     ConntrackFull = "conntrack_full", Located, "Local drops", Same {
         message: "the connection tracking of {machine} drops packets: {detail}",

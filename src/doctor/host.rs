@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use super::container;
 use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::recipe::Recipe;
+use super::{container, sysctl};
 use crate::cause::{Cause, Context};
 use crate::config::model::Keys;
 use crate::config::{Errors, Interface};
@@ -112,7 +112,8 @@ pub(super) fn check_system(facts: &Facts, status: &Status) -> Vec<Check> {
     }
     if let Some(config) = &facts.config {
         for setting in missing_forwarding(&config.interface) {
-            checks.push(Check::failed_here(Cause::NoForwarding, setting));
+            let fix = sysctl::advice(&format!("{setting}=1"));
+            checks.push(Check::failed_here(Cause::NoForwarding, setting).with_fix(fix));
         }
     }
 

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::finding::{Check, THIS_MACHINE};
+use super::sysctl;
 use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
 use crate::health::status::{PeerStatus, Status};
@@ -18,6 +19,7 @@ use crate::tunnel::{DropReason, Trouble};
 /// A peer sends at least one datagram a second, so that [`DROP_THRESHOLD`] of them fall into this time.
 const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
+pub(super) const LOOSE_REVERSE_PATH: &str = "net.ipv4.conf.all.rp_filter=2";
 
 /// The counters as nstat(8) names them.
 const NAMED: &[(&str, Cause, Scope)] = &[
@@ -131,7 +133,11 @@ impl DropCounters {
             let detail =
                 &format!("{rise} in {time} ({}), while the tunnel to {peer} fails", counter.name);
             let context = Context { machine: THIS_MACHINE, peer, detail };
-            failures.push(Check::failed(counter.cause, context));
+            let mut fix = counter.cause.fix(context);
+            if counter.cause == Cause::ReversePathFilter {
+                fix += &format!(", or {}", sysctl::advice(LOOSE_REVERSE_PATH));
+            }
+            failures.push(Check::failed(counter.cause, context).with_fix(fix));
         }
 
         // The counters are sorted by their cause.

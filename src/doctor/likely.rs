@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::facts::Facts;
 use super::finding::Subject;
-use super::{dns, kernel, parallel};
+use super::{dns, kernel, parallel, sysctl};
 use crate::cause::{Cause, Rank};
 use crate::config::{self, Peer, parser};
 use crate::overlay;
@@ -78,7 +78,8 @@ fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
     let uplink = uplinks.iter().find(|uplink| *uplink != default && is_strict(uplink))?;
     Some(format!(
         "the likely cause is the strict reverse path filter of this machine, which drops what arrives on {uplink}, since \
-         the default route uses {default}: run `sysctl net.ipv4.conf.all.rp_filter=2`"
+         the default route uses {default}: {}",
+        sysctl::advice(kernel::LOOSE_REVERSE_PATH)
     ))
 }
 

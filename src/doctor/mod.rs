@@ -31,6 +31,7 @@ mod recipe;
 mod redirect;
 mod settle;
 mod stray;
+pub(crate) mod sysctl;
 mod timers;
 mod volumes_from;
 

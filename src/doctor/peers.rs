@@ -377,7 +377,8 @@ fn is_lossy(replies: &Replies) -> bool {
 fn why_no_pings(error: Option<&io::Error>) -> String {
     match error {
         Some(error) if error.kind() == ErrorKind::PermissionDenied => {
-            "ping needs CAP_NET_RAW or net.ipv4.ping_group_range".to_owned()
+            "ping needs CAP_NET_RAW or net.ipv4.ping_group_range, of which a container has its own"
+                .to_owned()
         }
         Some(error) if OverlayNetns::may_return(error) => OverlayNetns::explain(error).to_owned(),
         Some(error) => format!("cannot ping: {error}"),

@@ -44,7 +44,8 @@ pub enum Error {
     /// All addresses are IPv6, which is disabled.
     #[error(
         "interface {interface}: cannot have {network}, because IPv6 is disabled; enable it \
-         with `sysctl net.ipv6.conf.all.disable_ipv6=0`, or use IPv4 addresses"
+         with `sysctl net.ipv6.conf.all.disable_ipv6=0`, or use IPv4 addresses. If the interface is in a \
+         container, this is a setting of the container: create that with `--sysctl`, or with `sysctls` in Compose"
     )]
     Ipv6Disabled { interface: String, network: IpNet },
 }

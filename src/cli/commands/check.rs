@@ -15,7 +15,7 @@ use crate::config::model::{Config, Keys};
 use crate::config::strict::Strict;
 use crate::config::{self, DEFAULT_NAME, Errors, Interface, Mtu, Rule, loader, parser};
 use crate::doctor::drift::Drift;
-use crate::doctor::{find_conflicts, missing_forwarding};
+use crate::doctor::{find_conflicts, missing_forwarding, sysctl};
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::health::warning::{Outside, Warning};
@@ -312,7 +312,8 @@ fn describe_behind(interface: &Interface) -> String {
 
     let mut text = list(&interface.behind);
     for setting in missing_forwarding(interface) {
-        text += &format!("; to forward packets there, run `sysctl {setting}=1`");
+        let advice = sysctl::advice(&format!("{setting}=1"));
+        text += &format!("; to forward packets there, {advice}");
     }
     row("behind", text)
 }

@@ -135,6 +135,25 @@ fn ping(machine: &Machine, container: &Process) {
 }
 
 #[test]
+fn disabled_ipv6_is_named_as_a_setting_of_the_container() {
+    let machine = Machine::new("machine1");
+    let identities = Identity::all(1, Family::V4, &[Family::V6]);
+    let docker = Docker::start(&machine);
+    let container = docker.run(&machine);
+    let set = |value| {
+        let script = format!("echo {value} >/proc/sys/net/ipv6/conf/all/disable_ipv6");
+        let namespace = format!("--net=/proc/{}/ns/net", container.id());
+        machine.run("nsenter", &[&namespace, "sh", "-c", &script]);
+    };
+
+    set(1);
+    let mut tunnel = Tunnel::start(&machine, &identities[0], &shared_file(HEAD, &identities));
+    waits_for(&tunnel, "a setting of the container: create that with `--sysctl`");
+    set(0);
+    tunnel.wait_until_attached();
+}
+
+#[test]
 fn interface_is_in_each_container_of_that_name() {
     let lab = Lab::new(2);
     let machine = lab.machine(1);

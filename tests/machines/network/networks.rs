@@ -10,6 +10,7 @@
 
 use std::net::UdpSocket;
 
+use crate::diagnosis::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
@@ -50,6 +51,12 @@ fn hosts_behind_a_machine_answer_and_cannot_join_the_cluster() {
         said.contains("net.ipv4.ip_forward=1")
     };
     assert!(is_advised());
+    // The first process of a sidecar's container has this option.
+    let sidecar =
+        ["sh", "-c", "\"$0\" check --config \"$1\"; exit", HUSHWIRE, &config, "--sidecar"];
+    let said =
+        router.run("unshare", &[&["--pid", "--fork", "--mount-proc"], &sidecar[..]].concat());
+    assert_says(&said, "add net.ipv4.ip_forward=1 to the sysctls of the container");
     router.sysctl("net/ipv4/ip_forward", "1");
     assert!(!is_advised());
 

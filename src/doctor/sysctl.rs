@@ -1,0 +1,14 @@
+//! The advice to change a sysctl of the network, of which each container has its own.
+
+use crate::alertmanager::observe::discover;
+
+/// Returns how to apply a setting such as `net.ipv4.ip_forward=1` in the network namespace of this process.
+pub(crate) fn advice(setting: &str) -> String {
+    if discover::is_in_sidecar() {
+        format!(
+            "add {setting} to the sysctls of the container or pod that owns this network, and deploy it again"
+        )
+    } else {
+        format!("run `sysctl {setting}`")
+    }
+}
