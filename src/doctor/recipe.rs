@@ -19,9 +19,9 @@ use crate::config::model::Config;
 use crate::config::netns::{Container, Selector};
 use crate::config::{self, Netns, parser};
 use crate::container::engine::{Absent, Details, Docker};
-use crate::health::warning::{Kind, Warning};
+use crate::health::warning::{Kind, SIDECAR_ADVICE, Warning};
 use crate::process::parent::netns_capabilities;
-use crate::process::unit::Unit;
+use crate::process::unit::{Unit, sandbox};
 use crate::text::shell;
 
 /// The time for all requests to Docker.
@@ -47,6 +47,10 @@ impl Recipe {
     pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Self {
         let Some(config) = &facts.config else { return Self::default() };
         let mut recipe = Self { drop_in: check_drop_in(facts, config), ..Self::default() };
+
+        if is_missing && let Some(failure) = check_socket(config) {
+            return Self { mistake: Some(failure), ..recipe };
+        }
 
         let has_containers =
             matches!(config.interface.netns, Some(Netns::Container(_))) || container::is_host();
@@ -152,6 +156,19 @@ fn check_drop_in(facts: &Facts, in_use: &Config) -> Option<Check> {
         unit.name
     );
     Some(failure(&message, format!("run {}", attach_command(&netns.to_string(), in_use))))
+}
+
+/// Returns a failure if the service follows a container through a socket that not even the drop-in lets it use.
+fn check_socket(config: &Config) -> Option<Check> {
+    let Some(Netns::Container(Container { socket, .. })) = &config.interface.netns else {
+        return None;
+    };
+    let unit = Unit::find(&config.path)?;
+    let reason = sandbox::socket_obstacle(&unit, socket)?;
+
+    let message =
+        format!("{}.service cannot use the socket {}: {reason}", unit.name, socket.display());
+    Some(failure(&message, format!("name a socket of root in [docker]. {SIDECAR_ADVICE}")))
 }
 
 /// The containers of Alertmanager, and the one that hushwire follows.

@@ -11,6 +11,8 @@ use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
+pub(crate) const SIDECAR_ADVICE: &str =
+    "For rootless Docker or podman, use the sidecar instead: /usr/share/doc/hushwire/pod/README.md";
 /// How a member moves to the overlay, for the daemon, which does not know what runs it.
 pub(crate) const HOW_TO_MOVE: &str =
     "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";

@@ -243,6 +243,16 @@ container_slips() {
   doctor_says 'starts through the launcher, but hushwire follows docker:shell'
   type_in 'docker compose down'
   doctor_says 'follows container shell, which runs no Alertmanager'
+
+  # The socket is where rootless Docker has it.
+  succeeds sh -ec 'install -d -o nobody -m 700 $0; ln -s /run/docker.sock $0/' /run/user/1000
+  printf '[docker]\nsocket = "/run/user/1000/docker.sock"\n' >>"$tree/etc/hushwire/hushwire.toml"
+  restart hushwire
+  doctor_says 'cannot use the socket /run/user/1000/docker.sock'
+  said 'use the sidecar instead'
+  ! grep drop-in "$work/said" || fail 'doctor asks for the drop-in that is there'
+  succeeds hushwire status
+  said 'use the sidecar instead'
 }
 
 # The commands without `attach`: a typo, an unreadable file, and no drop-in.

@@ -23,12 +23,14 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::config::Netns;
 use crate::config::netns::{self, Container, Selector};
+use crate::health::warning::SIDECAR_ADVICE;
 use crate::sys::namespace::Namespace;
 use crate::sys::pidfd::PidFd;
 use crate::sys::timed_stream::TimedStream;
@@ -348,9 +350,14 @@ impl<'a> Docker<'a> {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
                 "{program} is not running ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
             )),
+            // The drop-in makes the service root, so it is not missing.
+            ErrorKind::PermissionDenied if geteuid().is_root() => Absent::Denied(format!(
+                "hushwire has no permission to query {program} ({socket}: {error}); it can only use a socket of root. \
+                 {SIDECAR_ADVICE}"
+            )),
             ErrorKind::PermissionDenied => Absent::Denied(format!(
-                "hushwire has no permission to query {program} ({socket}: {error}); the service needs the drop-in of \
-                 `hushwire attach docker:NAME`"
+                "hushwire has no permission to query {program} ({socket}: {error}); a command needs root, and the \
+                 service needs the drop-in of `hushwire attach docker:NAME`"
             )),
             ErrorKind::TimedOut => Absent::Unknown(format!(
                 "{program} does not answer; check `systemctl status {unit}`"

@@ -26,7 +26,7 @@ use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
 use crate::config::{Netns, loader, parser};
 use crate::container::engine::{self, Docker};
 use crate::doctor::OverlayNetns;
-use crate::health::warning::DOCKER_GUIDE;
+use crate::health::warning::{DOCKER_GUIDE, SIDECAR_ADVICE};
 use crate::process::unit::{Unit, sandbox};
 use crate::text::{shell, wrap};
 use host::{Detached, Host};
@@ -34,8 +34,6 @@ use host::{Detached, Host};
 /// Begins an argument that names a container instead of a unit.
 pub(super) const PREFIX: &str = "docker:";
 const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
-const SIDECAR_ADVICE: &str =
-    "For rootless Docker or podman, use the sidecar instead: /usr/share/doc/hushwire/pod/README.md";
 /// The time for Docker's answers. It gives none about a container while it starts that.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
