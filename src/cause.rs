@@ -209,7 +209,7 @@ causes! {
     }
     FilterBlocksGossip = "filter_blocks_gossip", Identified, "Filter", Configuration {
         message: "[filter] does not allow all gossip",
-        fix: "allow the TCP and the UDP port of Alertmanager's cluster",
+        fix: "allow the TCP and the UDP port of Alertmanager's cluster in your copy of the file, and roll that out",
     }
     DifferentFile = "different_file", Identified, "Different files", PeerBlocks {
         message: "{machine} runs with a different configuration file than {peer}" + ": {detail}",
@@ -245,7 +245,8 @@ causes! {
     }
     CopiedKey = "copied_key", Identified, "Copied key", PeerBlocks {
         message: "another machine has the private key of {machine}" + ", at {detail}",
-        fix: "on the copy, remove private.key and run `hushwire init`, which creates a new one",
+        fix: "on the copy, remove private.key and run `hushwire init HOST --address ADDRESS --block-only`. Put the \
+            block that it prints into your copy of the file, in place of any old one, and roll that out",
         trouble: Observer "our_key_in_use", Peer "key_in_use_at";
     }
     ClockSetBack = "clock_set_back", Identified, "Clock", Same {
@@ -421,7 +422,8 @@ causes! {
     // Alertmanager.
     NoAlertmanager = "no_alertmanager", Identified, "Gossip port", Launcher {
         message: "no Alertmanager listens on the gossip port of {machine}" + ", {detail}",
-        fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`",
+        fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`. If it runs, or is a \
+            container, `hushwire doctor` there names the fix",
     }
     ContainerSetup = "container_setup", Identified, "Container", Launcher {
         message: "{detail}",
@@ -466,7 +468,7 @@ causes! {
     }
     UnconfinedUser = "unconfined_user", Identified, "Member outside the overlay", Configuration {
         message: "it runs as {detail}, which strict does not name",
-        fix: "add that user to strict in [filter]",
+        fix: "add that user to strict in [filter] in your copy of the file, and roll that out",
     }
     ProbeTimeout = "probe_timeout", Identified, "Long distance", Same {
         message: "a round trip to {peer} takes {detail}",
