@@ -45,7 +45,7 @@ use crate::text::{shell, wrap};
 
 pub use device::{DeviceEnvironment, run as run_device};
 
-// The entry points of versions 0.3 to 0.7.
+// The entry points of versions 0.3 to 0.8.
 #[doc(hidden)]
 pub use crate::compat::cli::{run, run_line};
 
