@@ -133,15 +133,20 @@
 //! 5. `process/worker/query.rs`, `collect`: asks a silent machine through a peer that reaches it
 //! 6. `process/worker/mod.rs`, `reply_later`: sends the client the responses of half a second at most
 //!
-//! # A container restart, with the network driver
+//! # `attach docker:NAME`, and the start of that container
 //!
-//! 1. `container/driver/server.rs`, `serve`: Docker says that the container has exited
-//! 2. `container/driver/handler/mod.rs`, `respond`: decides what that means
-//! 3. `process/worker/servers.rs`, `handle_docker`: asks the parent
-//! 4. `process/parent/managed_overlay.rs`, `set_container`: no namespace needs the interface now
-//! 5. `overlay/reconciler.rs`, `apply`: removes it
-//! 6. Docker says that the container starts: again steps 1 to 5, and `apply` creates the interface in its namespace
-//! 7. `packets/mod.rs`, `set_tun`: packets pass, in the sessions that were there
+//! 1. `cli/commands/attach_container/mod.rs`, `attach`: asks Docker for the container, and refuses what would harm a member
+//! 2. `cli/commands/attach_container/host.rs`, `attach`: installs the launcher, `hushwire.netns` and the drop-in, and
+//!    restarts hushwire; after a failure, it rolls all that back
+//! 3. `alertmanager/container/additions.rs`, `render`: lists the lines that the operator adds to the container, and deploys
+//! 4. `process/parent/container_watcher.rs`, `watch`: the parent has started a process that follows the container
+//! 5. `alertmanager/launch/launcher.rs`, `wait_for_overlay`: in the new container, the launcher waits for its address
+//! 6. `container/engine/mod.rs`, `follow`: Docker names the container's first process, and the parent gets its descriptor
+//! 7. `process/parent/managed_overlay.rs`, `set_target`: the interface now belongs in the namespace of that process
+//! 8. `overlay/reconciler.rs`, `apply`: moves a new interface there, and gives it the firewall table, addresses and routes
+//! 9. `packets/mod.rs`, `set_tun`: packets pass, in the sessions that were there, and the launcher execs Alertmanager
+//!
+//! Each restart or replacement of the container repeats the steps from 5 on.
 
 #![allow(
     rustdoc::private_intra_doc_links,
