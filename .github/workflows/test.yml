@@ -11,7 +11,12 @@ permissions:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        # The packages are built for both architectures.
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     # The script installs Debian's packages, and the tests create namespaces and TUN devices.
     container:
@@ -31,5 +36,5 @@ jobs:
             target/debug/.fingerprint
             target/debug/build
             target/debug/deps
-          key: cargo-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock') }}
+          key: cargo-${{ runner.arch }}-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock') }}
       - run: scripts/test.sh
