@@ -17,6 +17,7 @@
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
 //! - [`command`]: finds Alertmanager among the words of a command; [`words`] splits a line into them
 //! - [`flags`]: parses and rewrites an argument list
+//! - [`launch_mode`]: how the launcher has started an Alertmanager
 //! - [`memberlist`]: a client of the gossip port; [`decoder`]: the sandbox for its responses, and those of the API
 //! - [`census`]: which member answers at an address
 
@@ -28,6 +29,7 @@ pub(crate) mod decoder;
 pub(crate) mod flags;
 pub(crate) mod install;
 pub(crate) mod launch;
+pub(crate) mod launch_mode;
 pub(crate) mod live_cluster;
 pub mod memberlist;
 pub(crate) mod membership;

@@ -18,7 +18,7 @@ use super::stray::{self, LocalView, Stray};
 use super::{latency, paging, parallel, timers};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
-use crate::alertmanager::launch::mode::LaunchMode;
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, Advice};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::{self, Process};

@@ -12,7 +12,7 @@ use super::volumes_from;
 use crate::alertmanager::container::{
     self, Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT,
 };
-use crate::alertmanager::launch::mode::LaunchMode;
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::observe::discover::Process;
 use crate::cause::Cause;
 use crate::config::model::Config;

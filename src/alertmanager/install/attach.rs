@@ -10,7 +10,7 @@ use super::debian;
 use super::verify::{Peers, Started};
 use crate::alertmanager::flags::LISTEN;
 use crate::alertmanager::launch::launcher::shell_line;
-use crate::alertmanager::launch::mode::LaunchMode;
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
-use super::mode::LaunchMode;
 use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
 use super::{container_hints, leave_opt_out, timers};
 use crate::alertmanager::flags::{self, Migration};
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::alertmanager::observe::discover::{
     ADVICE_VARIABLE, MODE_VARIABLE, REASON_VARIABLE, REFUSAL_VARIABLE,

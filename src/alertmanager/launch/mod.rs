@@ -1,6 +1,6 @@
 //! Starts an Alertmanager with the overlay's flags. It runs with Alertmanager's user, and without a key.
 //!
-//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up; [`mode`]: which it was
+//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
 //! - [`supervisor`]: stays as the parent until then; [`log`]: the messages of both
 //! - [`container_hints`]: what a container's setup lacks
 //! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
@@ -14,7 +14,6 @@ pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
 mod log;
 mod migration_guard;
-pub(crate) mod mode;
 pub(crate) mod rehearsal;
 mod supervisor;
 pub(crate) mod timers;

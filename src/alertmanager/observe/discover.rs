@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::alertmanager::command;
 use crate::alertmanager::flags::{Flags, is_listen_flag};
-use crate::alertmanager::launch::mode::LaunchMode;
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 

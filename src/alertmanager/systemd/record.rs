@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::shell_line;
-use crate::alertmanager::launch::mode::LaunchMode;
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::words;
 use crate::sys::file;
 
