@@ -98,8 +98,11 @@ fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
 /// Members redial the old addresses of the others for hours, and send their whole state to whoever accepts.
 #[test]
 fn gossip_is_encrypted_from_the_step_that_the_page_names() {
-    let (_, claim) = PAGE.split_once("Gossip is encrypted once step ").expect("the page says when");
-    let last: usize = claim[..1].parse().expect("a number");
+    let (_, marked) =
+        PAGE.split_once("<!-- mark:encrypted-after-step -->").expect("the page has the mark");
+    let claim = marked.split("\n\n").next().unwrap_or_default();
+    let last =
+        claim.chars().find_map(|c| c.to_digit(10)).expect("the paragraph names a step") as usize;
     let (lab, old) = (Lab::new(2), plaintext("advertise"));
     let mut alertmanagers = [0, 1].map(|it| Alertmanager::start(lab.machine(it + 1), &old[it]));
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
