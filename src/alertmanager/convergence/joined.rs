@@ -45,6 +45,15 @@ pub(crate) enum NotJoined {
     Never(String),
 }
 
+/// What the members that answer on the overlay say about each other.
+#[derive(Default)]
+pub(crate) struct Splits {
+    /// Why they are not one cluster; empty if they are.
+    pub(crate) causes: Vec<String>,
+    /// How many members have accepted a connection.
+    pub(crate) running: usize,
+}
+
 /// The state of the check, across polls.
 #[derive(Default)]
 pub(crate) struct JoinCheck {
@@ -193,9 +202,11 @@ pub(crate) fn own_member(config: &Config) -> Option<Member> {
 /// Returns why the members that answer on the overlay are not one cluster. Those that do not answer are ignored.
 ///
 /// The first member is that of this machine. Must be called in its network namespace.
-pub(crate) fn find_splits(members: &[Member], label: &str) -> Vec<String> {
+pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     let timeout = MIN_EXCHANGE_TIMEOUT;
     let answers = census::take(members, label, timeout);
+    let running = answers.iter().filter(|it| !matches!(it, Err(Error::Connect(_)))).count();
+    let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
     let (mut responders, mut found, mut own_problem) = (Vec::new(), Vec::new(), None);
 
     for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
@@ -208,6 +219,8 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Vec<String> {
             Err(error) if index == 0 => {
                 own_problem = Some(describe(member, &error, Some(label), timeout))
             }
+            // Only a member with a certificate could tell more.
+            Err(_) if has_tls => {}
             // Another label, or TLS, makes another cluster.
             Err(error @ (Error::Closed | Error::Tls)) => {
                 found.push(describe(member, &error, Some(label), timeout));
@@ -221,7 +234,7 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Vec<String> {
         None if responders.len() > 1 => found.extend(splits(&responders)),
         _ => {}
     }
-    found
+    Splits { causes: found, running }
 }
 
 /// Sorts the machines by the state of their tunnels.

@@ -23,7 +23,7 @@ use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
 use crate::config::{self, parser};
-use crate::health::status::{MIGRATION_PAGE, Status};
+use crate::health::status::Status;
 use crate::overlay;
 use crate::process::unit::Unit;
 use crate::text::{shell, wrap};
@@ -150,7 +150,7 @@ fn attach_unit(
     move_unit(arguments, &service, &config, is_repeated, guard, out).map_err(
         |failure| match failure {
             Failure::Failed(text) if is_repeated && attach::has_begun(&service) => {
-                Failure::Failed(format!("{text}\n{}", way_back(&service, &config)))
+                Failure::Failed(format!("{text}\n{}", rollback_advice(&service, &config)))
             }
             other => other,
         },
@@ -208,12 +208,21 @@ fn move_unit(
         guard.begin_change();
     }
 
+    // A member with peers may be alone only for a moment. `strict` would have cut it off from them for good.
+    let may_be_live = restart == Restart::OnOverlay
+        && arguments.migrate.is_none()
+        && !is_repeated
+        && !config.is_strict()
+        && service.alertmanager().is_some_and(|it| !it.flags().peers().is_empty());
+
     let mut joined = None;
     let applied = attach::apply(service, Some(mode(running.as_deref())), restart, || {
         if is_moving {
             let failure =
                 |cause| io::Error::other(format!("{} has not joined: {cause}", service.name()));
             joined = Some(rolling::wait_until_joined(service.name(), config).map_err(failure)?);
+        } else if may_be_live {
+            rolling::wait_until_unsplit(service.name(), config).map_err(io::Error::other)?;
         }
         Ok(())
     });
@@ -226,7 +235,8 @@ fn move_unit(
         ))
     })?;
     if is_repeated && !is_moving {
-        rolling::wait_until_unsplit(service.name(), config)?;
+        // The earlier command may have been killed before its check.
+        rolling::wait_until_unsplit(service.name(), config).map_err(Failure::failed)?;
     }
     print(&describe_attached(service, applied, joined, arguments.migrate, config), out)?;
 
@@ -237,11 +247,11 @@ fn move_unit(
 }
 
 /// Returns how to undo an earlier `attach`.
-fn way_back(service: &Service, config: &Config) -> String {
+fn rollback_advice(service: &Service, config: &Config) -> String {
     let first = if config.is_strict() { "remove strict, and " } else { "" };
     format!(
-        "It is still attached by an earlier command. To return to its old cluster, {first}run \
-         `hushwire detach {} --restore`; see \"Roll back\" in {MIGRATION_PAGE}",
+        "It is still attached by an earlier command. If the other members are still outside the overlay, \
+         {first}return to them with `hushwire detach {} --restore`.",
         shell::quote(service.name())
     )
 }

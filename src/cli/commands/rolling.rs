@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::{Failure, enable_command, remark, running_with};
 use crate::alertmanager::census;
 use crate::alertmanager::convergence::joined::{
-    JoinCheck, Joined, NotJoined, find_splits, own_member,
+    JoinCheck, Joined, NotJoined, Splits, find_splits, own_member,
 };
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::live_cluster::LiveCluster;
@@ -34,11 +34,11 @@ const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for the query that delays a rollback.
+/// The timeout of a query that delays a rollback.
 const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-const ISOLATION_ADVICE: &str =
-    "Check its IPAddressDeny= and --cluster.peer-name, and firewall rules for its user";
+const ISOLATION_CAUSES: &str =
+    "its IPAddressDeny= and --cluster.peer-name, and firewall rules for its user";
 
 /// Checks once that this machine's member has joined. `config` is that of this machine.
 pub(super) fn check_joined(
@@ -72,19 +72,18 @@ pub(super) fn cannot_enter(error: &io::Error) -> String {
 pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
     let name = service.name();
     let mut check = JoinCheck::default();
-    // The time that was left when the cluster was last seen.
-    let mut last_seen = None;
+    let mut left_when_seen = None;
     let movable = retry(TUNNEL_TIMEOUT, |left| {
         let Some(cluster) = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all))
         else {
             // The other members may have stopped for good, as in a switch, or only for a restart.
-            let is_gone = last_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
+            let is_gone = left_when_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
             let cause = "its cluster has just gone, and a member may be restarting".to_owned();
             return if is_gone { Ok(false) } else { Err(NotJoined::Yet(vec![cause])) };
         };
 
         if !cluster.is_assumed {
-            last_seen = Some(left);
+            left_when_seen = Some(left);
         }
         match cluster.exception {
             Some(exception) => Err(NotJoined::Never(exception.advice(&shell::quote(name)))),
@@ -131,40 +130,40 @@ fn explain_isolation(name: &str, for_all: &Config) -> String {
     };
 
     match answering() {
-        Some(peer) => format!("although {peer} answers through the tunnel. {ISOLATION_ADVICE}"),
-        None => "and no other member has answered through the tunnel just now. Repeat this once \
+        Some(peer) => {
+            format!("although {peer} answers through the tunnel. Check {ISOLATION_CAUSES}")
+        }
+        None => "and no other member has answered through the tunnel just now. Repeat this when \
                  `hushwire wait --joined` passes"
             .to_owned(),
     }
 }
 
 /// Waits until an attached member is in one cluster with all others that answer on the overlay.
-///
-/// An earlier `attach` may have been killed before its own check.
-pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Failure> {
+pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), String> {
     let splits = || {
         let config = for_all.for_addresses(&running_with(&for_all.path)?.interface.address);
         let process = Service::load(name).ok()?.alertmanager()?;
-        let flags = process.flags();
-        // Only a member with a certificate could query one with TLS.
-        if flags.has_tls() {
-            return None;
-        }
-
         let mut members = other_members(&config);
         members.insert(0, own_member(&config)?);
-        process.in_its_netns(|| find_splits(&members, &flags.label()))
+        process.in_its_netns(|| find_splits(&members, &process.flags().label()))
     };
 
-    let checked = retry(JOIN_TIMEOUT, |_| match splits() {
-        Some(splits) if !splits.is_empty() => Err(NotJoined::Yet(splits)),
-        _ => Ok(()),
+    let mut most_running = 0;
+    let checked = retry(JOIN_TIMEOUT, |left| {
+        let Splits { mut causes, running } = splits().unwrap_or_default();
+        most_running = most_running.max(running);
+        // A split does not end because one side restarts.
+        if running < most_running && !left.is_zero() {
+            causes.push("a member has stopped answering".to_owned());
+        }
+        if causes.is_empty() { Ok(()) } else { Err(NotJoined::Yet(causes)) }
     });
     checked.map_err(|cause| {
-        Failure::failed(format_args!(
-            "{name} runs on the overlay, but its cluster is split, and each part pages: {cause}\n\
-             {ISOLATION_ADVICE}, and run `hushwire doctor` on each machine."
-        ))
+        format!(
+            "{name} is on the overlay, but its cluster is split: {cause}\n\
+             Run `hushwire doctor` on each machine. For a member that runs alone, check {ISOLATION_CAUSES}."
+        )
     })
 }
 
