@@ -4,7 +4,7 @@
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -353,7 +353,7 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
     };
     // It comes before the restart, so that the operator can interrupt a loop over the machines.
     let strict = arguments.restore.then(|| strict_warning(name)).flatten();
-    let must_rejoin = arguments.restore && strict.is_none() && rolling::has_other_members(&service);
+    let must_rejoin = arguments.restore && strict.is_none() && has_cluster(&service);
     warn(strict);
 
     guard.begin_change();
@@ -361,15 +361,27 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
     let applied = attach::apply(&service, mode, restart, || Ok(())).map_err(Failure::failed)?;
     print(&describe(&service, &applied, state), out)?;
 
-    if must_rejoin && matches!(applied, Applied::Restarted { .. }) {
+    if must_rejoin && !matches!(applied, Applied::Pending) {
         warn(rolling::rejoin_warning(name));
     }
     Ok(())
 }
 
+/// Returns true if a service's member lists another one, or is split from one that answers through the tunnel.
+fn has_cluster(service: &Service) -> bool {
+    let path = config_of(service.name());
+    let config = config::read(&path).and_then(|text| parser::parse_for_all(&text, &path));
+    rolling::has_other_members(service)
+        || config.is_ok_and(|config| rolling::answering_member(service.name(), &config).is_some())
+}
+
+fn config_of(unit: &str) -> PathBuf {
+    record::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into())
+}
+
 /// Returns a warning if the firewall still has the rules of `strict`, which stay when hushwire stops.
 fn strict_warning(unit: &str) -> Option<String> {
-    let path = record::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into());
+    let path = config_of(unit);
     let interface = config::interface_name(&path).unwrap_or_else(|_| config::DEFAULT_NAME.into());
     overlay::installed_strict(&interface).ok()??;
 

@@ -34,7 +34,7 @@ const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout of a query that delays a rollback.
+/// The timeout of a query that delays a rollback, or a `detach`.
 const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 const ISOLATION_CAUSES: &str =
@@ -119,17 +119,7 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
 
 /// Returns where to look for the reason why a member runs alone, by whether any other one answers now.
 fn explain_isolation(name: &str, for_all: &Config) -> String {
-    let answering = || {
-        let status = running_with(&for_all.path)?;
-        let peers = other_members(&for_all.for_addresses(&status.interface.address));
-        let process = Service::load(name).ok()?.alertmanager()?;
-        let label = process.flags().label();
-        let lists = process
-            .in_its_netns(|| memberlist::fetch_members(&peers, &label, LAST_QUERY_TIMEOUT))?;
-        peers.into_iter().zip(lists).find_map(|(peer, list)| list.is_ok().then_some(peer.name))
-    };
-
-    match answering() {
+    match answering_member(name, for_all) {
         Some(peer) => {
             format!("although {peer} answers through the tunnel. Check {ISOLATION_CAUSES}")
         }
@@ -137,6 +127,17 @@ fn explain_isolation(name: &str, for_all: &Config) -> String {
                  `hushwire wait --joined` passes"
             .to_owned(),
     }
+}
+
+/// Returns the name of another machine whose member answers through the tunnel, with the label of this service.
+pub(super) fn answering_member(name: &str, for_all: &Config) -> Option<String> {
+    let status = running_with(&for_all.path)?;
+    let peers = other_members(&for_all.for_addresses(&status.interface.address));
+    let process = Service::load(name).ok()?.alertmanager()?;
+    let label = process.flags().label();
+    let lists =
+        process.in_its_netns(|| memberlist::fetch_members(&peers, &label, LAST_QUERY_TIMEOUT))?;
+    peers.into_iter().zip(lists).find_map(|(peer, list)| list.is_ok().then_some(peer.name))
 }
 
 /// Waits until an attached member is in one cluster with all others that answer on the overlay.
