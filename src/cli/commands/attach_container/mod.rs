@@ -61,7 +61,9 @@ pub(super) fn attach(
     let host = load(request.config, environment)?;
     let config = &host.config;
     let wanted = parse(request.target, config)?;
-    refuse_unusable_socket(&host)?;
+    if !request.force {
+        refuse_unusable_socket(&host)?;
+    }
 
     let no_docker = |error| refusal(format_args!("{error}{}", rootless_note()));
     let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(no_docker)?;
@@ -79,11 +81,11 @@ pub(super) fn attach(
 
     guard.begin_change();
     let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(|error| {
-        let way_back = host.own_netns().filter(|own| Some(own) == netns.as_ref()).map(|_| {
+        let rollback = host.own_netns().filter(|own| Some(own) == netns.as_ref()).map(|_| {
             let target = shell::quote(request.target);
             format!("\nIt is still attached by an earlier command, which `hushwire detach {target}` undoes.")
         });
-        Failure::failed(format_args!("{error}{}", way_back.unwrap_or_default()))
+        Failure::failed(format_args!("{error}{}", rollback.unwrap_or_default()))
     })?;
 
     let mut text = wrap::lines(&describe(request, &host, found.as_ref(), has_changed));
@@ -135,7 +137,14 @@ pub(super) fn detach(
     }
 
     guard.begin_change();
-    let text = match host.detach(&netns, !no_restart).map_err(Failure::failed)? {
+    let detached = host.detach(&netns, !no_restart).map_err(|error| {
+        let rollback = host.leaving().map(|_| {
+            let target = shell::quote(target);
+            format!("\nAn earlier detach is unfinished. Repeat it, or undo it with `hushwire attach {target}`.")
+        });
+        Failure::failed(format_args!("{error}{}", rollback.unwrap_or_default()))
+    })?;
+    let text = match detached {
         Detached::Unchanged => format!("{netns} is not attached; nothing was changed"),
         Detached::Kept if no_restart => {
             format!("{netns} is detached, from `systemctl restart {unit}` on")
@@ -283,7 +292,8 @@ fn refuse_harm(
 fn refuse_unusable_socket(Host { unit, config }: &Host) -> Result<(), Failure> {
     match sandbox::socket_obstacle(unit, &config.docker_socket) {
         Some(reason) => Err(refusal(format_args!(
-            "{}.service cannot use the socket {}: {reason}. {SIDECAR_ADVICE}",
+            "{}.service cannot use the socket {}: {reason}. {SIDECAR_ADVICE}\n\
+             With root's Docker, a container on the host network works nonetheless: use --force.",
             unit.name,
             config.docker_socket.display()
         ))),
