@@ -192,8 +192,8 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
     if is_filter_omitted {
         let strict = if arguments.strict.is_some() { ", with strict," } else { "" };
         let note = format!(
-            "[filter]{strict} was left out, because {} has that section. For a new shared file, run this again, \
-             which prints it: without it, all ports are open between the machines.",
+            "[filter]{strict} was left out, because {} has that section. For a new shared file, copy it from \
+             there: without it, all ports are open between the machines.",
             config.display()
         );
         notes += &wrap::words("note: ".to_owned(), 2, &note);
@@ -218,8 +218,17 @@ fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), 
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
 
-    let printed =
-        if is_printed { "It was kept, and the block above has its public key.\n" } else { "" };
+    let mut printed = String::new();
+    if is_printed {
+        printed += "It was kept, and the block above has its public key.\n";
+    }
+    let config = arguments.file.path();
+    if is_printed && !arguments.block_only && has_filter(config) {
+        printed += &format!(
+            "This output lacks what you have added to {}, such as strict.\n",
+            config.display()
+        );
+    }
     Err(Failure::failed(format_args!(
         "{} exists: it is the identity of this machine, which its peers know.\n{printed}\
          To see only its public key, run `hushwire pubkey < {}`.\n\
