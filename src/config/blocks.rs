@@ -17,7 +17,7 @@ use crate::tunnel::PublicKey;
 
 const ALLOWED_IPS: &str =
     "overlay addresses of that machine, such as [\"10.99.0.2/32\", \"fd00::2/128\"]";
-const SAME_KEY: &str = "on a cloned machine, move private.key away and run `hushwire init`; for one machine, keep one block";
+const SAME_KEY: &str = "on a cloned machine, move private.key away and run `hushwire init`";
 
 /// The most keys of one machine.
 const MAX_KEYS: usize = 2;
@@ -167,7 +167,7 @@ fn compare_names(blocks: &[Block<'_>]) {
             && let Some(other) = blocks.iter().take(index).find(|other| other.name == block.name)
         {
             let error = ValueError::new(format!("same as that of {other}"));
-            let hint = "choose another name, or delete one block if both are for the same machine";
+            let hint = "choose another name, or delete the older block of that machine";
             block.section.error("name", error.hint(hint));
         }
     }

@@ -89,7 +89,7 @@ fn error_for_a_missing_configuration_names_the_option() {
     assert_eq!(
         error.to_string(),
         "/nonexistent/hushwire.toml: cannot be read: No such file or directory (os error 2)\n  \
-         hint:    copy the shared file there, which `hushwire init` prints; or name another with --config\n\
+         hint:    copy the shared file there, or name another file with --config\n\
          1 error; nothing was changed"
     );
 }
