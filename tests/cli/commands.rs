@@ -251,10 +251,11 @@ fn init_writes_a_key_and_prints_a_peer_block() {
     let again = init(&config, &["--name", "machine1", "--address", "10.99.0.1"]);
     assert_code(&again, 1);
     let public_key = text(&public_key.stdout).trim();
+    let filter = FILTER.replace("[\"10.99.0.0/24\", \"fd99::/64\"]", "\"10.99.0.0/24\"");
     assert_eq!(
         text(&again.stdout),
         format!(
-            "{FILTER}[[peer]]\nname = \"machine1\"\npublic_key = \"{public_key}\"\nallowed_ips = [\"10.99.0.1/32\"]\n"
+            "{filter}[[peer]]\nname = \"machine1\"\npublic_key = \"{public_key}\"\nallowed_ips = [\"10.99.0.1/32\"]\n"
         )
     );
     assert!(text(&again.stderr).contains("private.key exists"));
