@@ -16,7 +16,7 @@ from clusters import Cluster, Contestant
 from machines import TRANSPORTS, launcher_timers
 from record import Run
 from scenarios import SCENARIOS, draw_scenario
-from schedule import FAULTS, MAX_SIZE, Alert, Fault, draw_alerts, draw_faults
+from schedule import FAULTS, MAX_SIZE, SITE_FAULTS, Alert, Fault, draw_alerts, draw_faults
 
 # When the benchmark exits, the kernel stops all its processes and removes its networks.
 UNSHARE = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -48,7 +48,8 @@ def parse_arguments() -> argparse.Namespace:
     for command in (run, scenario):
         command.add_argument("--seed", type=int, default=1, help="decides the order and times of faults and alerts")
         command.add_argument("--rate", type=float, default=2, help="alerts per second")
-    run.add_argument("--only", default="", metavar="REGEX", help="play only the faults with a matching name")
+    only = "play only the faults with a matching name; the word `sites` selects cuts between two sites, for --sizes 4"
+    run.add_argument("--only", default="", metavar="REGEX", help=only)
     run.add_argument("--rounds", type=int, default=1, help="how often each fault occurs")
     run.add_argument("--no-death", action="store_true", help="do not kill the first member at the end")
     scenario.add_argument("--seconds", type=float, help="how long alerts fire; default: until its effects have ended")
@@ -100,7 +101,7 @@ def run_faults(options: argparse.Namespace) -> None:
     rng = random.Random(options.seed)
     faults = draw_faults(rng, options.only, options.rounds, death=not options.no_death, size=max(options.sizes))
     if not faults:
-        raise RuntimeError(f"no fault matches; there are: {'; '.join(fault.name for fault in FAULTS)}")
+        raise RuntimeError(f"no fault matches; there are: {'; '.join(fault.name for fault in FAULTS + SITE_FAULTS)}")
     play_and_report(options, faults, draw_alerts(rng, options.rate, faults[-1].end))
 
 

@@ -5,7 +5,20 @@ from collections.abc import Iterable, Sequence
 from enum import StrEnum
 
 from record import Outcome, Run
-from schedule import DEATH, FAULTS, FROM_FIRST, PEER_TIMEOUT, SILENCE_LEAD, TO_FIRST, Alert, Fault
+from schedule import (
+    DEATH,
+    DOWN,
+    FAULTS,
+    FROM_FIRST,
+    PEER_TIMEOUT,
+    SECOND_APART,
+    SECOND_BESIDE,
+    SILENCE_LEAD,
+    SITE_FAULTS,
+    TO_FIRST,
+    Alert,
+    Fault,
+)
 
 FLOOR = "floor"
 # A notification with a longer delay has waited for the peer timeout.
@@ -69,8 +82,8 @@ class Tally:
 
     def by_fault(self, measure: Measure) -> str:
         """Returns the table of one measure, without the faults that caused nothing."""
-        names = [FLOOR, *self.names]
-        rows = {fault.name: [self.counts[measure, name, fault.name] for name in names] for fault in (*FAULTS, DEATH)}
+        names, faults = [FLOOR, *self.names], (*FAULTS, *SITE_FAULTS, DEATH)
+        rows = {fault.name: [self.counts[measure, name, fault.name] for name in names] for fault in faults}
         rows = {title: row for title, row in rows.items() if any(row)}
         rows["all"] = [self.total(measure, name) for name in names]
         return table([measure, *names], ([title, *row] for title, row in rows.items()))
@@ -119,11 +132,14 @@ def unavoidable(alert: Alert, fault: Fault) -> Measure | None:
     """Returns the mistake that no transport avoids for this alert, because no packet can pass in time."""
     if fault.name == DEATH.name or not fault.begin <= alert.due < fault.end:
         return None
+    # Every member needs a silence at once. A log entry is urgent only for the second: the third outwaits each outage.
+    separates = fault.drops == SECOND_APART or (fault.drops == SECOND_BESIDE and alert.silenced_on)
+    drops = DOWN if separates else fault.drops
     if alert.silenced_on:
         direction = FROM_FIRST if alert.silenced_on == 1 else TO_FIRST
-        is_cut_off = direction in fault.drops and alert.fires - SILENCE_LEAD >= fault.begin
+        is_cut_off = direction in drops and alert.fires - SILENCE_LEAD >= fault.begin
         return Measure.SILENCED if is_cut_off else None
-    return Measure.DUPLICATES if FROM_FIRST in fault.drops and alert.due + PEER_TIMEOUT < fault.end else None
+    return Measure.DUPLICATES if FROM_FIRST in drops and alert.due + PEER_TIMEOUT < fault.end else None
 
 
 def cause(alert: Alert, fault: Fault, delay: float, member: int) -> str:

@@ -12,7 +12,7 @@ from clusters import Contestant
 from machines import without_first_peer
 from record import Outcome, Page, Run
 from report import FLOOR, Measure, Tally, unavoidable
-from schedule import DEATH, DOWN, FAULTS, TO_FIRST, Alert, Fault, Step, draw_alerts, draw_faults, rest
+from schedule import DEATH, DOWN, FAULTS, SITE_FAULTS, TO_FIRST, Alert, Fault, Step, draw_alerts, draw_faults, rest
 
 OUTAGE = Fault("down 30 s", 30, DOWN, begin=100)
 
@@ -44,8 +44,19 @@ class Schedule(unittest.TestCase):
         for earlier, later in pairwise(draw_faults(random.Random(1), "", 1, size=4)):
             self.assertGreater(later.begin, earlier.end + 45)
 
+    def test_sites_are_cut_only_on_request(self) -> None:
+        def cuts(only: str) -> int:
+            return sum("sites" in fault.name for fault in draw_faults(random.Random(1), only, 1, size=4))
+
+        self.assertEqual([cuts(""), cuts("30 s"), cuts("sites")], [0, 0, len(SITE_FAULTS)])
+
 
 class Floor(unittest.TestCase):
+    def test_cut_between_sites_counts_if_it_separates_the_first_two_members(self) -> None:
+        found = [fault.name for fault in SITE_FAULTS if unavoidable(alert(0, 1), fault)]
+        self.assertEqual(found, ["sites 1+3 and 2+4 cut 20 s", "sites 1+3 and 2+4 cut 30 s"])
+        self.assertEqual(unavoidable(alert(0, 10, 1), SITE_FAULTS[-1]), Measure.SILENCED)
+
     def test_duplicate_is_unavoidable_if_the_outage_outlasts_the_peer_timeout(self) -> None:
         found = [unavoidable(alert(0, due), OUTAGE) for due in (99.9, 100, 114.9, 115, 130)]
         self.assertEqual(found, [None, Measure.DUPLICATES, Measure.DUPLICATES, None, None])
