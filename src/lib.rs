@@ -99,7 +99,7 @@
 //! 4. `alertmanager/launch/timers.rs`, `missing`: adds the cluster timers that the operator has not set
 //! 5. `alertmanager/launch/launcher.rs`, `run`: execs Alertmanager; without the overlay, runs it alone until that is up
 //! 6. `process/parent/active.rs`, `poll_alertmanager`: sees the new listener, updates `strict`, and tells the worker
-//! 7. `tunnel/join_deadline.rs`, `reset`: ends the join to an unreachable peer early
+//! 7. `tunnel/resets.rs`, `poll`: ends the join to an unreachable peer early
 //! 8. `process/parent/alertmanager_exit.rs`, `update`: after a crash, sees that the gossip port has closed
 //! 9. `tunnel/leave.rs`, `leaves`: builds the leave message for each peer
 //!

@@ -10,6 +10,9 @@ use ipnet::IpNet;
 pub const TCP: u8 = 6;
 /// Protocol number of UDP.
 pub const UDP: u8 = 17;
+/// Protocol numbers of ICMP and ICMPv6.
+pub(crate) const ICMP: u8 = 1;
+pub(crate) const ICMPV6: u8 = 58;
 /// IPv6 extension headers that may precede the transport header (RFC 8200 section 4).
 const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;
@@ -212,7 +215,7 @@ impl Ecn {
     }
 }
 
-/// Returns the IP packet with a TCP segment or UDP datagram, and fills in its checksum.
+/// Returns the IP packet with a TCP segment, UDP datagram or ICMP message, and fills in its checksum.
 ///
 /// Returns `None` if the addresses are of different families.
 pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {
@@ -236,6 +239,9 @@ pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) 
         // In UDP, 0 means that there is no checksum.
         (UDP, 0) => (6, u16::MAX),
         (UDP, _) => (6, sum),
+        // Only ICMP for IPv4 has no pseudo-header.
+        (ICMP, _) => (2, checksum(&[&body[..], &[0]].concat())),
+        (ICMPV6, _) => (2, sum),
         _ => (16, sum),
     };
     body.get_mut(at..at + 2)?.copy_from_slice(&sum.to_be_bytes());

@@ -8,6 +8,7 @@ use super::ip::{self, Headers, TCP};
 pub const SYN: u8 = 0x02;
 pub const RST: u8 = 0x04;
 pub const ACK: u8 = 0x10;
+const FIN: u8 = 0x01;
 
 const HEADER: usize = 20;
 /// The receive window of a new connection on Linux.
@@ -40,10 +41,14 @@ impl Segment {
         })
     }
 
-    /// Returns the reset that refuses this SYN (RFC 9293 section 3.5.2).
+    /// Returns the reset that refuses this SYN, or aborts the connection of another segment (RFC 9293 section 3.5.2).
     pub(crate) fn reset(&self) -> Self {
+        let (from, to) = (self.to, self.from);
+        if self.flags & ACK != 0 {
+            return Self { from, to, sequence: self.acknowledged, acknowledged: 0, flags: RST };
+        }
         let acknowledged = self.sequence.wrapping_add(1);
-        Self { from: self.to, to: self.from, sequence: 0, acknowledged, flags: RST | ACK }
+        Self { from, to, sequence: 0, acknowledged, flags: RST | ACK }
     }
 
     /// Returns the IP packet with this segment. Both addresses must be of one family, or there is none.
@@ -62,4 +67,9 @@ impl Segment {
         segment.extend(options);
         ip::packet(self.from.ip(), self.to.ip(), TCP, segment)
     }
+}
+
+/// Returns true if the sender of a TCP packet closes or aborts its connection.
+pub(crate) fn is_closing(headers: &Headers, packet: &[u8]) -> bool {
+    packet.get(headers.transport + 13).is_some_and(|flags| flags & (FIN | RST) != 0)
 }

@@ -37,6 +37,7 @@ use crate::cause::Cause;
 use crate::net::datagram::{Endpoint, Stream, Transmit};
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::{Joined, Joiner, Offload, Segments, VnetHeader};
+use crate::net::tcp::{self, Segment};
 use crate::sys::locked::Locked;
 
 /// The MTU before [`Device::set_mtu`], as for any WireGuard device.
@@ -170,7 +171,7 @@ impl Device {
                     Ecn::Congested.write(packet);
                 }
                 if let Some(step) = step {
-                    peer.step_sent(cx, step, headers, packet);
+                    cx.probes.step_sent(now, id, peer.last_heard(), step, packet);
                 }
                 if is_gossip || segments.is_done() || !peer.send_segment(cx, packet) {
                     peer.send(cx, packet, is_gossip);
@@ -301,7 +302,7 @@ impl Device {
                 if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
                     cx.probes.step_received(now, id, step);
                     if !matches!(step, Step::Syn(_)) {
-                        peer.join_mut().responded(now);
+                        peer.resets_mut().responded(now, Segment::of(&headers, packet));
                     }
                 }
                 // A bare device does not take part in queries.
@@ -445,7 +446,9 @@ impl Device {
 
     /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.due.take_if(|due| *due <= now).is_some() {
+        if self.due.is_some_and(|due| due <= now) {
+            self.reset_connections(now);
+            self.due = None;
             self.with_each_peer(now, Peer::handle_timeout);
         }
         if self.member.deadline().is_some_and(|deadline| deadline <= now) {
@@ -840,7 +843,7 @@ impl Device {
 
     // The local Alertmanager, and probes for host firewalls.
 
-    /// Shows a packet for a peer to the probes and the leave. Returns `None` if one of them has taken it.
+    /// Shows a packet for a peer to the probes, the leave and the resets. Returns `None` if one of them has taken it.
     #[inline(always)]
     fn watch_gossip(
         &mut self,
@@ -877,6 +880,9 @@ impl Device {
                     return None;
                 }
             }
+            if headers.ports.is_some_and(|(_, destination)| destination == port) {
+                self.track_connection(now, id, headers, packet);
+            }
         }
         Some(Role { is_gossip, step })
     }
@@ -890,6 +896,29 @@ impl Device {
             && !matches!(step, Step::Syn(address) if !is_peer(address))
     }
 
+    /// Shows a TCP segment for a peer's gossip port to the resets.
+    fn track_connection(&mut self, now: Instant, id: PeerId, headers: &Headers, packet: &[u8]) {
+        if self.is_between_members(id, headers.source, Step::Syn(headers.destination))
+            && let Some(segment) = Segment::of(headers, packet)
+            && let Some(peer) = self.peers.get_mut(id)
+        {
+            peer.resets_mut().segment_sent(now, segment, tcp::is_closing(headers, packet));
+        }
+    }
+
+    /// Ends the connections to unreachable peers that are due.
+    fn reset_connections(&mut self, now: Instant) {
+        for id in self.peers.ids() {
+            let deadline = self.peers.get(id).and_then(|peer| peer.reset_deadline(now));
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                let others = self.member.peers().filter(|other| *other != id);
+                let others: Vec<_> =
+                    others.filter_map(|other| Some(self.peers.get(other)?.link(now))).collect();
+                self.with_peer(now, id, |peer, cx| peer.reset_connections(cx, &others));
+            }
+        }
+    }
+
     /// Handles the local Alertmanager's whole state on its way to a member, which supersedes earlier gossip.
     #[cold]
     fn state_sent(&mut self, id: PeerId, member: SocketAddr) {
@@ -901,7 +930,7 @@ impl Device {
     /// Handles the start of the local Alertmanager, some time ago. It now connects to each peer.
     pub(crate) fn begin_join(&mut self, now: Instant, ago: Duration) {
         let started = now.checked_sub(ago).unwrap_or(now);
-        self.with_each_peer(now, |peer, _| peer.join_mut().begin(started));
+        self.with_each_peer(now, |peer, _| peer.resets_mut().begin_join(started));
     }
 
     /// Returns true if the local Alertmanager has begun a connection to a peer since the last call.

@@ -224,6 +224,11 @@ impl Evidence {
         self.unconfirmed.is_some_and(|streak| streak.is_recent(now))
     }
 
+    /// Returns the time since which the peer evidently does not receive our responses.
+    pub(super) fn deaf_since(&self, now: Instant) -> Option<Instant> {
+        self.unconfirmed.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.since)
+    }
+
     /// Records the proof that the peer receives our datagrams.
     pub(super) fn session_established(&mut self) {
         self.unconfirmed = None;
@@ -239,13 +244,10 @@ impl Evidence {
         lacks_path: bool,
         has_session: bool,
     ) -> Condition {
-        let deaf = self.unconfirmed.filter(|streak| streak.is_conclusive(now));
+        let deaf = self.deaf_since(now);
         let is_silent = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT
             || lacks_path && now >= heard + NO_PATH_TIMEOUT;
-        let down_since = match deaf {
-            Some(streak) => Some(streak.since),
-            None => (is_silent || !has_session).then_some(heard),
-        };
+        let down_since = deaf.or((is_silent || !has_session).then_some(heard));
         let is_certain = |symptom: &Symptom| match symptom.cause {
             Cause::CopiedKey | Cause::DisallowedSource => true,
             // Anyone can send such datagrams, and they explain nothing while packets pass.

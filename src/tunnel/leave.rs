@@ -82,6 +82,11 @@ impl LocalMember {
         self.peers.insert(id, peer);
     }
 
+    /// Returns the peers that have a member.
+    pub(super) fn peers(&self) -> impl Iterator<Item = PeerId> {
+        self.peers.keys().copied()
+    }
+
     pub(super) fn set_enabled(&mut self, is_enabled: bool) {
         self.is_disabled = !is_enabled;
     }

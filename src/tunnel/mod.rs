@@ -14,7 +14,7 @@
 //!
 //! - `path`: failover between endpoints, and the TCP fallback
 //! - `resend`: gossip that a peer has missed; `sealed_box` encrypts it for the next worker
-//! - `join_deadline`: keeps an unreachable peer from delaying the start of Alertmanager
+//! - `resets`: keeps an unreachable peer from delaying Alertmanager's start, or its gossip with the others
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
 //! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
@@ -31,7 +31,6 @@ mod device;
 mod drops;
 mod handshake_limiter;
 mod health;
-mod join_deadline;
 mod keyring;
 mod keys;
 mod leave;
@@ -43,6 +42,7 @@ mod peer_table;
 mod probe;
 mod query;
 mod resend;
+mod resets;
 pub(crate) mod sealed_box;
 mod session;
 mod sessions;

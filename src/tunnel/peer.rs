@@ -12,14 +12,14 @@ use tracing::debug;
 use super::allowed_ips::AllowedIps;
 use super::drops::{DropReason, Drops};
 use super::health::{Condition, Evidence, Health, Trouble};
-use super::join_deadline::Join;
 use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
 use super::path::{Failing, PathSelector, Purpose};
-use super::probe::{Probes, Step};
+use super::probe::Probes;
 use super::resend::{Gossip, ResendBuffer};
+use super::resets::{Link, LinkState, Resets};
 use super::session::{Opened, Received, RoundTrip};
 use super::sessions::{Identity, Sessions};
 use super::snapshot::{Counters, PeerSnapshot, SessionState};
@@ -30,7 +30,6 @@ use crate::cause::Cause;
 use crate::net::datagram::Endpoint;
 use crate::net::ip::{self, Ecn, Headers};
 use crate::net::offload::Joiner;
-use crate::net::tcp::Segment;
 use crate::sys::locked::Locked;
 
 /// Packets that may wait for a session (`MAX_STAGED_PACKETS` in the kernel's messages.h).
@@ -63,7 +62,7 @@ pub(super) struct Peer {
     /// Packets that wait for a session.
     staged: VecDeque<Vec<u8>>,
     resend: ResendBuffer,
-    join: Join,
+    resets: Resets,
     evidence: Evidence,
     added: Instant,
     /// When the tunnel last came up, after an outage in either direction.
@@ -86,7 +85,7 @@ impl Peer {
             timers: Timers::new(now, gossip.is_some()),
             staged: VecDeque::new(),
             resend: ResendBuffer::new(gossip.map_or(Duration::ZERO, |gossip| gossip.resend)),
-            join: Join::default(),
+            resets: Resets::default(),
             evidence: Evidence::default(),
             added: now,
             up_since: None,
@@ -163,21 +162,6 @@ impl Peer {
         self.counters.tx_packets += 1;
         self.timers.data_sent(cx.now, cx.rng);
         self.keep_fresh(cx, REKEY_AFTER_TIME);
-    }
-
-    /// Reports a step of a TCP handshake with the peer's member to the probes and the join.
-    #[cold]
-    pub(super) fn step_sent(
-        &mut self,
-        cx: &mut Context<'_>,
-        step: Step,
-        headers: &Headers,
-        packet: &[u8],
-    ) {
-        cx.probes.step_sent(cx.now, cx.id, self.last_heard(), step, packet);
-        if let (Step::Syn(_), Some(syn)) = (step, Segment::of(headers, packet)) {
-            self.join.syn_sent(cx.now, syn);
-        }
     }
 
     /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
@@ -300,7 +284,7 @@ impl Peer {
             // The peer has used the session as soon as it had our response.
             let responded = self.keys.last_initiation().map(|(at, _)| at);
             self.timers.confirmed(cx.now, responded);
-            responded.iter().for_each(|at| self.join.set_round_trip(cx.now - *at));
+            responded.iter().for_each(|at| self.resets.set_round_trip(cx.now - *at));
             self.established(cx);
         }
         self.resend_lost(cx);
@@ -495,7 +479,7 @@ impl Peer {
             }
         })?;
         self.timers.response_received(cx.now, round_trip.as_ref().map(|it| it.time));
-        round_trip.iter().for_each(|it| self.join.set_round_trip(it.time));
+        round_trip.iter().for_each(|it| self.resets.set_round_trip(it.time));
         if let Some(RoundTrip { time, is_exact: true }) = round_trip {
             self.round_trip = Some(time);
         }
@@ -761,19 +745,13 @@ impl Peer {
         self.timers.keepalive_changed(now, seconds);
     }
 
-    /// Returns the time of the next [`Self::handle_timeout`].
+    /// Returns the time of the next [`Self::handle_timeout`] or [`Self::reset_connections`].
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        self.timers.next().into_iter().chain(self.join_deadline(now)).min()
+        self.timers.next().into_iter().chain(self.reset_deadline(now)).min()
     }
 
     /// Runs the timers that are due.
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
-        if self.join_deadline(cx.now).is_some_and(|deadline| deadline <= cx.now)
-            && let Some(reset) = self.join.reset().and_then(|reset| reset.to_packet())
-        {
-            debug!(peer = %self.public_key, "no response to Alertmanager's initial join: reset");
-            cx.packets.inject(&reset);
-        }
         self.resend.expire(cx.now);
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
@@ -824,9 +802,18 @@ impl Peer {
         }
     }
 
-    /// Returns when to reset the connection of Alertmanager's initial join.
-    fn join_deadline(&self, now: Instant) -> Option<Instant> {
-        self.join.deadline(|| self.health(now).down_since.is_none())
+    /// Returns the time of the next [`Self::reset_connections`].
+    pub(super) fn reset_deadline(&self, now: Instant) -> Option<Instant> {
+        self.resets.deadline(|| self.link(now))
+    }
+
+    /// Ends the connections that Alertmanager should not wait for. `others` are the tunnels to the other members.
+    pub(super) fn reset_connections(&mut self, cx: &mut Context<'_>, others: &[Link]) {
+        let packets = self.resets.poll(cx.now, self.link(cx.now), others);
+        if !packets.is_empty() {
+            debug!(peer = %self.public_key, "no response: gossip connections reset");
+        }
+        packets.iter().for_each(|packet| cx.packets.inject(packet));
     }
 
     // State.
@@ -847,8 +834,8 @@ impl Peer {
         &mut self.path
     }
 
-    pub(super) fn join_mut(&mut self) -> &mut Join {
-        &mut self.join
+    pub(super) fn resets_mut(&mut self) -> &mut Resets {
+        &mut self.resets
     }
 
     pub(super) fn resend(&self) -> &ResendBuffer {
@@ -923,6 +910,22 @@ impl Peer {
             is_isolated.then_some(Trouble::NoEndpoint.into()),
         ]);
         Condition { symptom, ..health }
+    }
+
+    /// Returns the first signs of an outage, which [`Self::health`] reports only seconds later.
+    pub(super) fn link(&self, now: Instant) -> Link {
+        let state = if let Some(since) = self.evidence.deaf_since(now) {
+            LinkState::OneDirection(since)
+        } else if !self.path.has_destination(now) {
+            LinkState::NoPath
+        } else if let Some(since) = self.timers.unanswered_since() {
+            LinkState::Unanswered(since)
+        } else if self.evidence.has_unconfirmed_response(now) {
+            LinkState::Unconfirmed
+        } else {
+            self.up_since.map_or(LinkState::Unconfirmed, LinkState::Up)
+        };
+        Link { heard: self.last_heard(), state }
     }
 
     pub(super) fn snapshot(&self, now: Instant, health: Health, ips: &[IpNet]) -> PeerSnapshot {

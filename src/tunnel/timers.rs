@@ -444,6 +444,11 @@ impl Timers {
         self.unanswered_initiations
     }
 
+    /// Returns the time of the first of those initiations.
+    pub(super) fn unanswered_since(&self) -> Option<Instant> {
+        (self.unanswered_initiations > 0).then_some(self.unanswered_since)
+    }
+
     /// Returns true if a packet still needs the current handshake.
     pub(super) fn is_handshake_wanted(&self, now: Instant) -> bool {
         self.wanted_until.is_some_and(|until| now < until)

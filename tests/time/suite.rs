@@ -14,6 +14,7 @@ mod health;
 mod net;
 mod outages;
 mod resend;
+mod resets;
 mod schedule;
 mod slow;
 mod tcp_fallback;

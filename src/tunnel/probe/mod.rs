@@ -172,14 +172,7 @@ impl Probes {
         let Some(response) = self.round.response(headers, packet) else { return false };
         let result = if response.flags == SYN | ACK {
             // Abort the handshake before Alertmanager accepts the connection.
-            let reset = Segment {
-                from: response.to,
-                to: response.from,
-                sequence: response.acknowledged,
-                acknowledged: 0,
-                flags: RST,
-            };
-            reset.to_packet().iter().for_each(|reset| tun.inject(reset));
+            response.reset().to_packet().iter().for_each(|reset| tun.inject(reset));
             GossipPort::Open
         } else if response.flags & RST != 0 {
             GossipPort::Closed

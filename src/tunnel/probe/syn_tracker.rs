@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use crate::net::ip::{Headers, TCP};
+use crate::net::ip::{Headers, ICMP, ICMPV6, TCP};
 use crate::net::tcp::{ACK, RST, SYN};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -15,8 +15,6 @@ pub(super) const LOSS_TTL: Duration = Duration::from_secs(150);
 /// Lost SYNs that indicate a firewall. A single one may be lost for another reason.
 const LOSS_THRESHOLD: u32 = 3;
 
-const ICMP: u8 = 1;
-const ICMPV6: u8 = 58;
 /// ICMP's "destination unreachable", and its code for "fragmentation needed", which no firewall sends.
 const UNREACHABLE: u8 = 3;
 const TOO_LARGE: u8 = 4;

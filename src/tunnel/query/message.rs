@@ -7,11 +7,9 @@
 
 use std::net::IpAddr;
 
-use crate::net::ip::{Headers, checksum};
+use crate::net::ip::{Headers, ICMP, ICMPV6, checksum};
 use crate::tunnel::keys::PublicKey;
 
-const ICMP: u8 = 1;
-const ICMPV6: u8 = 58;
 /// Types of ICMP and ICMPv6 messages.
 const REQUEST: u8 = 8;
 const REPLY: u8 = 0;
