@@ -163,7 +163,8 @@ impl Mesh {
     fn with(kinds: &[Kind], seed: u64) -> Self {
         MockClock::set_time(Duration::ZERO);
         let (now, mut rng) = (Instant::now(), fastrand::Rng::with_seed(seed));
-        let station = |(n, kind): (u8, &Kind)| Station::new(n, now, (*kind != Kind::Bare).then(gossip));
+        let station =
+            |(n, kind): (u8, &Kind)| Station::new(n, now, (*kind != Kind::Bare).then(gossip));
         let stations = (1..).zip(kinds).map(station).collect();
         let mut mesh = Self { stations, lost: &[], start: now, now, next_port: 40_000 };
 
@@ -194,7 +195,10 @@ impl Mesh {
     /// Connects the first machine to the second, and returns its last segment.
     fn establish(&mut self) -> Segment {
         let Segment { from, to, .. } = self.dial(2, GOSSIP);
-        self.send(2, Segment { from: to, to: from, sequence: 500, acknowledged: 101, flags: SYN | ACK });
+        self.send(
+            2,
+            Segment { from: to, to: from, sequence: 500, acknowledged: 101, flags: SYN | ACK },
+        );
         let ack = Segment { from, to, sequence: 101, acknowledged: 501, flags: ACK };
         self.send(1, ack);
         ack
@@ -239,7 +243,9 @@ impl Mesh {
     }
 
     fn deliver(&mut self) {
-        while let Some((sender, station)) = (1..).zip(&mut self.stations).find(|(_, it)| !it.sent.is_empty()) {
+        while let Some((sender, station)) =
+            (1..).zip(&mut self.stations).find(|(_, it)| !it.sent.is_empty())
+        {
             let (from, (to, datagram)) = (station.address, station.sent.remove(0));
             for (receiver, station) in (1..).zip(&mut self.stations) {
                 if station.address == to && !self.lost.contains(&(sender, receiver)) {
