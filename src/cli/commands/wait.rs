@@ -25,6 +25,8 @@ use crate::text::wrap;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two checks of --joined, each of which makes every member serialize its full state.
 const JOINED_INTERVAL: Duration = Duration::from_millis(500);
+/// The time that a daemon gets at the deadline if it has answered before. A slow reply must not hide what is missing.
+const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Wait until the overlay is ready: for start scripts and health checks
@@ -103,7 +105,8 @@ pub(super) fn run(
         let left = || timeout.saturating_sub(started.elapsed());
 
         // The last request is sent at the deadline, and still needs a nonzero timeout.
-        let reply = fetch_state_within(&interface, left().max(INTERVAL));
+        let min_timeout = if progress.missing.is_empty() { INTERVAL } else { LAST_REPLY_TIMEOUT };
+        let reply = fetch_state_within(&interface, left().max(min_timeout));
         let status = match reply {
             Ok(status) => status,
             // Without --timeout this is a health check, which must fail at once. With it, hushwire may still start.
