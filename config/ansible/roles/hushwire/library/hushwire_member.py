@@ -1,8 +1,9 @@
 """Observes and moves the Alertmanager of one machine, which is a systemd service or a Docker container.
 
 step=observe  changes nothing
-step=prepare  installs the launcher for a container, and tries the command that it will get
+step=prepare  installs or updates the launcher for a container, and tries the command that it will get
 step=hold     stops it, and keeps a reboot or a restart policy from starting it
+step=export   returns the state that a held member has saved
 step=resume   starts a held member as it was, and releases it
 step=attach   runs it through the launcher, on its current address and with the required peers
 step=release  gives a held member its start at boot, or its restart policy, back
@@ -12,21 +13,30 @@ A step that has begun also finishes when Ansible is interrupted, so a restart ne
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import http.client
+import io
 import json
 import os
 import re
 import signal
 import socket
+import tarfile
+import tempfile
 import time
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+STEPS = ["observe", "prepare", "hold", "export", "resume", "attach", "release"]
 # Exists while the member is held, and has its restart policy, or whether its unit was enabled.
 HELD = Path("/var/lib/hushwire-held")
+# Is written just before a member stops, and has its storage path, which only a running Alertmanager shows.
+STOPPED = Path("/var/lib/hushwire-stopped")
+STATE_FILES = ("silences", "nflog")
+DEBIAN_STORAGE = "/var/lib/prometheus/alertmanager"
 DEBIAN_DEFAULTS = Path("/etc/default/prometheus-alertmanager")
 CONFIG = Path("/etc/hushwire/hushwire.toml")
 NETNS = CONFIG.with_suffix(".netns")
@@ -131,6 +141,8 @@ class Member:
         self.address: str = module.params["member"]["address"].partition("/")[0]
         self.flags: str = module.params["member"]["flags"]
         self.required_peers: list[str] = module.params["required_peers"]
+        # Only the remaining member of a switch gets this: the files that another one has saved, in Base64.
+        self.spare: dict[str, str] | None = module.params.get("spare")
 
     def run(self, *command: str, check: bool = True) -> str:
         status, output, errors = self.module.run_command(list(command), expand_user_and_vars=False)
@@ -188,10 +200,56 @@ class Member:
         return 0
 
     def install_launcher(self) -> bool:
-        """Returns true if the copy was missing."""
-        was_missing = not LAUNCHER.exists()
+        """Returns true if the copy was missing or outdated."""
+        before = LAUNCHER.read_bytes() if LAUNCHER.exists() else None
         self.run("hushwire", "install-launcher", str(LAUNCHER.parent))
-        return was_missing
+        return LAUNCHER.read_bytes() != before
+
+    def read(self, path: Path) -> tuple[float, bytes]:
+        """Returns the modification time and the content of one of Alertmanager's files; the time 0 if it is missing."""
+        try:
+            with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
+                return os.fstat(file.fileno()).st_mtime, file.read()
+        except FileNotFoundError:
+            return 0, b""
+
+    def write(self, path: Path, content: bytes) -> None:
+        with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
+            file.write(content)
+            os.fchmod(file.fileno(), 0o644)
+        os.replace(file.name, path)
+
+    def note_stop(self, process: Process) -> None:
+        if process.words:
+            is_debians = os.path.basename(process.words[0]) == DEBIAN_DEFAULTS.name
+            storage = flag(process.words, "--storage.path", DEBIAN_STORAGE if is_debians else "data")
+            STOPPED.write_text(os.path.join(os.readlink(f"/proc/{process.pid}/cwd"), storage))
+
+    def saved(self) -> dict[str, str]:
+        """Returns the state files that are newer than the stop, in Base64."""
+        if not STOPPED.exists():
+            return {}
+        # Docker reports whole seconds.
+        stop = int(STOPPED.stat().st_mtime)
+        files = {name: self.read(Path(STOPPED.read_text(), name)) for name in STATE_FILES}
+        return {name: base64.b64encode(content).decode() for name, (at, content) in files.items() if at >= stop}
+
+    def unsaved(self) -> list[str]:
+        return sorted(set(STATE_FILES) - set(self.saved())) if STOPPED.exists() else []
+
+    def recover(self, unsaved: list[str]) -> None:
+        """Gives the stopped member the spare copies of these files. It must start in any case, since no other runs."""
+        for name in unsaved:
+            if self.spare and name in self.spare:
+                # Such a file is a sequence of records, in which a later one replaces an earlier one.
+                path = Path(STOPPED.read_text(), name)
+                self.write(path, self.read(path)[1] + base64.b64decode(self.spare[name]))
+                effect = "It got the copy of a member that had stopped before it, which lacks any later change."
+            elif name == "silences":
+                effect = "Restore them with `amtool silence import /var/lib/hushwire-silences.json`."
+            else:
+                effect = "Firing alerts may page again."
+            self.module.warn(f"The remaining Alertmanager has not saved its {name}. {effect}")
 
 
 class Service(Member):
@@ -230,7 +288,18 @@ class Service(Member):
             self.remove_tls()
         # Behind TLS, `attach` cannot see that the other members have stopped.
         is_hidden = self.state(process) == "outside" and flag(process.words, TLS, "")
+        is_remaining = self.spare is not None and self.state(process) == "outside"
+        if is_remaining:
+            self.note_stop(process)
         self.run("hushwire", "attach", self.name, *(["--force"] if is_hidden else []))
+        # `attach` restarts it in one step, so that it can roll back. The successor notifies nothing while it settles.
+        unsaved = self.unsaved() if is_remaining else []
+        if unsaved:
+            self.run("systemctl", "stop", self.name)
+            try:
+                self.recover(unsaved)
+            finally:
+                self.start()
         if not self.is_current(self.process()):
             self.run("systemctl", "restart", self.name)
 
@@ -282,6 +351,22 @@ class Container(Member):
 
     def exit_status(self) -> int:
         return int(self.inspect()["State"]["ExitCode"])
+
+    def read(self, path: Path) -> tuple[float, bytes]:
+        # The volume of a stopped container need not be mounted on the host.
+        copy = ["docker", "cp", f"{self.name}:{path}", "-"]
+        status, output, _ = self.module.run_command(copy, encoding=None, expand_user_and_vars=False)
+        if status != 0:
+            return 0, b""
+        with tarfile.open(fileobj=io.BytesIO(output)) as archive:
+            entry = archive.getmembers()[0]
+            file = archive.extractfile(entry) if entry.isfile() else None
+            return (entry.mtime, file.read()) if file else (0, b"")
+
+    def write(self, path: Path, content: bytes) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            super().write(Path(directory, path.name), content)
+            self.run("docker", "cp", f"{directory}/{path.name}", f"{self.name}:{path.parent}")
 
     def needs_interface(self) -> bool:
         return self.needs_netns() or self.needs_driver() or self.has_stale_netns()
@@ -365,7 +450,7 @@ class Container(Member):
         """Fails if the container would not come up on the overlay. Returns true if it has installed the launcher."""
         if self.needs_netns() and re.search(r" 0\.[0-6]\.", self.run("hushwire", "--version")):
             raise Failure(f"{self.name} needs hushwire 0.7 or later. No Alertmanager was changed.")
-        is_changed = (self.needs_copy() or not self.process().pid) and self.install_launcher()
+        is_changed = (LAUNCHER.exists() or self.needs_copy() or not self.process().pid) and self.install_launcher()
         if not self.has_launcher:
             self.try_command()
         return is_changed
@@ -413,8 +498,19 @@ class Container(Member):
         if self.needs_copy():
             self.replace()
         elif not self.is_current(self.process()):
-            self.run("docker", "restart", "-t", "60", self.name)
+            try:
+                self.stop()
+            finally:
+                self.start()
             self.wait_for_api()
+
+    def stop(self) -> None:
+        """Stops the container. If it is the remaining member, makes sure that its successor finds the state."""
+        if self.spare is not None:
+            self.note_stop(self.process())
+        self.run("docker", "stop", "-t", "60", self.name)
+        if self.spare is not None:
+            self.recover(self.unsaved())
 
     def set_netns(self) -> None:
         """Makes hushwire put its interface into the container with this name."""
@@ -433,7 +529,7 @@ class Container(Member):
         config, networks = self.copy_config(), self.copy_networks()
         new = self.create("new", config, networks)
         try:
-            self.run("docker", "stop", "-t", "60", old)
+            self.stop()
             self.run("docker", "rename", old, f"{self.name}-hushwire-old")
             self.run("docker", "rename", new, self.name)
             self.run("docker", "start", new)
@@ -569,6 +665,7 @@ def take_step(member: Service | Container | MissingContainer, step: str, is_dry_
     if step == "hold":
         is_due = member.exists and bool(before.pid or not HELD.exists())
         if member.exists and not is_dry_run:
+            member.note_stop(before)
             member.hold()
         return is_due
     if step == "attach":
@@ -577,14 +674,17 @@ def take_step(member: Service | Container | MissingContainer, step: str, is_dry_
         needed_interface = member.needs_interface()
         if member.has_stale_netns():
             member.remove_netns()
-        member.attach()
+        try:
+            member.attach()
+        finally:
+            member.run("rm", "-f", str(STOPPED))
         return needed_interface or member.process().pid != before.pid
     if step in ("resume", "release") and HELD.exists():
         if not is_dry_run:
             if step == "resume":
                 member.start()
             member.release()
-            HELD.unlink()
+            member.run("rm", "-f", str(STOPPED), str(HELD))
         return True
     return False
 
@@ -615,9 +715,10 @@ def describe(member: Service | Container | MissingContainer) -> dict[str, Any]:
 def main() -> None:
     module = AnsibleModule(
         argument_spec={
-            "step": {"required": True, "choices": ["observe", "prepare", "hold", "resume", "attach", "release"]},
+            "step": {"required": True, "choices": STEPS},
             "member": {"required": True, "type": "dict"},
             "required_peers": {"type": "list", "elements": "str", "default": []},
+            "spare": {"type": "dict", "no_log": True},
         },
         supports_check_mode=True,
     )
@@ -625,8 +726,11 @@ def main() -> None:
         signal.signal(number, signal.SIG_IGN)
     try:
         member = find_member(module)
-        changed = take_step(member, module.params["step"], module.check_mode)
-        module.exit_json(changed=changed, **describe(member))
+        step = module.params["step"]
+        if step == "export":
+            module.exit_json(changed=False, saved=member.saved())
+        changed = take_step(member, step, module.check_mode)
+        module.exit_json(changed=changed, unsaved=member.unsaved() if step == "hold" else [], **describe(member))
     except Failure as failure:
         module.fail_json(msg=str(failure))
 
