@@ -6,16 +6,17 @@
 #         |                           |                        |                        |
 #         +------------------------ bridge ---------------------------------------------+
 #
-# Needs root and some minutes. Each Molecule scenario gets its own machines, and they run in parallel.
+# Needs root and some minutes. Each Molecule scenario gets its own machines, and two run at a time.
 set -euo pipefail
 
 readonly USAGE='usage: scripts/ansible.sh [--short | COMMAND...]
-  --short  only the lints, the switch of a service and of a container, and an
-           added container
+  --short  only the lints, and the rolling restart and the switch of a live
+           cluster in Docker
   COMMAND  runs beside the machines instead of the tests, such as
-           ansible-playbook --inventory inventory.yml playbook.yml
+           molecule test --scenario-name services
   PACKAGE  in the environment: a Debian package, instead of a new build'
-readonly PROGRAMS='ip:iproute2 unshare:util-linux ssh:openssh-client virtualenv:virtualenv openssl:openssl unzip:unzip'
+readonly PROGRAMS='ip:iproute2 unshare:util-linux ssh:openssh-client virtualenv:virtualenv openssl:openssl unzip:unzip
+  tcpdump:tcpdump'
 readonly WORK=target/ansible
 # The version of the PyPI package `ansible`, which bundles the collection community.docker.
 readonly BUNDLE=12.3.0
@@ -43,17 +44,29 @@ main() {
   export TREE HUSHWIRE_PACKAGE CGROUPS
   trap 'find /sys/fs/cgroup -ignore_readdir_race -depth -type d -path "*/hushwire-ansible-$$-*" -delete' EXIT
   case ${1-} in
-    '') test_scenarios service docker entrypoints default ;;
-    --short) test_scenarios service docker ;;
+    '')
+      lint
+      test_scenarios default switch_docker
+      test_scenarios new_cluster services
+      test_scenarios new_services proxied
+      test_scenarios switch_service switch_entrypoints
+      ;;
+    --short)
+      lint
+      MACHINES='1 2' test_scenarios default switch_docker
+      ;;
     *) with_machines command "$@" ;;
   esac
+}
+
+lint() {
+  (cd config/ansible && ANSIBLE_ROLES_PATH=$PWD/roles ansible-lint --offline --strict --profile production)
 }
 
 # test_scenarios SCENARIO...: prints the output of each when all have ended.
 test_scenarios() {
   local scenario failed=()
   local -A pids
-  (cd config/ansible && ANSIBLE_ROLES_PATH=$PWD/roles ansible-lint --offline --strict --profile production)
   for scenario; do
     with_machines "$scenario" molecule test --scenario-name "$scenario" >"$WORK/$scenario.log" 2>&1 &
     pids[$scenario]=$!
@@ -69,7 +82,7 @@ with_machines() {
     scripts/ansible.sh inside "${@:2}"
 }
 
-# Downloads the packages that Ansible needs and the tree lacks, again when the tree or this list may have changed.
+# Downloads the packages that Ansible and the scenarios need, and the tree lacks, again when the tree or this list may have changed.
 download_additions() {
   [[ ! $WORK/debs/complete -nt $TREE || scripts/ansible.sh -nt $WORK/debs/complete ]] || return 0
   rm -rf "$WORK/debs"
@@ -77,7 +90,7 @@ download_additions() {
   flock scripts/lib/apt-install.sh apt-get update --quiet=2
   flock scripts/lib/apt-install.sh apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
     -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
-    -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests
+    -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests haproxy socat
   touch "$WORK/debs/complete"
 }
 
@@ -107,7 +120,7 @@ install_collection() {
 }
 
 inside() {
-  local number
+  local number machines=${MACHINES:-1 2 3}
   mount -t tmpfs machines "$WORK/machines"
   mount -t tmpfs -o mode=755 run /run
   echo '127.0.0.1 localhost' >"$WORK/machines/hosts"
@@ -118,10 +131,10 @@ inside() {
   ip link set bridge up
   ip address add 192.0.2.254/24 dev bridge
   install_additions
-  for number in 1 2 3; do boot "$number" </dev/null >"$WORK/machines/console$number" 2>&1 & done
+  for number in $machines; do boot "$number" </dev/null >"$WORK/machines/console$number" 2>&1 & done
   export PAGES=$PWD/$WORK/machines/pages
   receive_pages &
-  for number in 1 2 3; do wait_for_ssh "$number"; done
+  for number in $machines; do wait_for_ssh "$number"; done
 
   export ANSIBLE_REMOTE_USER=root ANSIBLE_PRIVATE_KEY_FILE=$PWD/$WORK/machines/key ANSIBLE_HOST_KEY_CHECKING=False
   export ANSIBLE_SSH_COMMON_ARGS='-o UserKnownHostsFile=/dev/null'
@@ -147,6 +160,7 @@ install_additions() {
   mount --bind /dev "$root/dev"
   DEBIAN_FRONTEND=noninteractive chroot "$root" sh -c 'dpkg --install /tmp/*.deb' >"$WORK/machines/base/log" 2>&1 ||
     { cat "$WORK/machines/base/log" >&2; exit 1; }
+  rm -f "$root/etc/systemd/system/multi-user.target.wants/haproxy.service"
   umount "$root/dev" "$root"
 }
 

@@ -1,27 +1,66 @@
-- name: Connect the machines
+- name: Step 1, on all machines, connect them and restart no Alertmanager
   hosts: alertmanager
   become: true
-  roles:
-    - role: hushwire
-      # If a member runs outside the overlay, stop all but one. The next play starts them again.
-      hushwire_switch: true
-
-# With Debian's package of Alertmanager, or a container.
-- name: Run Alertmanager
-  # One after the other, beginning with the members that are not on the overlay yet.
-  hosts: hushwire_first:alertmanager
-  serial: 1
-  become: true
-  vars:
-    # A restarted Alertmanager holds no alerts until Prometheus has resent them.
-    alert_resend_seconds: 130
+  gather_facts: false
+  any_errors_fatal: true
   tasks:
-    - name: Install Alertmanager
-      ansible.builtin.apt:
-        name: prometheus-alertmanager
-      when: hushwire_container == '' and hushwire_unit == 'prometheus-alertmanager'
-
-    - name: Start Alertmanager on the overlay
+    # Installs the package, creates the key, writes the shared file, and starts hushwire: for a container, with
+    # `hushwire attach docker:NAME`. A new cluster gets `strict` now. A live one must pass `hushwire wait --joined`.
+    - name: Set up the tunnels
       ansible.builtin.import_role:
         name: hushwire
-        tasks_from: attach
+        tasks_from: connect
+
+- name: Step 2, on one machine at a time, run Alertmanager on the overlay
+  # Step 1 fills this group, with new and stopped members first. A failure ends the run before the next machine.
+  hosts: hushwire_members
+  serial: 1
+  become: true
+  gather_facts: false
+  tasks:
+    # Replace this task with your own, and add the marked lines. Nothing else creates, stops or changes a container.
+    - name: Run the container
+      community.docker.docker_container:
+        name: "{{ hushwire_container }}"
+        image: prom/alertmanager
+        restart_policy: always
+        entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]  # for hushwire
+        stop_timeout: 30                                                              # for hushwire
+        command:
+          - --config.file=/etc/alertmanager/alertmanager.yml
+          - --storage.path=/alertmanager
+        ports:
+          - 9093:9093
+        volumes:
+          - /etc/alertmanager:/etc/alertmanager:ro
+          - alertmanager:/alertmanager
+          - /opt/hushwire:/opt/hushwire:ro          # for hushwire
+          - /var/lib/hushwire:/var/lib/hushwire:ro  # for hushwire
+      when: hushwire_container != ''
+
+    # `hushwire attach UNIT` restarts an installed service, unless it is attached already. A stopped one is started.
+    - name: Attach the service
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: service
+      when: hushwire_container == ''
+
+    # The member must be on the overlay now, and pass `hushwire wait --joined` if another one runs. After a restart,
+    # Prometheus gets 130 s (alert_resend_seconds) to resend its alerts. New and stopped members start without a pause.
+    - name: Wait until the next member may restart
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: wait
+
+- name: Step 3, on all machines, block gossip outside the tunnel
+  hosts: alertmanager
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    # Fails if a member still runs outside the overlay. Otherwise adds `strict` to the shared file, and reloads
+    # hushwire. No later run removes it.
+    - name: Turn strict on
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: strict

@@ -173,7 +173,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__attach)
-            opts="-h --no-restart --migrate --no-timers --force --config --help"
+            opts="-h --no-restart --migrate --no-timers --force --json --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -195,13 +195,17 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__check)
-            opts="-h --config --help"
+            opts="-h --config --json --member --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --config)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --member)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

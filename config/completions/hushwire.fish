@@ -68,6 +68,8 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l config -d
 complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l remove -d 'Remove the tables of all interfaces'
 complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
+complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l member -d 'Alertmanager\'s service, or docker:NAME [default: the only Alertmanager here]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l json -d 'Print the state of hushwire, strict and Alertmanager on this machine as JSON'
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand reload" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand reload" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
@@ -125,6 +127,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l config -d '
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-restart -d 'Do not restart the service, or hushwire; the change takes effect at its next start'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-timers -d 'Keep Alertmanager\'s default timers, and send no leave after a crash'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l force -d 'Attach it even if that splits a live cluster, or cuts off a member'
+complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l json -d 'Print the result as JSON, with the fields "changed" and "message"'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l no-restart -d 'Do not restart the service, or hushwire; the change takes effect at its next start'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l restore -d 'Use the service\'s own cluster flags again, which may mean plaintext gossip'

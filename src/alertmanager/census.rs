@@ -7,10 +7,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::memberlist::{self, Alive, Error, Member};
+use crate::config::model::Config;
 use crate::sys::parallel;
 
 /// The time for a ping and its acknowledgement. It covers one retransmitted SYN.
 const PING_TIMEOUT: Duration = Duration::from_millis(2500);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An entry of a member list: the advertised address, and the name.
 pub(crate) type Identity = (SocketAddr, Vec<u8>);
@@ -32,6 +34,26 @@ pub(crate) fn take(
         let listed = memberlist::fetch_one(address, label, timeout)?;
         Ok(Answer { identity: identify(address, &listed, label), listed })
     })
+}
+
+/// Returns the members of the other machines. `config` is that of this machine.
+pub(crate) fn other_members(config: &Config) -> Vec<Member> {
+    let member = |peer| {
+        let address = (config.address_of(peer)?, config.gossip_port()).into();
+        Some(Member { name: peer.label(), address })
+    };
+    config.peers.iter().filter(|peer| config.gossips_with(peer)).filter_map(member).collect()
+}
+
+/// Returns the machines whose member answers on the overlay, and has not moved there.
+pub(crate) fn peers_outside(config: &Config, label: &str) -> Vec<String> {
+    let peers = other_members(config);
+    let answers = take(&peers, label, QUERY_TIMEOUT);
+    let outside = peers.into_iter().zip(answers).filter_map(|(peer, answer)| {
+        let (advertised, _) = answer.ok()?.identity?;
+        (!config.is_in_overlay(advertised.ip())).then_some(peer.name)
+    });
+    outside.collect()
 }
 
 /// Returns the entry of a member list that belongs to the member at an address.

@@ -10,6 +10,7 @@
 //! - [`observe`]: what `doctor`, `wait` and `attach` see of the local Alertmanager
 //! - [`container`]: the containers of Alertmanager, and what their definitions lack
 //! - [`convergence`]: whether this member has joined, and whether the next one may restart
+//! - [`standing`]: whether the member is absent, alone, in a live cluster or on the overlay, for automation
 //! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that has yet to move
 //!
 //! Shared modules:
@@ -34,6 +35,7 @@ pub(crate) mod live_cluster;
 pub mod memberlist;
 pub(crate) mod membership;
 pub(crate) mod observe;
+pub(crate) mod standing;
 pub(crate) mod strict;
 pub(crate) mod systemd;
 mod words;

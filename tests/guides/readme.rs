@@ -143,6 +143,15 @@ fn readme_and_docker_guide_show_the_same_recipe_as_the_shipped_file() {
     );
 }
 
+/// Molecule runs the shipped files.
+#[test]
+fn ansible_guide_shows_the_shipped_files() {
+    let playbook = include_str!("../../config/ansible/playbook.yml");
+    assert_eq!(guides::block("block:ansible-playbook"), playbook);
+    let inventory = include_str!("../../config/ansible/inventory.yml");
+    assert_eq!(guides::block("block:ansible-inventory"), inventory);
+}
+
 #[test]
 fn every_dependency_is_explained() {
     let (_, manifest) = include_str!("../../Cargo.toml").split_once("\n[dependencies]\n").unwrap();

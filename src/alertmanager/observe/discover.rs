@@ -111,6 +111,20 @@ impl Process {
         Some(Self { pid: *self.ids("PPid:").first()? })
     }
 
+    /// Names this Alertmanager for a message.
+    pub(crate) fn describe(&self) -> String {
+        match (self.other_container(), self.unit()) {
+            (Some((_, id)), _) => format!("the Alertmanager in container {id:.12}"),
+            (None, Some(unit)) => format!("the Alertmanager of {unit}"),
+            (None, None) => format!("the Alertmanager with PID {}", self.pid),
+        }
+    }
+
+    /// Returns its effective uid.
+    pub(crate) fn uid(&self) -> Option<u32> {
+        self.ids("Uid:").get(1).copied()
+    }
+
     /// Returns true unless it has exited.
     pub(crate) fn is_running(&self) -> bool {
         self.binary().is_ok()

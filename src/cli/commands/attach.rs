@@ -68,6 +68,9 @@ pub(crate) struct AttachArgs {
     /// Attach it even if that splits a live cluster, or cuts off a member
     #[arg(long)]
     force: bool,
+    /// Print the result as JSON, with the fields "changed" and "message"
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     file: ConfigFile,
 }
@@ -130,6 +133,7 @@ pub(super) fn attach(
         no_timers: arguments.no_timers,
         no_restart: arguments.unit.no_restart,
         force: arguments.force,
+        json: arguments.json,
     };
     guarded(&name, out, |guard, out| attach_container::attach(&request, environment, guard, out))
 }
@@ -215,6 +219,7 @@ fn move_unit(
         && !config.is_strict()
         && service.alertmanager().is_some_and(|it| !it.flags().peers().is_empty());
 
+    let former_record = record::read(service.name());
     let mut joined = None;
     let applied = attach::apply(service, Some(mode(running.as_deref())), restart, || {
         if is_moving {
@@ -238,7 +243,10 @@ fn move_unit(
         // The earlier command may have been killed before its check.
         rolling::wait_until_unsplit(service.name(), config).map_err(Failure::failed)?;
     }
-    print(&describe_attached(service, applied, joined, arguments.migrate, config), out)?;
+    let has_changed = matches!(applied, Applied::Restarted { .. })
+        || record::read(service.name()) != former_record;
+    let text = describe_attached(service, applied, joined, arguments.migrate, config);
+    print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
 
     // A migration keeps the old transport for now.
     warn(arguments.migrate.is_none().then(|| attach::tls_warning(service)).flatten());
@@ -434,6 +442,20 @@ fn describe(service: &Service, applied: &Applied, state: &str) -> String {
             };
             format!("{name} is {state}, from its next start: `systemctl {verb} {name}`")
         }
+    }
+}
+
+/// Prints the result of `attach`, whose lines are wrapped already.
+pub(super) fn print_outcome(
+    text: &str,
+    has_changed: bool,
+    as_json: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    if as_json {
+        writeln!(out, "{:#}", serde_json::json!({"changed": has_changed, "message": text}))
+    } else {
+        out.write_all(text.as_bytes())
     }
 }
 

@@ -1,6 +1,6 @@
 //! `hushwire check`: prints every error of the configuration, or a summary for this machine.
 //!
-//! It changes nothing, and sends nothing to another machine: host names of peers are not resolved.
+//! It changes nothing, and resolves no host name of a peer. Only `--json` queries other machines, through the tunnel.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use clap::Args;
 
-use super::{Environment, Failure, remark, running_with};
+use super::{Environment, Failure, check_report, remark, running_with};
 use crate::alertmanager::{live_cluster, strict};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::{Config, Keys};
@@ -34,6 +34,9 @@ const INDENT: usize = 12;
 /// Prints a summary for this machine, or every error in the file with its line.
 /// Also finds files that the systemd service cannot read. Needs no root, only
 /// permission to read the key files.
+///
+/// With --json, which needs root, it prints the state of this machine instead of
+/// the summary, even before hushwire runs. hushwire(8) describes the fields.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
@@ -43,11 +46,26 @@ Example, before a restart:
 
 Exit codes:
   0  the configuration has no errors
+  1  with --json: the state of this machine's Alertmanager is unclear
   2  the configuration has errors"
 )]
 pub(crate) struct CheckArgs {
     #[command(flatten)]
     pub(crate) file: ConfigFile,
+    /// Print the state of hushwire, strict and Alertmanager on this machine as JSON
+    #[arg(long)]
+    json: bool,
+    /// Alertmanager's service, or docker:NAME [default: the only Alertmanager here]
+    #[arg(long, value_name = "UNIT", requires = "json")]
+    member: Option<String>,
+}
+
+/// A configuration without errors.
+struct Valid {
+    config: Config,
+    keys: Keys,
+    /// The reasons why gossip may fail with it nonetheless.
+    risks: Vec<String>,
 }
 
 pub(super) fn run(
@@ -55,7 +73,16 @@ pub(super) fn run(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    check_file(arguments.file.path(), environment, out)
+    let path = arguments.file.path();
+    if !arguments.json {
+        return check_file(path, environment, out);
+    }
+
+    let Valid { config, keys, risks } = validate(path, environment)?;
+    risks.iter().for_each(|risk| warn(risk));
+    let (place, member) = (place_of(path, &config), arguments.member.as_deref());
+    let report = check_report::report(&config, &keys, place, member, environment)?;
+    Ok(writeln!(out, "{report:#}")?)
 }
 
 /// Prints the warnings and the summary of a configuration file, or fails with its errors.
@@ -64,6 +91,36 @@ pub(super) fn check_file(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
+    let Valid { config, keys, risks } = validate(path, environment)?;
+    let place = place_of(path, &config);
+    let verdict = match risks.is_empty() && config.allows_gossip() {
+        true => "good",
+        false => "valid, but gossip may fail with it",
+    };
+
+    let running = running_with(place);
+    for warning in host_warnings(&config, place, running.as_ref()).into_iter().chain(risks) {
+        warn(&warning);
+    }
+
+    let mut text = format!("{}: {verdict}\n", config.path.display());
+    text += &summary(&config, &keys);
+    if let Some(running) = running
+        && let Some(drift) = Drift::detect(&running, environment.state_directory.as_deref())
+    {
+        text += &row("not loaded", drift.warning());
+    }
+    let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
+    let removed = Removed::listed(&last_known_good);
+    if !removed.is_empty() {
+        let path = Removed::path_beside(&last_known_good);
+        text += &row("closed", format_args!("{}, see {}", list(&removed), path.display()));
+    }
+    Ok(out.write_all(text.as_bytes())?)
+}
+
+/// Reads a configuration, and prints the warnings about its lines.
+fn validate(path: &Path, environment: &Environment) -> Result<Valid, Failure> {
     // The file may be a pipe, which can be read only once.
     let text = config::read(path);
     let is_invalid = text.as_ref().is_ok_and(|text| parser::parse_for_all(text, path).is_err());
@@ -102,29 +159,11 @@ pub(super) fn check_file(
     let mut risks = Vec::from_iter(one_sided_key(&config, &for_all, environment));
     risks.extend(one_sided_filter(&config, &for_all));
     risks.extend(obstacles.into_iter().map(|obstacle| obstacle.text));
-    let verdict = match risks.is_empty() && config.allows_gossip() {
-        true => "good",
-        false => "valid, but gossip may fail with it",
-    };
+    Ok(Valid { config, keys, risks })
+}
 
-    let running = running_with(place);
-    for warning in host_warnings(&config, place, running.as_ref()).into_iter().chain(risks) {
-        remark(wrap::words("warning: ".to_owned(), 2, &warning).trim_end());
-    }
-
-    let mut text = format!("{}: {verdict}\n", config.path.display());
-    text += &summary(&config, &keys);
-    if let Some(running) = running
-        && let Some(drift) = Drift::detect(&running, environment.state_directory.as_deref())
-    {
-        text += &row("not loaded", drift.warning());
-    }
-    let removed = Removed::listed(&last_known_good);
-    if !removed.is_empty() {
-        let path = Removed::path_beside(&last_known_good);
-        text += &row("closed", format_args!("{}, see {}", list(&removed), path.display()));
-    }
-    Ok(out.write_all(text.as_bytes())?)
+fn warn(warning: &str) {
+    remark(wrap::words("warning: ".to_owned(), 2, warning).trim_end());
 }
 
 /// Returns the conflicts of a configuration with this machine, and with the Alertmanager that runs on it.

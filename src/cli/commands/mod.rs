@@ -7,6 +7,7 @@ pub(crate) mod alertmanager_flags;
 mod attach;
 mod attach_container;
 pub(crate) mod check;
+mod check_report;
 pub(crate) mod container;
 mod decode;
 mod device;

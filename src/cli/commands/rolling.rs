@@ -7,13 +7,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::{Failure, enable_command, remark, running_with};
-use crate::alertmanager::census;
+use crate::alertmanager::census::{self, other_members};
 use crate::alertmanager::convergence::joined::{
     JoinCheck, Joined, NotJoined, Splits, find_splits, own_member,
 };
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::live_cluster::LiveCluster;
-use crate::alertmanager::memberlist::{self, Member};
+use crate::alertmanager::memberlist;
 use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::systemd::Service;
@@ -33,7 +33,6 @@ const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits before it says so.
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a query that delays a rollback, or a `detach`.
 const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -168,15 +167,6 @@ pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Str
     })
 }
 
-/// Returns the members of the other machines. `config` is that of this machine.
-fn other_members(config: &Config) -> Vec<Member> {
-    let member = |peer| {
-        let address = (config.address_of(peer)?, config.gossip_port()).into();
-        Some(Member { name: peer.label(), address })
-    };
-    config.peers.iter().filter(|peer| config.gossips_with(peer)).filter_map(member).collect()
-}
-
 fn check_with_running(
     check: &mut JoinCheck,
     for_all: &Config,
@@ -200,17 +190,9 @@ pub(super) fn merge_warning(
         return None;
     }
 
-    let peers = other_members(&config);
     let label = service.cluster_label();
     let netns = OverlayNetns::of(status, Some(&config));
-    let answers = netns.inside(|| census::take(&peers, &label, QUERY_TIMEOUT)).ok()?;
-    let mut outside = Vec::new();
-    for (peer, answer) in peers.iter().zip(answers) {
-        let identity = answer.ok().and_then(|answer| answer.identity);
-        if identity.is_some_and(|(address, _)| !config.is_in_overlay(address.ip())) {
-            outside.push(&peer.name);
-        }
-    }
+    let outside = netns.inside(|| census::peers_outside(&config, &label)).ok()?;
 
     (!outside.is_empty()).then(|| {
         format!(

@@ -148,7 +148,7 @@ fn member_with_tls_is_refused_without_a_wait() {
 }
 
 /// Returns the flags of a member that listens on all addresses. It joins the first two machines.
-fn old_flags(number: usize) -> Vec<String> {
+pub(super) fn old_flags(number: usize) -> Vec<String> {
     let peers = (1..=2).filter(|peer| *peer != number);
     let peers = peers.map(|peer| format!("--cluster.peer=192.0.2.{peer}:9094"));
     [format!("--cluster.advertise-address=192.0.2.{number}:9094")]

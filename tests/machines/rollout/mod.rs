@@ -1,6 +1,7 @@
 //! A live cluster moves to hushwire, and restarts.
 //!
 //! - [`joined`]: what `wait --joined`, `doctor` and the log say while it moves by a rolling restart
+//! - [`standing`]: what `check --json` tells automation on the way
 //! - [`switch`]: it moves while all members but one are stopped, and back
 //! - [`migration`]: it moves in three steps, while [`alerts`] fire
 //! - [`migration_guard`]: the launcher takes no step that would cut its member off
@@ -11,4 +12,5 @@ pub(crate) mod joined;
 pub(crate) mod migration;
 pub(crate) mod migration_guard;
 pub(crate) mod rolling;
+pub(crate) mod standing;
 pub(crate) mod switch;

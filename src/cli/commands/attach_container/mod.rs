@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::attach::print_outcome;
 use super::interrupt::Guard;
 use super::{Environment, Failure, running_with};
 use crate::alertmanager::container::additions::Additions;
@@ -50,6 +51,7 @@ pub(super) struct Request<'a> {
     pub(super) no_timers: bool,
     pub(super) no_restart: bool,
     pub(super) force: bool,
+    pub(super) json: bool,
 }
 
 pub(super) fn attach(
@@ -94,7 +96,7 @@ pub(super) fn attach(
     } else if let Some(running) = running {
         text += &wrap::lines(&format!("{running}: if you meant that, attach it instead."));
     }
-    Ok(out.write_all(text.as_bytes())?)
+    Ok(print_outcome(&text, has_changed, request.json, out)?)
 }
 
 pub(super) fn detach(
@@ -132,7 +134,7 @@ pub(super) fn detach(
         return Err(refusal(format_args!(
             "{} is in a cluster that gossips over the overlay, and would page on its own without it. First deploy \
              the old file on all machines, or stop this member",
-            member.describe()
+            member.process.describe()
         )));
     }
 
@@ -256,7 +258,7 @@ fn refuse_harm(
         return Err(refusal(format_args!(
             "{} uses the overlay, and {other} would take the interface away. A machine has one member: stop that \
              one first, or use --force{running}",
-            member.describe()
+            member.process.describe()
         )));
     }
 
@@ -361,14 +363,6 @@ impl Member {
                 let process = live_cluster::processes().into_iter().find(is_waiting)?;
                 Some(Self { process, needs_overlay: false, has_overlay_address: true })
             }
-        }
-    }
-
-    fn describe(&self) -> String {
-        match (self.process.other_container(), self.process.unit()) {
-            (Some((_, id)), _) => format!("the Alertmanager in container {id:.12}"),
-            (None, Some(unit)) => format!("the Alertmanager of {unit}"),
-            (None, None) => format!("the Alertmanager with PID {}", self.process.pid),
         }
     }
 }

@@ -1,13 +1,14 @@
 ---
 argument_specs:
-  main:
-    short_description: Private overlay addresses for Alertmanager's gossip
+  connect:
+    short_description: Step 1 of playbook.yml, which sets up the tunnels
     description:
       - Installs hushwire, makes a key on each machine, and writes the same configuration file on all machines.
       - Sets the facts C(hushwire_alertmanager_cluster), a value for C(alertmanager_cluster) of the role
         C(prometheus.prometheus.alertmanager), and C(hushwire_alertmanager_flags), the same as one line of flags.
       - All machines of the group must be in the play, without C(serial) and C(--limit).
-    options:
+      - Fills the group C(hushwire_members), in the order in which step 2 must take the machines.
+    options: &shared
       hushwire_address:
         description: Overlay address of this machine, which no other machine has.
         required: true
@@ -55,18 +56,35 @@ argument_specs:
           - While a member runs outside the overlay, the role does not add it, because it would cut a live cluster.
         type: raw
         default: false
-      hushwire_switch:
-        description:
-          - Whether to stop all members but one if any runs outside the overlay.
-          - A later play must start them again with the role's C(attach) tasks, as the example playbook does.
-        type: bool
-        default: false
       hushwire_unit:
         description: Systemd service of Alertmanager.
         default: prometheus-alertmanager
       hushwire_container:
         description: Name of Alertmanager's Docker container, instead of a service.
         default: ""
+  service:
+    short_description: Step 2 of playbook.yml, which attaches and starts the service C(hushwire_unit)
+    options: {}
+  wait:
+    short_description: The end of step 2, which waits until the next member may restart
+    options:
+      alert_resend_seconds:
+        description: Time that Prometheus gets to resend its alerts to a restarted member.
+        type: int
+        default: 130
+  strict:
+    short_description: Step 3 of playbook.yml, which adds C(hushwire_strict) to the shared file
+    options: {}
+  main:
+    short_description: The first play of switch.yml, and of playbooks from before 0.9
+    options:
+      <<: *shared
+      hushwire_switch:
+        description:
+          - Whether to stop all members but one if any runs outside the overlay.
+          - A later play must start them again with the role's C(attach) tasks, as switch.yml does.
+        type: bool
+        default: false
       hushwire_entrypoint:
         description:
           - Entrypoint for the copy of a container in which a script starts Alertmanager.
@@ -79,7 +97,7 @@ argument_specs:
           - URL at which a machine reaches its own Alertmanager during a switch, with user and password if it needs them.
           - The default comes from Alertmanager's flags.
       hushwire_old_transport:
-        description: Services that the switch stops and disables, such as C(haproxy) and C(socat).
+        description: Services that the switch stops and disables. Name only those that serve nothing but the gossip.
         type: list
         elements: str
         default: []

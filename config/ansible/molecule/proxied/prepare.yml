@@ -1,0 +1,85 @@
+---
+- name: Run a cluster behind HAProxy and socat, while alerts fire
+  hosts: alertmanager
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Prepare the machine
+      ansible.builtin.import_tasks: ../shared/tasks/image.yml
+      vars:
+        image_programs: /usr/bin/socat
+
+    - name: Make the key and the certificate of both proxies
+      ansible.builtin.command: openssl req -x509 -newkey rsa:2048 -nodes -keyout - -subj /CN=proxy
+      delegate_to: localhost
+      register: certificate
+      changed_when: false
+      when: inventory_hostname == 'machine1.example.org'
+
+    - name: Write the files
+      ansible.builtin.copy:
+        dest: "{{ item.key }}"
+        content: "{{ item.value }}"
+        mode: "0644"
+      loop: "{{ files | dict2items }}"
+      loop_control:
+        label: "{{ item.key }}"
+      vars:
+        other: 192.0.2.{{ 3 - number | int }}
+        tls: ssl crt /etc/haproxy/proxy.pem ca-file /etc/haproxy/proxy.pem verify required
+        files:
+          /etc/haproxy/proxy.pem: "{{ hostvars['machine1.example.org'].certificate.stdout }}"
+          /etc/haproxy/haproxy.cfg: |
+            global
+              maxconn 100
+            defaults
+              timeout connect 10s
+              timeout client 1m
+              timeout server 1m
+            listen streams-out
+              bind /run/gossip/streams mode 666
+              server other {{ other }}:4001 {{ tls }}
+            listen streams-in
+              bind :4001 {{ tls }}
+              server member 172.30.0.2:9094
+            listen datagrams-out
+              bind /run/gossip/datagrams mode 666
+              server other {{ other }}:4002 {{ tls }}
+            listen datagrams-in
+              bind :4002 {{ tls }}
+              server member /run/gossip/received
+          /etc/alertmanager/start.sh: |
+            socat TCP-LISTEN:4000,fork UNIX:/run/gossip/streams &
+            socat -u UDP-RECVFROM:4000,fork UNIX:/run/gossip/datagrams &
+            socat -u UNIX-LISTEN:/run/gossip/received,fork UDP:127.0.0.1:9094 &
+            /bin/alertmanager "$@" &
+            trap 'kill $!; exit 0' TERM
+            wait
+
+    - name: Start HAProxy
+      ansible.builtin.shell: install -d -o nobody /run/gossip && systemctl restart haproxy
+      changed_when: true
+
+    - name: Start the container
+      community.docker.docker_container:
+        name: alertmanager
+        image: prom/alertmanager
+        entrypoint: [/bin/sh, /etc/alertmanager/start.sh]
+        command:
+          - --config.file=/etc/alertmanager/alertmanager.yml
+          - --storage.path=/alertmanager
+          - --cluster.listen-address=0.0.0.0:9094
+          - --cluster.advertise-address=127.0.0.1:4000
+          - --cluster.peer=127.0.0.1:4000
+        networks: [{name: receivers, ipv4_address: 172.30.0.2}]
+        ports: ["9093:9093"]
+        volumes: ["/etc/alertmanager:/etc/alertmanager:ro", "/run/gossip:/run/gossip"]
+
+    - name: Give the cluster its state
+      ansible.builtin.import_tasks: ../shared/tasks/live.yml
+
+    - name: Start a capture
+      ansible.builtin.import_tasks: ../shared/tasks/capture.yml
+
+    - name: Fire alerts
+      ansible.builtin.import_tasks: ../shared/tasks/fire.yml

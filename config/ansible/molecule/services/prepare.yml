@@ -1,0 +1,20 @@
+---
+- name: Run a plaintext cluster of services that listen on one address
+  hosts: alertmanager
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Write the configuration
+      ansible.builtin.copy:
+        src: ../shared/files/alertmanager.yml
+        dest: /etc/prometheus/
+        mode: "0644"
+
+    - name: Start Alertmanager
+      ansible.builtin.shell: |
+        echo 'ARGS="--cluster.listen-address=192.0.2.{{ number }}:9094 --cluster.peer=192.0.2.{{ 3 - number | int }}:9094"' \
+          >/etc/default/prometheus-alertmanager && systemctl start prometheus-alertmanager
+      changed_when: true
+
+    - name: Give the cluster its state
+      ansible.builtin.import_tasks: ../shared/tasks/live.yml

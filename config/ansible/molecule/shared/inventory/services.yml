@@ -1,0 +1,5 @@
+---
+alertmanager:
+  vars:
+    hushwire_container: ""
+    hushwire_strict: prometheus

@@ -1,0 +1,11 @@
+---
+# What the tests add to the shipped inventory.
+alertmanager:
+  vars:
+    hushwire_package: "{{ lookup('env', 'HUSHWIRE_PACKAGE') }}"
+    # files/fire.sh resends every 5 s.
+    alert_resend_seconds: 15
+    last_page_seconds: 20
+    api: http://127.0.0.1:9093/api/v2
+    number: "{{ hushwire_address[-1] }}"
+    scratch: "{{ lookup('env', 'PAGES') | dirname }}"

@@ -1,0 +1,25 @@
+---
+- name: Write the configuration
+  ansible.builtin.copy:
+    src: "{{ playbook_dir }}/../shared/files/alertmanager.yml"
+    dest: /etc/alertmanager/
+    mode: "0644"
+
+# The image has Debian's binary, and the official image's user, directory and anonymous volume.
+- name: Create the image and two networks
+  ansible.builtin.shell:
+    cmd: |
+      set -eo pipefail
+      systemctl start docker
+      programs='/bin/sh {{ image_programs | default('') }}'
+      mkdir /root/image && cd /root/image
+      cp --parents -Lr $(ldd /usr/bin/prometheus-alertmanager $programs | grep -o '/lib[^ ]*' | sort -u) \
+        $programs /usr/share/prometheus .
+      install -D /usr/bin/prometheus-alertmanager bin/alertmanager
+      install -d -o nobody alertmanager
+      tar --create . | docker import --change 'ENTRYPOINT ["/bin/alertmanager"]' --change 'USER 65534' \
+        --change 'VOLUME /alertmanager' --change 'WORKDIR /alertmanager' - prom/alertmanager
+      docker network create monitoring
+      docker network create --subnet 172.30.0.0/24 receivers
+    executable: /bin/bash
+  changed_when: true

@@ -1,0 +1,115 @@
+---
+# Step 1 of playbook.yml, for all machines at once. It restarts no Alertmanager.
+- name: Try a machine that may be offline, since the inventory has its key
+  ansible.builtin.ping:
+  register: _hushwire_ping
+  ignore_unreachable: true
+  when: hushwire_public_key is defined
+
+- name: Go on without an offline machine
+  ansible.builtin.meta: end_host
+  when: _hushwire_ping is unreachable
+
+- name: Install hushwire
+  ansible.builtin.import_tasks: install.yml
+
+- name: Create and share the keys
+  ansible.builtin.import_tasks: keys.yml
+
+- name: Require hushwire 0.9 or later; earlier versions take switch.yml
+  ansible.builtin.command: hushwire --version
+  register: _hushwire_version
+  changed_when: false
+  check_mode: false
+  failed_when: not ansible_check_mode and not _hushwire_can_check
+
+- name: Check the machine
+  ansible.builtin.import_tasks: check.yml
+
+- name: Say what this preview lacks
+  ansible.builtin.debug:
+    msg: This machine has no key or no current hushwire yet, so the preview assumes that no Alertmanager runs here.
+  when: not _hushwire_can_check
+
+- name: Plan the run
+  ansible.builtin.set_fact:
+    _hushwire_plan:
+      # The members that are in a cluster, and those of them that have yet to move.
+      running: "{{ overlay + moving }}"
+      moving: "{{ moving }}"
+      # A member that runs alone moves before the new ones start, because they get its silences.
+      starting: "{{ (alone + stopped) | reject('in', moving) | list }}"
+      is_complete: "{{ moving + alone + stopped == [] and _hushwire_reports | length == groups[hushwire_group] | length }}"
+      has_strict: "{{ has_strict }}"
+      defers_strict: "{{ not has_strict and (moving + _hushwire_peers_outside != [] or (alone != [] and overlay != [])) }}"
+      pid: "{{ _hushwire_report.member.pid }}"
+  vars:
+    members: "{{ _hushwire_reports | selectattr('has_alertmanager') | list }}"
+    stopped: "{{ members | selectattr('member.state', '==', 'none') | map(attribute='host') | list }}"
+    alone: "{{ members | selectattr('member.state', '==', 'alone') | map(attribute='host') | list }}"
+    outside: "{{ members | selectattr('member.state', '==', 'outside') | map(attribute='host') | list }}"
+    overlay: "{{ members | selectattr('member.state', '==', 'overlay') | map(attribute='host') | list }}"
+    has_strict: "{{ _hushwire_reports | selectattr('strict.in_force') | list != [] }}"
+    # The last member of a live cluster is alone too, and may hold the only copy of the silences.
+    last: "{{ members | selectattr('member.awaits_peers') | map(attribute='host') | list }}"
+    moving: "{{ [outside, last if last | length == 1 and not has_strict else []] | flatten }}"
+
+- name: Refuse to remove strict
+  ansible.builtin.fail:
+    msg: >-
+      strict is on here, and no run removes it. Set hushwire_strict. To turn it off, first delete its line in
+      /etc/hushwire/hushwire.toml on each machine, and run `systemctl reload-or-restart hushwire`.
+  when: _hushwire_report.strict.in_force and not _hushwire_report.strict.configured
+
+- name: Refuse to cut a live cluster
+  ansible.builtin.fail:
+    msg: >-
+      This member is in a live cluster outside the overlay, but strict is already on. Stop it, and repeat the run.
+      If no member has moved yet, instead delete the line with strict in /etc/hushwire/hushwire.toml on each machine,
+      and run `systemctl reload-or-restart hushwire`.
+  when: _hushwire_plan.has_strict and inventory_hostname in _hushwire_plan.moving
+
+- name: Write and load the shared file
+  ansible.builtin.import_tasks: load.yml
+  vars:
+    _hushwire_defers_strict: "{{ _hushwire_plan.defers_strict }}"
+
+- name: Attach the container
+  ansible.builtin.import_tasks: container.yml
+
+- name: Start hushwire, now and at boot
+  ansible.builtin.systemd:
+    name: hushwire
+    state: started
+    enabled: true
+  when: _hushwire_is_there and not _hushwire_has_container
+
+- name: Provide the cluster flags
+  ansible.builtin.import_tasks: flags.yml
+
+# This comes after the start, because `attach --migrate` needs the tunnels.
+- name: Refuse a member that cannot take a rolling restart
+  ansible.builtin.fail:
+    msg: >-
+      {{ _hushwire_report.member.exception.advice }}. No Alertmanager was restarted.
+      The playbook switch.yml moves any such cluster: see "Members that cannot roll" in the Ansible guide.
+  when: _hushwire_report.member.exception is not none
+
+- name: Require that the live cluster answers through the tunnels
+  ansible.builtin.command: hushwire wait --joined --timeout 60
+  changed_when: false
+  when:
+    - _hushwire_plan.moving != [] and inventory_hostname in _hushwire_plan.running
+    - _hushwire_plan.running | length > 1 or _hushwire_report.member.state == 'outside'
+
+- name: Require that a member without a cluster reaches the other machines
+  ansible.builtin.command: hushwire wait --peers {{ _hushwire_order | length - 1 }} --timeout 60
+  changed_when: false
+  when: _hushwire_report.member.state == 'alone'
+
+- name: Put the members in the order of step 2
+  ansible.builtin.add_host:
+    name: "{{ item }}"
+    groups: hushwire_members
+  loop: "{{ _hushwire_order }}"
+  changed_when: false

@@ -1,0 +1,30 @@
+---
+- name: Install hushwire
+  ansible.builtin.import_tasks: ../install.yml
+
+- name: Create and share the keys
+  ansible.builtin.import_tasks: ../keys.yml
+
+- name: Observe the Alertmanagers
+  ansible.builtin.include_tasks: observe.yml
+  when: hushwire_switch | bool or hushwire_strict is truthy
+
+- name: Configure hushwire
+  ansible.builtin.import_tasks: configure.yml
+
+- name: Start hushwire, now and at boot
+  ansible.builtin.service:
+    name: hushwire
+    state: started
+    enabled: true
+  when: _hushwire_is_there
+
+- name: Provide the cluster flags
+  ansible.builtin.import_tasks: ../flags.yml
+
+- name: Prepare the Alertmanagers for the overlay
+  ansible.builtin.include_tasks:
+    file: prepare.yml
+    apply:
+      any_errors_fatal: true
+  when: hushwire_switch | bool

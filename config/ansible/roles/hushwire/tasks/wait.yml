@@ -1,0 +1,53 @@
+---
+# The end of step 2 of playbook.yml, in a play with `hosts: hushwire_members` and `serial: 1`.
+- name: Let your handlers restart Alertmanager first
+  ansible.builtin.meta: flush_handlers
+
+- name: Require that the member has joined on the overlay
+  when: not ansible_check_mode
+  block:
+    # Only now is it known whether the container is on the host network.
+    - name: Attach the container as it is now
+      ansible.builtin.import_tasks: container.yml
+
+    - name: Check the machine
+      ansible.builtin.import_tasks: check.yml
+
+    - name: Require that the member runs on the overlay
+      ansible.builtin.fail:
+        msg: >-
+          Alertmanager on {{ inventory_hostname }}
+          {{ 'does not run' if _hushwire_report.member.state == 'none' else 'runs outside the overlay' }}.
+          Your task must start it through the launcher. Read its log, run `hushwire doctor` there, and repeat the run.
+      when: _hushwire_report.member.state != 'overlay'
+
+    - name: Wait until it has joined the other members
+      ansible.builtin.command: hushwire wait --joined --timeout 60
+      changed_when: false
+      when: >-
+        inventory_hostname != _hushwire_order[0] or _hushwire_plan.running | difference([inventory_hostname]) != []
+        or _hushwire_report.member.peers_outside != []
+
+# A restarted Alertmanager holds no alerts until Prometheus has resent them. Its age counts, so that a repeated run
+# finishes an interrupted pause.
+- name: Protect the alerts from the next restart
+  vars:
+    seconds: "{{ alert_resend_seconds | default(130) }}"
+    left: "{{ seconds | int - _hushwire_report.member.age_seconds }}"
+    has_restarted: "{{ _hushwire_report.member.pid | string != _hushwire_plan.pid | string }}"
+    # No other member would hold the alerts while the last one of a live cluster moves.
+    precedes_last: "{{ _hushwire_plan.running == _hushwire_plan.moving == _hushwire_order[-1:] and inventory_hostname == _hushwire_order[-2] }}"
+  when:
+    - not ansible_check_mode and groups[hushwire_group] | length > 1
+    - inventory_hostname in _hushwire_plan.running or precedes_last
+  block:
+    - name: Pause until Prometheus has resent the alerts
+      ansible.builtin.wait_for:
+        timeout: "{{ left }}"
+      when: left | int > 0
+
+    # It cannot pass while members are missing, or outside the overlay.
+    - name: Wait until all members have settled, and have the same silences
+      ansible.builtin.command: hushwire wait --cluster --timeout 300
+      changed_when: false
+      when: has_restarted and _hushwire_plan.is_complete

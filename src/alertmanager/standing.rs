@@ -1,0 +1,213 @@
+//! Where this machine's member stands: absent, alone, in a live cluster outside the overlay, or on the overlay.
+//!
+//! Automation turns `strict` on by this answer, which needs no running hushwire. A wrong one would cut a live cluster, so
+//! whatever cannot be observed is an error.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use super::container::Inspected;
+use super::launch_mode::LaunchMode;
+use super::live_cluster::{self, Exception, LiveCluster};
+use super::observe::discover::Process;
+use super::observe::observed::Observed;
+use super::systemd::{Service, record};
+use super::{census, strict};
+use crate::config::Netns;
+use crate::config::model::Config;
+use crate::config::netns::Container;
+use crate::container::engine::Docker;
+
+/// How long a member gets to start. It may wait 30 s for the interface, and then for peers that do not answer.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a member with peers must stay alone. Alertmanager dials a missing peer again after 15 s at the latest.
+const ALONE_THRESHOLD: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Which Alertmanager is the member.
+pub(crate) enum Target<'a> {
+    /// The only one on this machine.
+    Any,
+    Unit(&'a str),
+    Container(Container),
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum State {
+    /// No member runs.
+    #[default]
+    None,
+    /// It runs outside the overlay, and gossips with no other.
+    Alone,
+    /// It is in a live cluster, and has not moved.
+    Outside,
+    /// It listens on its overlay address, and nowhere else.
+    Overlay,
+}
+
+/// What was observed of the member.
+#[derive(Default)]
+pub(crate) struct Standing {
+    pub(crate) state: State,
+    pub(crate) process: Option<Process>,
+    /// Why it cannot take a rolling restart.
+    pub(crate) exception: Option<Exception>,
+    /// True if it is alone although its flags name peers, and a member on the overlay could join it.
+    pub(crate) awaits_peers: bool,
+    /// For a member on the overlay: the machines whose member answers through the tunnel, and has not moved.
+    pub(crate) peers_outside: Vec<String>,
+}
+
+/// Why one poll has no result.
+enum Unclear {
+    /// The member may be starting.
+    Yet(String),
+    /// Waiting cannot help.
+    Never(String),
+}
+
+impl Standing {
+    /// Observes the member until its state is clear. `config.path` must be the file of hushwire's service.
+    #[expect(clippy::disallowed_methods, reason = "it measures its own timeouts")]
+    pub(crate) fn observe(target: &Target<'_>, config: &Config) -> Result<Self, String> {
+        if !config.interface.has_alertmanager {
+            return Ok(Self::default());
+        }
+
+        let started = Instant::now();
+        let mut alone_since = None;
+        loop {
+            let polled = target.find(config).and_then(|found| match found {
+                Some(process) => Self::of(process, config),
+                None => Ok(Self::default()),
+            });
+            match polled {
+                Ok(standing) if !standing.may_yet_join() => return Ok(standing),
+                Ok(standing) => {
+                    if alone_since.get_or_insert_with(Instant::now).elapsed() >= ALONE_THRESHOLD {
+                        return Ok(standing);
+                    }
+                }
+                Err(Unclear::Yet(_)) if started.elapsed() < START_TIMEOUT => {}
+                Err(Unclear::Yet(cause) | Unclear::Never(cause)) => return Err(cause),
+            }
+            sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn of(process: Process, config: &Config) -> Result<Self, Unclear> {
+        let silent =
+            || Unclear::Yet(format!("{} does not answer; repair or stop it", process.describe()));
+        let observed = process.in_its_netns(|| Observed::of(process)).ok_or_else(silent)?;
+        // It opens its API last, after it has joined its peers.
+        if observed.api.is_err() && !observed.is_protected() {
+            return Err(silent());
+        }
+
+        let flags = process.flags();
+        let alone = Self { state: State::Alone, process: Some(process), ..Self::default() };
+        let Some(gossip) = observed.gossip else { return Ok(alone) };
+        if Some(gossip) == config.own_address().map(|ip| (ip, config.gossip_port()).into()) {
+            let peers = process.in_its_netns(|| census::peers_outside(config, &flags.label()));
+            return Ok(Self {
+                state: State::Overlay,
+                exception: flags.has_tls().then_some(Exception::Tls),
+                peers_outside: peers.ok_or_else(silent)?,
+                ..alone
+            });
+        }
+
+        // These two still list members that they cannot gossip with.
+        let is_renumbered = !gossip.ip().is_loopback()
+            && process.in_its_netns(|| strict::is_outdated(gossip)) == Some(true);
+        if is_renumbered || live_cluster::is_cut_off(process, config) {
+            return Ok(alone);
+        }
+
+        if let Some(LiveCluster { exception, is_assumed, .. }) = LiveCluster::of(process, config) {
+            let outside = Self { state: State::Outside, exception, ..alone };
+            return if is_assumed { Err(silent()) } else { Ok(outside) };
+        }
+        match process.in_its_netns(|| observed.members(&flags.label())) {
+            // It is in the middle of a migration, or its cluster flaps.
+            Some(Ok(listed)) if listed.len() > 1 => Ok(Self { state: State::Outside, ..alone }),
+            // Its TLS connections would have shown a cluster.
+            Some(_) if flags.has_tls() => Ok(alone),
+            Some(Ok(_)) => {
+                let is_open = gossip.ip().is_unspecified() && gossip.port() == config.gossip_port();
+                Ok(Self { awaits_peers: is_open && !flags.peers().is_empty(), ..alone })
+            }
+            _ => Err(silent()),
+        }
+    }
+
+    /// Returns true if it may be alone only for a moment: its cluster flaps, or the launcher is about to restart it.
+    fn may_yet_join(&self) -> bool {
+        let expects_others = |it: Process| {
+            !it.flags().peers().is_empty() || it.launch_mode() == Some(LaunchMode::Alone)
+        };
+        self.state == State::Alone && self.process.is_some_and(expects_others)
+    }
+}
+
+impl Target<'_> {
+    /// Returns the member's process; `None` if it is certain that none runs.
+    fn find(&self, config: &Config) -> Result<Option<Process>, Unclear> {
+        let (name, process, is_started, is_attached) = match self {
+            Self::Any => return only_alertmanager(),
+            Self::Unit(name) => {
+                // A new machine has no such service yet.
+                let service = Service::load(name).ok();
+                let service = service.as_ref();
+                (
+                    (*name).to_owned(),
+                    service.and_then(Service::alertmanager),
+                    service.is_some_and(|it| !it.has_exited()),
+                    service.is_some_and(|it| record::is_attached(it.name())),
+                )
+            }
+            Self::Container(container) => {
+                let found = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)
+                    .and_then(|docker| docker.selected(&container.which))
+                    .map_err(|error| Unclear::Never(error.to_string()))?
+                    .map(Inspected::new);
+                let netns = Netns::Container(container.clone());
+                (
+                    netns.to_string(),
+                    found.as_ref().and_then(|it| it.process),
+                    found.as_ref().is_some_and(|it| it.details.pid().is_some()),
+                    found.is_some_and(|it| it.is_prepared())
+                        || Netns::read_beside(&config.path, &config.docker_socket) == Some(netns),
+                )
+            }
+        };
+
+        if process.is_some() {
+            return Ok(process);
+        }
+        if is_started {
+            return Err(Unclear::Yet(format!("{name} runs, but no Alertmanager runs in it")));
+        }
+        match live_cluster::processes().first() {
+            // The name may be misspelled.
+            Some(other) if !is_attached => Err(Unclear::Never(format!(
+                "{name} does not run, but {} does. If that is the member, name it instead; otherwise start {name} \
+                 first",
+                other.describe()
+            ))),
+            _ => Ok(None),
+        }
+    }
+}
+
+fn only_alertmanager() -> Result<Option<Process>, Unclear> {
+    match live_cluster::processes()[..] {
+        [] => Ok(None),
+        [only] => Ok(Some(only)),
+        _ => Err(Unclear::Never("several Alertmanagers run; name one with --member".to_owned())),
+    }
+}

@@ -1,0 +1,103 @@
+//! The output of `hushwire check --json`: what automation must know before it installs a configuration.
+//!
+//! hushwire(8) describes the fields, on which the Ansible role depends.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::attach_container::PREFIX;
+use super::{Environment, Failure, running_with};
+use crate::alertmanager::live_cluster::Exception;
+use crate::alertmanager::standing::{Standing, Target};
+use crate::config::model::{Config, Keys};
+use crate::config::strict::Strict;
+use crate::config::{Netns, parser};
+use crate::doctor::drift::Drift;
+use crate::overlay;
+use crate::process::LastKnownGood;
+use crate::process::unit::Unit;
+use crate::sys::accounts;
+use crate::text::shell;
+
+/// Returns the report for a valid configuration, which the service will read at `place`. `member` is as for `attach`.
+pub(super) fn report(
+    config: &Config,
+    keys: &Keys,
+    place: &Path,
+    member: Option<&str>,
+    environment: &Environment,
+) -> Result<Value, Failure> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(Failure::failed("--json needs root, to see every Alertmanager"));
+    }
+    let config = &Config { path: place.to_owned(), ..config.clone() };
+    let standing = Standing::observe(&target(member, config)?, config).map_err(|cause| {
+        Failure::failed(format_args!("the state of this machine's member is unclear: {cause}"))
+    })?;
+
+    let Standing { state, process, exception, awaits_peers, peers_outside } = standing;
+    let uid = process.and_then(|it| it.uid());
+    let unit = shell::quote(member.unwrap_or("UNIT"));
+    Ok(json!({
+        "daemon": daemon(place, keys, environment),
+        "strict": {
+            "configured": config.is_strict(),
+            "in_force": is_strict_in_force(config, environment),
+            "misses_member": uid.is_some_and(|uid| misses(&config.strict, uid)),
+        },
+        "member": {
+            "state": state,
+            "exception": exception.map(|it| json!({"kind": kind(it), "advice": it.advice(&unit)})),
+            "awaits_peers": awaits_peers,
+            "peers_outside": peers_outside,
+            "launcher": process.is_some_and(|it| it.launch_mode().is_some()),
+            "pid": process.map(|it| it.pid),
+            "uid": uid,
+            "age_seconds": process.and_then(|it| it.age()).map(|age| age.as_secs()),
+        },
+    }))
+}
+
+fn target<'a>(member: Option<&'a str>, config: &Config) -> Result<Target<'a>, Failure> {
+    let Some(member) = member else { return Ok(Target::Any) };
+    if !member.starts_with(PREFIX) {
+        return Ok(Target::Unit(member));
+    }
+    match Netns::parse(member, &config.docker_socket) {
+        Ok(Netns::Container(container)) => Ok(Target::Container(container)),
+        _ => Err(Failure::failed(format_args!("{member:?} names no container; write docker:NAME"))),
+    }
+}
+
+/// Returns whether hushwire runs, and with the installed version, file and keys.
+fn daemon(place: &Path, keys: &Keys, environment: &Environment) -> &'static str {
+    let Some(running) = running_with(place) else { return "stopped" };
+    let is_current = running.version == env!("CARGO_PKG_VERSION")
+        && running.interface.public_key == keys.private.public_key().to_string()
+        && !Unit::find(place).is_some_and(|unit| unit.has_new_key(running.pid))
+        && Drift::detect(&running, environment.state_directory.as_deref()).is_none();
+    if is_current { "current" } else { "outdated" }
+}
+
+/// Returns true if hushwire last ran with `strict`. The firewall alone does not show that while a container is stopped.
+fn is_strict_in_force(config: &Config, environment: &Environment) -> bool {
+    let last = LastKnownGood::of(&config.path, environment.state_directory.as_deref()).read();
+    let last = last.and_then(|text| parser::parse_for_all(&text, &config.path).ok());
+    last.is_some_and(|last| last.is_strict())
+        || matches!(overlay::installed_strict(&config.interface.name), Ok(Some(_)))
+}
+
+/// Returns true if `strict` names users, but not this one.
+fn misses(strict: &Strict, uid: u32) -> bool {
+    matches!(strict, Strict::Users(users) if users.iter().all(|it| accounts::uid(it) != Some(uid)))
+}
+
+fn kind(exception: Exception) -> &'static str {
+    match exception {
+        Exception::Tls => "tls",
+        Exception::Proxy => "proxy",
+        Exception::OtherPort(_) => "other_port",
+        Exception::OneAddress(_) => "one_address",
+    }
+}
