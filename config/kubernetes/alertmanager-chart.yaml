@@ -49,6 +49,7 @@ extraContainers:
     ports:
       - name: hushwire
         containerPort: 9586
+        protocol: TCP
     # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
     lifecycle:
       preStop:

@@ -54,6 +54,7 @@ alertmanager:
         ports:
           - name: hushwire
             containerPort: 9586
+            protocol: TCP # without it, Argo CD stays OutOfSync
         # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
         lifecycle:
           preStop:

@@ -71,6 +71,7 @@ spec:
   ports:
     - name: web
       port: 9093
+      protocol: TCP
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -132,6 +133,7 @@ spec:
           ports:
             - name: web
               containerPort: 9093
+              protocol: TCP
           readinessProbe:
             httpGet:
               path: /-/ready

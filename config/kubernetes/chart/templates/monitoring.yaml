@@ -14,15 +14,19 @@ spec:
       {{- include "hushwire.selector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: hushwire
+      # Argo CD stays OutOfSync if the API server has to add the default action.
       relabelings:
         # The alert rules expect this job, and an instance that outlives the pod's address.
         - targetLabel: job
+          action: replace
           replacement: hushwire
         - targetLabel: instance
+          action: replace
           sourceLabels: [__meta_kubernetes_pod_label_apps_kubernetes_io_pod_index]
           replacement: {{ .Values.site }}-$1
         # Tells the clusters of one namespace apart.
         - targetLabel: hushwire_config
+          action: replace
           replacement: {{ $name }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
