@@ -9,10 +9,12 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "hushwire.labels" $ | nindent 4 }}
-  {{- with merge dict (get $service.peerAnnotations .name | default dict) $service.annotations }}
+  {{- $annotations := merge dict (get $service.peerAnnotations .name | default dict) $service.annotations }}
+  {{- /* Argo CD's default apply confuses a UDP and a TCP port with one number. The user's own options stay. */}}
+  {{- $key := "argocd.argoproj.io/sync-options" }}
+  {{- $options := append (get $annotations $key | nospace | splitList ",") "ServerSideApply=true" | compact | uniq }}
   annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+    {{- set $annotations $key (join "," $options) | toYaml | nindent 4 }}
 spec:
   type: {{ $service.type }}
   {{- range $key, $value := pick $service "externalTrafficPolicy" "ipFamilyPolicy" "loadBalancerClass" "loadBalancerSourceRanges" }}
