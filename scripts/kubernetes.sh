@@ -35,6 +35,9 @@ main() {
     exit 77
   fi
   programs ip:iproute2 iptables:iptables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
+  conda_program kubeseal kubeseal
+  conda_program sops go-sops
+  conda_program age-keygen age
   images=(--image "target/packages/hushwire-$VERSION-image.$ARCH.tar")
   # A shallow clone lacks the commit. steps.sh then reports the upgrade as not run.
   if git cat-file -e "$OLD_COMMIT" 2>/dev/null; then

@@ -96,14 +96,14 @@ start() {
 
 fill_cache() {
   local debian=$CACHE/debian root
-  [[ ! -e $CACHE/complete || ! -e $CACHE/helm3/bin/helm ]] || return 0
+  [[ ! -e $CACHE/complete || ! -e $debian/usr/bin/promtool ]] || return 0
   rm -f "$CACHE/complete"
   mkdir -p "$CACHE"/{bin,images}
   [[ -x $CACHE/conda/bin/kubelet ]] || micromamba create --quiet --yes --prefix "$CACHE/conda" --channel conda-forge \
     kubernetes-{server,node,client}=1.34 kubernetes-helm=4 etcd coredns runc >&2
   micromamba create --quiet --yes --prefix "$CACHE/helm3" --channel conda-forge kubernetes-helm=3.17 >&2
   # Debian 12's containerd is too old for this Kubernetes, and for pods with a user namespace.
-  "$ROOT/scripts/lib/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus{,-alertmanager} busybox-static
+  "$ROOT/scripts/lib/unpack-unstable.sh" "$debian" containerd containernetworking-plugins prometheus{,-alertmanager} promtool busybox-static
   ln -sf "$CACHE"/conda/bin/{kube*,etcd,helm,coredns} "$debian"/usr/bin/{containerd*,ctr} "$CACHE"/conda/*bin/runc "$CACHE/bin/"
 
   root=$CACHE/images/pause
@@ -121,9 +121,9 @@ fill_cache() {
     "Env": ["PATH=/bin"], "WorkingDir": "/alertmanager"}'
 
   root=$CACHE/images/prometheus
-  install -D "$debian/usr/bin/prometheus" "$root/bin/prometheus"
+  install -D --target-directory "$root/bin" "$debian"/usr/bin/{prometheus,promtool}
   ldd "$root/bin/prometheus" | grep -o '/[^ ]*' | xargs cp --parents --dereference --target-directory "$root"
-  image "$root" prom/prometheus:latest '{"User": "65534:65534", "Entrypoint": ["/bin/prometheus"]}'
+  image "$root" prom/prometheus:latest '{"User": "65534:65534", "Entrypoint": ["/bin/prometheus"], "Env": ["PATH=/bin"]}'
   touch "$CACHE/complete"
 }
 

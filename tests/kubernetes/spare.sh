@@ -8,6 +8,10 @@ spare_stacks() {
   step 'a rollout with late sidecars keeps the silence' at spare late_sidecars
   step "a pod without its key outlasts the operator's liveness probe" at spare pod_without_key
   step 'a stack with persistent volumes keeps its silence, in and out' at spare with_helm_3 persistent_volumes
+  on_nodes step "Argo CD's files, in two commits" at spare with_helm_3 two_commits argocd
+  on_nodes step "Argo CD's files, all at once" at spare with_helm_3 rebuilt_with_argocd
+  on_nodes step "Flux's files, in two commits" at spare two_commits flux
+  on_nodes step "Flux's files, all at once" at spare rebuilt_with_flux
   if [[ -n ${OLD_RELEASE-} ]]; then
     step 'an upgrade from the commands of 0.7' at spare upgrade_from_0_7
   else
@@ -30,6 +34,7 @@ new_stack() {
   edit values 'prometheus: {enabled: false}'
   edit_spec 'replicas: 2'
   copy_files
+  guide block:kubernetes-pull-secret
   guide block:kubernetes-new-stack
   check_result
   until_true each sees 2
@@ -122,6 +127,7 @@ upgrade_from_0_7() {
   sed -n '/ additionalConfig:/,$p' config/kubernetes/stack-sidecar.yaml >>spare-sidecar.yaml
   guide_block block:kubernetes-update-chart | sed 's#west.toml#peers/&#' | run
   guide block:kubernetes-update-stack
+  guide_block block:kubernetes-wait | sed s/NEW_TEXT/--wait=60/ | run
   check_result
   each waits_a_minute || fail 'a pod has the old wait'
   until_true each has_silence

@@ -15,6 +15,7 @@ readonly TIMEOUT=180
 PATH=$ROOT/target/image:$PATH
 VERSION=$(hushwire --version | cut -d ' ' -f 2)
 . tests/guides.sh
+. tests/kubernetes/gitops.sh
 . tests/kubernetes/guard.sh
 . tests/kubernetes/spare.sh
 
@@ -38,6 +39,7 @@ main() {
   step 'each Prometheus fires alerts for its own site' fire own
   step 'the checks of the guide pass' until_true checks
   step 'the chart refuses invalid values' invalid_values
+  step 'the Services ask Argo CD for a server-side apply' server_side_annotation
   step "migrating a live cluster of the community's chart" at solo migration
   step 'its uninstall keeps the silences' at solo uninstall
   step "the community's chart is installed without keys" at solo start_without_keys
@@ -268,15 +270,21 @@ with_helm_3() {
   PATH=${KUBE_HELM_3:+$KUBE_HELM_3:}$PATH "$@"
 }
 
-# Runs the commands on standard input in a new shell, at the current site, with its names and files, and with the stand-ins for
-# the community's charts. A list with && must come last, or its failure is ignored.
-run() {
-  local commands edits="s/alerting/$site/g; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#; s/[A-Z]*_VERSION/0.0.0/
+# Gives the text on standard input the names and files of the current site, and the stand-ins for the community's charts.
+for_site() {
+  local edits="s/alerting/$site/g; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#; s/[A-Z]*_VERSION/0.0.0/
     s/\(site=\|--from-file \)west/\1$site/; s/\(my\|hushwire\)\(-[a-z]*\.yaml\)/$site\2/g"
   [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
   [[ $site != solo ]] || edits+="; s/$POD/alertmanager/"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
-  commands=$(sed "$edits")
+  sed "$edits"
+}
+
+# Runs the commands on standard input in a new shell, at the current site, with a deadline for their loops. A list with && must
+# come last, or its failure is ignored.
+run() {
+  local commands
+  commands=$(for_site | sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
   [[ -n $commands ]] || fail 'there is nothing to type'
   KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$commands"
 }
@@ -296,6 +304,11 @@ pick() {
 # guide_part NAME PATTERN: types the commands of a block that match.
 guide_part() {
   pick "$@" | run
+}
+
+# still_waits NAME: expects that the loop of a block does not end on the present pods.
+still_waits() {
+  pick "$1" ^until | sed 's/do sleep.*/do exit 0; done; exit 1/' | run || fail "$1 passes on the old pods"
 }
 
 # old_block RELEASE SECTION NUMBER: prints a shell block of an earlier release's guides, which have no names.
@@ -410,9 +423,14 @@ is_notified() {
   notified | jq --exit-status "any(.alertname == \"$1\"${2:+ and .from == \"$2\"})"
 }
 
+# Unlike the real operator, the stand-in reports this only after it has changed the StatefulSet.
+reconciled() {
+  k wait "alertmanager/${POD#*-}" --for condition=Reconciled --timeout "${TIMEOUT}s"
+}
+
 rolled_out() {
   local names name
-  [[ $site == solo ]] || k wait "alertmanager/${POD#*-}" --for condition=Reconciled --timeout "${TIMEOUT}s"
+  [[ $site == solo ]] || reconciled
   names=$(k get statefulsets --field-selector metadata.name!=neighbour --output name)
   for name in ${names:?}; do k rollout status "$name" --timeout "${TIMEOUT}s"; done
 }
@@ -420,7 +438,7 @@ rolled_out() {
 # roll_out [ARGUMENT...]: updates the stack, and waits for the operator and for the pods that Kubernetes replaces.
 roll_out() {
   guide block:kubernetes-update-stack "$@"
-  guide_part block:kubernetes-check Reconciled
+  reconciled
   grep --quiet OnDelete "$site-values.yaml" || guide_part block:kubernetes-check 'rollout status'
 }
 
@@ -446,12 +464,12 @@ install_stack() {
 
 # On a busy machine, doctor's requests can time out.
 check_result() {
-  guide_part block:kubernetes-check 'wait |rollout'
+  guide_part block:kubernetes-check 'until|rollout|wait '
   until_true guide_part block:kubernetes-check doctor
 }
 
 checks() {
-  guide block:kubernetes-check && guide block:kubernetes-test
+  guide block:kubernetes-check && guide block:kubernetes-targets && guide block:kubernetes-test
 }
 
 # fails TEXT COMMAND...
@@ -599,9 +617,9 @@ upgrade() {
     fail 'more members have left than were replaced'
 }
 
-# Omits empty lines, and the empty field that the guard renders.
+# Omits empty lines, and the empty field that the guard renders. Files before 0.9 leave the port's protocol to the API server.
 stack_manifest() {
-  run <<<'helm -n alerting get manifest monitoring' | grep --invert-match -e '^ *$' -e "^  'baseImage': |$"
+  run <<<'helm -n alerting get manifest monitoring' | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d" -e 's/,"protocol":"TCP"//'
 }
 
 # The manifest has the cluster label, the replicas and the site label.
@@ -682,7 +700,7 @@ no_repeats() {
 send_to_all() {
   local port targets
   for site in west east; do
-    read -r port targets < <(sed -n "s/^| $site |//p" config/kubernetes/operations/README.md | tr -d '|`')
+    read -r port targets < <(guide_block block:kubernetes-all-members | sed -n "s/^$site: {apiPort: \(.*\), targets:\(.*\)}/\1\2/p")
     [[ $MODE == own ]] || targets=${targets//????.example.org/$node_address}
     edit chart "service: {apiPort: $port}"
     edit values "$(sed "s/targets: \[]/targets: $targets/" config/kubernetes/all-members.yaml)"
@@ -709,9 +727,10 @@ all_members_page_once() {
 restart() {
   local before
   before=$(pod_ids)
-  edit_spec 'updateStrategy: {type: OnDelete}'
+  edit_spec 'updateStrategy: {type: OnDelete}, podMetadata: {annotations: {restarted: by-hand}}'
   guide block:kubernetes-update-stack
-  guide_block block:kubernetes-restart | sed "s/--alert-resend/& 1/; s/sleep 2/&; ((SECONDS < 2 * $TIMEOUT))/" | run
+  guide_block block:kubernetes-restart | sed 's/--alert-resend/& 1/; s/NEW_TEXT/by-hand/' | run
+  k get pods --selector app=alertmanager --output json | jq --exit-status '.items | all(.metadata.annotations.restarted)'
   if k get pods --output yaml | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
   until_true everywhere sees 4
   until_true everywhere has_silence
@@ -878,7 +897,7 @@ cut_rules() {
 
 # query EXPRESSION: prints the values from the Prometheus of the current site.
 query() {
-  k exec receiver -- wget -qO- "http://prometheus:9090/api/v1/query?query=$1" | jq --compact-output '[.data.result[].value[1]]'
+  k exec receiver -- wget -qO- "http://prometheus-operated:9090/api/v1/query?query=$1" | jq --compact-output '[.data.result[].value[1]]'
 }
 
 rule_counts_four() {
@@ -984,6 +1003,11 @@ invalid_values() {
     cp "$OLD_RELEASE/config/kubernetes/chart/values.yaml" reused
     [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
   fi
+}
+
+server_side_annotation() {
+  render --show-only templates/services.yaml --set 'service.peerAnnotations.west-0.argocd\.argoproj\.io/sync-options=Prune=false' |
+    sed -n 's#.*argocd.argoproj.io/sync-options: ##p' | diff - <(printf '%sServerSideApply=true\n' Prune=false, '')
 }
 
 # Removes Alertmanager, hushwire and the user's values from the current site.
@@ -1167,6 +1191,11 @@ has_members() {
   [[ $(metric "$1" alertmanager_cluster_members) == "$2" ]]
 }
 
+# wait_after_edit FLAG
+wait_after_edit() {
+  guide_block block:kubernetes-migration-wait-edited | sed "s/FLAG/$1/; s/--alert-resend/& 1/; s/--label .*//" | run
+}
+
 # This also proves that the capture works.
 migration() {
   local silence
@@ -1180,14 +1209,15 @@ migration() {
   [[ $MODE != own ]] || until_true count_plaintext
   copy_files
   guide block:kubernetes-migration-chart
+  guide block:kubernetes-migration-not-strict
   sed -i 's/exec, /&--migrate=listen, /' solo-sidecar.yaml
   guide block:kubernetes-community-rollout
   until_true each has_members 2
   until_true each has_silence
-  pick block:kubernetes-migration-wait /hushwire | sed 's/--alert-resend/& 1/; s/--label .*//' | run
+  wait_after_edit migrate=listen
   sed -i 's/--migrate=listen, //' solo-sidecar.yaml
   guide block:kubernetes-community-rollout
-  pick block:kubernetes-migration-wait /hushwire | sed 's/--alert-resend/& 1/; s/--label .*//' | run
+  wait_after_edit '-v migrate'
   guide block:kubernetes-migration-strict
   until_true each sees 2
   until_true each has_silence
@@ -1216,6 +1246,7 @@ start_live_stack() {
   until_true each has_silence
   k exec --stdin receiver -- tee /alertmanager/metrics <<<'ticking 1'
   until_true is_paged_since 0
+  if guide block:kubernetes-targets; then fail 'the check passes without a target'; fi
 }
 
 missing_secret() {
@@ -1223,20 +1254,20 @@ missing_secret() {
   run <<<'helm -n alerting history monitoring --output json' | jq --exit-status 'length == 1'
 }
 
-# wait_between_rollouts SECONDS: types the guide's wait, with a shorter pause for Prometheus.
-wait_between_rollouts() {
-  guide_block block:kubernetes-migration-wait | sed "s/--alert-resend/& $1/" | run
+# migrate ROLLOUT WAIT SECONDS: types the two blocks, with a shorter pause for Prometheus.
+migrate() {
+  still_waits "$2"
+  guide "$1"
+  guide_block "$2" | sed "s/--alert-resend/& $3/" | run
 }
 
 # The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.
 two_rollouts() {
   began=$EPOCHSECONDS
   guide_block block:kubernetes-migration-chart | sed '/init-site/s/ >/ hushwire-west-2:51820&/' | run
-  guide block:kubernetes-migration-listen
-  wait_between_rollouts 40
+  migrate block:kubernetes-migration-listen block:kubernetes-migration-wait 40
   each has_image "$image" || fail 'the wait has not waited for the operator'
-  guide block:kubernetes-migration-move
-  wait_between_rollouts 1
+  migrate block:kubernetes-migration-move block:kubernetes-migration-wait-moved 1
   guide block:kubernetes-migration-strict
   ended=$EPOCHSECONDS
   each sees 3 || fail 'a member is outside the overlay'
@@ -1253,7 +1284,7 @@ is_paged_since() {
 
 none_is_lost() {
   local fired
-  fired=$(k exec receiver -- wget -qO- http://prometheus:9090/api/v1/label/tick/values) &&
+  fired=$(k exec receiver -- wget -qO- http://prometheus-operated:9090/api/v1/label/tick/values) &&
     notified | jq --exit-status --argjson fired "$fired" \
       "(\$fired.data | map(select(tonumber <= $ended))) as \$due | \$due != [] and (\$due - map(.tick) | debug) == []"
 }
@@ -1276,8 +1307,8 @@ count_pages() {
 }
 
 has_loaded_rule() {
-  k exec receiver -- sh -c 'wget -qO- --post-data "" http://prometheus:9090/-/reload &&
-    wget -qO- http://prometheus:9090/api/v1/rules' | grep --count HushwireSidecarsMissing
+  k exec receiver -- sh -c 'wget -qO- --post-data "" http://prometheus-operated:9090/-/reload &&
+    wget -qO- http://prometheus-operated:9090/api/v1/rules' | grep --count HushwireSidecarsMissing
 }
 
 stays_encrypted() {
@@ -1294,11 +1325,10 @@ stays_encrypted() {
 # The last rollout is also the upgrade of a user who forgets our values file.
 way_back() {
   began=$EPOCHSECONDS
-  guide block:kubernetes-migration-back
-  wait_between_rollouts 1
-  guide block:kubernetes-migration-listen
-  wait_between_rollouts 1
+  migrate block:kubernetes-migration-back block:kubernetes-migration-wait-back 1
+  migrate block:kubernetes-migration-listen block:kubernetes-migration-wait 1
   if is_notified HushwireSidecarsMissing; then fail 'our rule pages while the sidecars run'; fi
+  still_waits block:kubernetes-remove-sidecars
   guide block:kubernetes-remove-sidecars
   ended=$EPOCHSECONDS
   count_pages

@@ -88,6 +88,6 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: prometheus}
+metadata: {name: prometheus-operated}
 spec: {selector: {app: prometheus}, ports: [{port: 9090}]}
 {{- end }}

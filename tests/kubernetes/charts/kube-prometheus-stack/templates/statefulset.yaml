@@ -41,7 +41,7 @@ volumeMounts:
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: Alertmanager
-metadata: {name: {{ $resource }}}
+metadata: {name: {{ $resource }}, labels: {release: {{ .Release.Name }}}}
 spec:
   routePrefix: {{ $spec.routePrefix }}
   {{- with $spec.clusterAdvertiseAddress }}
