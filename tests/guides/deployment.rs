@@ -8,9 +8,10 @@ use std::process::Command;
 
 use saphyr::{LoadableYamlNode, Yaml};
 
-const PAGES: [&str; 5] = [
+const PAGES: [&str; 6] = [
     include_str!("../../config/kubernetes/README.md"),
     include_str!("../../config/kubernetes/chart/README.md"),
+    include_str!("../../config/kubernetes/gitops/README.md"),
     include_str!("../../config/kubernetes/migration/README.md"),
     include_str!("../../config/kubernetes/operations/README.md"),
     include_str!("../../config/kubernetes/sites/README.md"),
@@ -114,6 +115,56 @@ fn commands_pin_the_version_of_the_community_charts() {
     assert!(!commands.is_empty());
     for command in commands {
         assert!(command.contains(" --version "), "{command}");
+    }
+}
+
+/// scripts/kubernetes.sh types only the named blocks, so a repeated command must not drift from them.
+#[test]
+fn unnamed_blocks_repeat_the_commands_of_named_ones() {
+    let text = PAGES.iter().filter(|page| page.contains("<!--")).copied().collect::<String>();
+    // The setups differ in the name of their StatefulSet.
+    let text = text.replace("-monitoring-kube-prometheus-alertmanager", "").replace("-main", "");
+    let text = text.replace("\\\n", "").replace(" &&\n", "\n");
+    let (mut named, mut unnamed) = (Vec::new(), Vec::new());
+    for (at, fence) in text.match_indices("```sh\n") {
+        let commands = if text[..at].ends_with("-->\n") { &mut named } else { &mut unnamed };
+        commands.extend(text[at + fence.len()..].lines().take_while(|line| *line != "```"));
+    }
+    assert!(!unnamed.is_empty());
+    for command in unnamed {
+        assert!(named.contains(&command), "no named block has: {command}");
+    }
+}
+
+/// Returns the entries of all lists with this key, at any depth.
+fn entries<'a>(node: &'a Yaml<'a>, list: &str) -> Vec<&'a Yaml<'a>> {
+    let own = node.as_mapping_get(list).and_then(Yaml::as_sequence).into_iter().flatten();
+    let values = node.as_mapping().into_iter().flat_map(|mapping| mapping.values());
+    let children = values.chain(node.as_sequence().into_iter().flatten());
+    own.chain(children.flat_map(|child| entries(child, list))).collect()
+}
+
+/// Argo CD compares a custom resource's list as a whole, so a default inside it keeps the Application out of sync.
+#[test]
+fn lists_spell_out_what_the_api_server_would_add() {
+    let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
+    for (file, list, field) in [
+        ("kubernetes/alertmanager-chart.yaml", "ports", "protocol"),
+        ("kubernetes/kube-prometheus-stack.yaml", "ports", "protocol"),
+        ("kubernetes/prometheus-operator.yaml", "ports", "protocol"),
+        ("kubernetes/stack-sidecar.yaml", "ports", "protocol"),
+        ("pod/kubernetes/alertmanager.yaml", "ports", "protocol"),
+        ("kubernetes/chart/templates/monitoring.yaml", "relabelings", "action"),
+    ] {
+        let text = fs::read_to_string(config.join(file)).unwrap();
+        // A template is YAML without the lines that Helm evaluates.
+        let text: String = text.split_inclusive('\n').filter(|line| !line.contains("{{")).collect();
+        let documents = Yaml::load_from_str(&text).expect(file);
+        let found: Vec<_> = documents.iter().flat_map(|it| entries(it, list)).collect();
+        assert!(!found.is_empty(), "{file} has no {list}");
+        for entry in found {
+            assert!(entry.contains_mapping_key(field), "{file}: no {field} in {entry:?}");
+        }
     }
 }
 
