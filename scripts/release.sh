@@ -85,12 +85,15 @@ tarball() {
 # The format is that of `helm package`, whose archives are not reproducible. The chart runs no workload: the sidecar's image is
 # in the values for Alertmanager's charts, which it includes as examples.
 chart() {
-  local file=target/packages/hushwire-$VERSION.tgz work
+  local file=target/packages/hushwire-$VERSION.tgz work tool
   work=$(mktemp -d)
   cp --recursive config/kubernetes/chart "$work/hushwire"
   cp LICENSE "$work/hushwire"
   install -D -m 644 -t "$work/hushwire/examples" config/kubernetes/*.yaml
   [[ -z $published ]] || sed -i "s|&image hushwire:.*|\&image $published|" "$work"/hushwire/examples/*
+  for tool in argocd flux; do
+    install -D -m 644 -t "$work/hushwire/examples/gitops/$tool" "config/kubernetes/gitops/$tool"/*.yaml
+  done
   pack --directory "$work" hushwire | gzip --best --no-name >"$file"
   rm -r "$work"
   echo "$file"
