@@ -87,6 +87,7 @@ with_broken_service() {
 # The member is attached already, and hushwire cannot start.
 failed_attach_keeps_the_table() {
   succeeds systemctl stop hushwire
+  refuses 'would dial its peers in plaintext' hushwire detach docker:monitoring/alertmanager
   printf '[Service]\nExecStartPre=/bin/false\n' >"$tree$DROP_INS/broken.conf"
   refuses 'The host is as it was' hushwire attach docker:monitoring/alertmanager
   succeeds nsenter --target "$(container_process alertmanager)" --net nft list table inet hushwire_hush0

@@ -130,13 +130,7 @@ pub(super) fn detach(
         }
     }
 
-    if let Some(member) = Member::find(config).filter(|member| member.needs_overlay) {
-        return Err(refusal(format_args!(
-            "{} is in a cluster that gossips over the overlay, and would page on its own without it. First deploy \
-             the old file on all machines, or stop this member",
-            member.process.describe()
-        )));
-    }
+    refuse_stranding(config)?;
 
     guard.begin_change();
     let detached = host.detach(&netns, !no_restart).map_err(|error| {
@@ -310,6 +304,24 @@ fn rootless_note() -> String {
     let note =
         |it: PathBuf| format!("\nA user's own Docker has {}. {SIDECAR_ADVICE}", it.display());
     socket.map(note).unwrap_or_default()
+}
+
+/// Fails if the member depends on the interface, or on the firewall table.
+fn refuse_stranding(config: &Config) -> Result<(), Failure> {
+    let Some(member) = Member::find(config) else { return Ok(()) };
+    let harm = if member.needs_overlay {
+        "is in a cluster that gossips over the overlay, and would page on its own without it"
+    } else if member.has_overlay_address && member.process.other_container().is_some() {
+        // It is alone for now, but keeps dialling its peers, which would then take the default route.
+        "runs on the overlay, and would dial its peers in plaintext without it"
+    } else {
+        return Ok(());
+    };
+
+    Err(refusal(format_args!(
+        "{} {harm}. First deploy the old file on all machines, or stop this member",
+        member.process.describe()
+    )))
 }
 
 /// Fails if the drop-in would give the directories of another instance to root.
