@@ -10,8 +10,8 @@ use clap::Args;
 
 use super::interrupt::{Guard, guarded};
 use super::{
-    Environment, Failure, attach_container, enable_command, read_or_last_known_good, remark,
-    rolling, running_with,
+    Environment, Failure, attach_container, enable_command, print_outcome, read_or_last_known_good,
+    remark, rolling, running_with,
 };
 use crate::alertmanager::convergence::joined::Joined;
 use crate::alertmanager::flags::Migration;
@@ -442,20 +442,6 @@ fn describe(service: &Service, applied: &Applied, state: &str) -> String {
             };
             format!("{name} is {state}, from its next start: `systemctl {verb} {name}`")
         }
-    }
-}
-
-/// Prints the result of `attach`, whose lines are wrapped already.
-pub(super) fn print_outcome(
-    text: &str,
-    has_changed: bool,
-    as_json: bool,
-    out: &mut dyn Write,
-) -> io::Result<()> {
-    if as_json {
-        writeln!(out, "{:#}", serde_json::json!({"changed": has_changed, "message": text}))
-    } else {
-        out.write_all(text.as_bytes())
     }
 }
 

@@ -189,6 +189,20 @@ pub fn remark(text: impl std::fmt::Display) {
     let _ = io::stderr().write_all(journal::with_priority(Level::WARN, &text).as_bytes());
 }
 
+/// Prints the result of `attach`, whose lines are wrapped already.
+fn print_outcome(
+    text: &str,
+    has_changed: bool,
+    as_json: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    if as_json {
+        writeln!(out, "{:#}", serde_json::json!({"changed": has_changed, "message": text}))
+    } else {
+        out.write_all(text.as_bytes())
+    }
+}
+
 /// Returns the command that starts hushwire with a configuration file: its systemd service, if there is one.
 fn start_command(file: &Path) -> String {
     start_command_by(file, "start")

@@ -10,9 +10,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::attach::print_outcome;
 use super::interrupt::Guard;
-use super::{Environment, Failure, running_with};
+use super::{Environment, Failure, print_outcome, running_with};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::flags::{LISTEN, Migration};
