@@ -16,6 +16,7 @@ use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::flags::{LISTEN, Migration};
 use crate::alertmanager::install::uninstall::CONFIG_DIRECTORY;
+use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, LiveCluster};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::observed::Observed;
@@ -27,6 +28,7 @@ use crate::config::{Netns, loader, parser};
 use crate::container::engine::{self, Docker};
 use crate::doctor::OverlayNetns;
 use crate::health::warning::{DOCKER_GUIDE, SIDECAR_ADVICE};
+use crate::overlay;
 use crate::process::unit::{Unit, sandbox};
 use crate::text::{shell, wrap};
 use host::{Detached, Host};
@@ -273,8 +275,15 @@ fn refuse_harm(
         )));
     }
 
-    let is_live = || inside.iter().any(|it| LiveCluster::of(*it, &host.config).is_some());
-    if host.config.is_strict() && is_live() {
+    // Where strict is in force already, a listed member outside the overlay is cut off or gone.
+    let has_strict =
+        || matches!(overlay::installed_strict(&host.config.interface.name), Ok(Some(_)));
+    let would_be_cut = |it: &Process| {
+        let has_moved = it.launch_mode() == Some(LaunchMode::Overlay);
+        !(has_moved && it.in_its_netns(has_strict) == Some(true))
+            && LiveCluster::of(*it, &host.config).is_some()
+    };
+    if host.config.is_strict() && inside.iter().any(would_be_cut) {
         return Err(refusal(format_args!(
             "container {name} is in a live cluster, and strict would cut it off. Leave strict out of the file until \
              all members have moved: see \"A live cluster\" in {DOCKER_GUIDE}"
