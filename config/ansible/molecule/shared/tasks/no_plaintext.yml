@@ -2,7 +2,7 @@
 # strict lets the empty segments of a TCP handshake pass, since they could be a webhook's.
 - name: The capture has the tunnels, and no data on the gossip port
   ansible.builtin.shell:
-    cmd: grep --quiet '\.51820[ :]' capture && ! grep '\.9094[ :]' capture | grep -v 'tcp 0$'
+    cmd: grep --quiet '\.51820[ :]' capture && ! grep -P '\.9094[ :](?!.*tcp 0$)' capture
     chdir: "{{ scratch }}"
   delegate_to: localhost
   changed_when: false
