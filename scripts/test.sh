@@ -164,7 +164,7 @@ lane_smoke() {
 
 lane_mistakes() {
   PACKAGE=target/packages/hushwire_$VERSION-1_$(debian_arch).deb \
-    part "operators' mistakes" as_root scripts/mistakes.sh 182,3332,72164,98929 --actions 4 --no-reduce
+    part "operators' mistakes" as_root scripts/mistakes.sh 76116,645492,719473,1257515 --actions 4 --no-reduce
 }
 
 lane_ansible() {

@@ -13,6 +13,7 @@ GATEWAY, PAGER = "10.1.0.254", "10.1.0.253"
 FILE, KEY, YML = "/etc/hushwire/hushwire.toml", "/etc/hushwire/private.key", "/etc/prometheus/alertmanager.yml"
 NETNS = "/etc/hushwire/hushwire.netns"
 OWN_COMMAND = f"/usr/bin/prometheus-alertmanager --config.file={YML} --storage.path=/var/lib/prometheus/alertmanager"
+JOINED = "hushwire wait --joined"
 PROCESS = "$(pidof prometheus-alertmanager alertmanager)"
 
 
@@ -53,10 +54,23 @@ class State(Enum):
     OTHER_YML = "its alertmanager.yml differs"
     NOT_MIGRATED = "its three-step migration is unfinished"
     NO_LAUNCHER = "its Alertmanager starts without the launcher"
-    NOT_SELECTED = "its container is on a bridge, and `netns` does not select it yet"
+    NOT_SELECTED = "its container is on a bridge, and is not attached"
     NO_STRICT = "it has no strict"
     NO_DAEMON = "hushwire is stopped"
     FLUSHED = "its ruleset was flushed"
+
+
+@dataclass(frozen=True)
+class Signal:
+    """What a command's process group gets, if it still runs after that time."""
+
+    name: str
+    seconds: float
+    # True if the time counts from the command's first change of a file, however long a busy machine takes until then.
+    awaits_change: bool = False
+
+    def __str__(self) -> str:
+        return f"SIG{self.name} {self.seconds:.2f} s after its {'first change' if self.awaits_change else 'start'}"
 
 
 @dataclass(frozen=True)
@@ -71,6 +85,17 @@ class Line:
     # True if it would restart Alertmanager without hushwire too.
     restarts: bool = False
     may_fail: bool = False
+    # True if the guide says to repeat it until it passes.
+    is_awaited: bool = False
+    signal: Signal | None = None
+
+    def __str__(self) -> str:
+        comment = f"  # {self.signal}" if self.signal else ""
+        return f"machine{self.number}# {self.command}{comment}"
+
+    @property
+    def attaches_or_detaches(self) -> bool:
+        return self.command.startswith(("hushwire attach", "hushwire detach"))
 
     @property
     def reboots(self) -> bool:
@@ -111,6 +136,11 @@ class Host:
     def unit(self) -> str:
         return "prometheus-alertmanager" if self.kind is Kind.DEBIAN else "alertmanager"
 
+    @property
+    def target(self) -> str:
+        """The argument of `attach` and `detach`."""
+        return "docker:alertmanager" if self.kind in CONTAINERS else self.unit
+
     def do(self, *commands: str) -> list[Line]:
         return [Line(self.number, command) for command in commands]
 
@@ -137,11 +167,8 @@ class Host:
         container = "docker update --restart always alertmanager && docker stop alertmanager"
         return self.begin(container if self.kind in CONTAINERS else f"systemctl stop {self.unit}", State.STOPPED)
 
-    def rejoin(self) -> list[Line]:
-        """Starts the stopped Alertmanager. That of a live cluster must then have joined."""
-        metrics = f"curl --silent --max-time 5 {self.underlay}:9093/metrics"
-        joined = f"timeout 30 sh -c 'until {metrics} | grep \"^alertmanager_cluster_members [2-9]\"; do sleep 1; done'"
-        return self.end(self.service("start"), State.STOPPED) + (self.do(joined) if self.flags else [])
+    def start(self) -> list[Line]:
+        return self.end(self.service("start"), State.STOPPED)
 
     def is_started(self) -> str:
         """Returns a command that succeeds if Alertmanager runs, or is about to."""
@@ -176,21 +203,16 @@ class Host:
         )
         return [Line(self.number, command.strip(), restarts=True)]
 
-    def select(self) -> list[Line]:
-        """Tells hushwire the container, if it needs to know."""
-        if self.kind is not Kind.BY_NAME:
-            return []
-        return self.do(
-            f"echo docker:alertmanager >{NETNS}",
-            "install -D -m 644 -t /etc/systemd/system/hushwire.service.d "
-            "/usr/share/doc/hushwire/examples/hushwire.service.d/container.conf",
-            "systemctl daemon-reload",
-        ) + self.end("systemctl restart hushwire", State.NOT_SELECTED)
-
     def attach(self, options: str = "") -> list[Line]:
-        if self.kind in CONTAINERS:
-            return self.do("hushwire install-launcher /opt/hushwire") + self.container(options)
-        return self.do(f"hushwire attach {self.unit} {options}".strip())
+        return self.end(f"hushwire attach {self.target} {options}".strip(), State.NOT_SELECTED)
+
+    def move(self, options: str = "") -> list[Line]:
+        """Restarts Alertmanager through the launcher. A container is attached already."""
+        return ending(self.container(options) if self.kind in CONTAINERS else self.attach(options), State.NO_LAUNCHER)
+
+    def check_container(self) -> list[Line]:
+        """Checks the cluster around a deploy. For a unit, `attach` and `detach` do that."""
+        return self.do(JOINED) if self.kind in CONTAINERS else []
 
     def restore(self) -> list[Line]:
         """Gives Alertmanager its own cluster flags back."""
@@ -215,8 +237,15 @@ def on_each(hosts: list[Host], lines: Callable[[Host], list[Line]]) -> list[Line
 
 COPY = f"cat /srv/parts/* >{FILE}"
 INSTALL = "dpkg --install /srv/hushwire.deb"
-STRICT_ON = """sed -i 's/^#*strict.*/strict = ["prometheus", 65534]/' /srv/parts/filter"""
-STRICT_OFF = "sed -i 's/^strict/#strict/' /srv/parts/filter"
+STRICT_ON = r"""sed -i '/^strict/d; /^\[filter/a strict = ["prometheus", 65534]' /srv/parts/filter"""
+STRICT_OFF = "sed -i /^strict/d /srv/parts/filter"
+UNBLOCK_USER = "nft delete table inet users; true"
+
+
+def block_user(rule: str) -> str:
+    """Returns a command that filters what Alertmanager sends into the tunnel. hushwire's checks run as root."""
+    hook = "type filter hook output priority 0"
+    return f"nft 'table inet users {{ chain out {{ {hook}; oifname hush0 meta skuid prometheus {rule}; }}; }}'"
 
 
 def write_drop_in(path: str, settings: str) -> str:
@@ -227,27 +256,27 @@ def roll_out(host: Host) -> list[Line]:
     return host.do(COPY, "hushwire check", "systemctl reload hushwire")
 
 
-def init(host: Host) -> list[Line]:
-    options = f"--endpoint {host.underlay}:51820 --endpoint tcp:{host.underlay}:51820 "
-    options += "--strict prometheus" if host.number == 1 else "--block-only"
+def init(host: Host, options: str = " --block-only") -> list[Line]:
     return host.do(
         INSTALL,
-        f"hushwire init --name {host.name} --address {host.overlay} {options} >/srv/{host.name}",
+        f"hushwire init {host.underlay} --name {host.name} --address {host.overlay}{options} >/srv/{host.name}",
         rf"sed -n '/^\[\[peer/,$p' /srv/{host.name} >/srv/parts/{host.name}",
     )
 
 
+def create_file(hosts: list[Host]) -> list[Line]:
+    keep_filter = hosts[0].do(r"sed '/^\[\[peer/,$d' /srv/machine1 >/srv/parts/filter")
+    return init(hosts[0], "") + keep_filter + on_each(hosts[1:], init)
+
+
 def start(host: Host) -> list[Line]:
-    return host.do(COPY, "hushwire check", "systemctl enable --now hushwire")
-
-
-def prepare(hosts: list[Host], strict: str) -> list[Line]:
-    return on_each(hosts, init) + hosts[0].do(r"sed '/^\[\[peer/,$d' /srv/machine1 >/srv/parts/filter", strict)
+    """Starts hushwire, and leaves Alertmanager as it is."""
+    enable = host.attach() if host.kind in CONTAINERS else host.do("systemctl enable --now hushwire")
+    return host.do(COPY, "hushwire check") + enable
 
 
 def start_beside_cluster(hosts: list[Host]) -> list[Line]:
-    """Steps 1 to 3 of the switch, for a live cluster."""
-    return prepare(hosts, STRICT_OFF) + on_each(hosts, start) + hosts[0].attempt("hushwire doctor")
+    return create_file(hosts) + on_each(hosts, start)
 
 
 def turn_strict_on(hosts: list[Host], *ends: State) -> list[Line]:
@@ -258,32 +287,79 @@ def turn_strict_off(hosts: list[Host], *begins: State) -> list[Line]:
     return hosts[0].do(STRICT_OFF) + on_each(hosts, lambda host: beginning(roll_out(host), State.NO_STRICT, *begins))
 
 
-def attach_all(hosts: list[Host]) -> list[list[Line]]:
-    """Step 5 of the switch, for each machine."""
-    return [
-        host.select() + ending(host.attach(), State.NO_LAUNCHER) + (host.rejoin() if host != hosts[0] else [])
-        for host in hosts
+def rolling_steps(hosts: list[Host]) -> list[Line]:
+    """Moves a live cluster, as the systemd and Docker guides do once hushwire runs everywhere."""
+
+    def move(host: Host) -> list[Line]:
+        # The repeated `attach` prints what the new container needs.
+        return host.attach() + host.move() + host.do(JOINED) if host.kind in CONTAINERS else host.move()
+
+    return (
+        on_each(hosts, Host.check_container)
+        + on_each(hosts, move)
+        + [Line(host.number, "hushwire doctor", is_awaited=True) for host in hosts]
+        + turn_strict_on(hosts)
+    )
+
+
+def rolling_restart(_: Host, hosts: list[Host]) -> list[Line]:
+    return start_beside_cluster(hosts) + rolling_steps(hosts)
+
+
+def blocked_rolling_restart(host: Host, hosts: list[Host]) -> list[Line]:
+    """The first member to move passes the check before its restart, and cannot join after it."""
+    block = host.do(block_user("tcp dport 9094 reject with tcp reset"))
+    failure = block + host.attempt(f"hushwire attach {host.unit}") + [PAUSE] + host.do(UNBLOCK_USER)
+    return start_beside_cluster(hosts) + failure + rolling_steps(hosts)
+
+
+def roll_back(_: Host, hosts: list[Host]) -> list[Line]:
+    containers = [host for host in hosts if host.kind in CONTAINERS]
+
+    def detach(host: Host) -> list[Line]:
+        states = [State.NOT_SELECTED] if host.kind is Kind.BY_NAME else []
+        return host.begin(f"hushwire detach {host.target}", *states)
+
+    return (
+        turn_strict_off(hosts)
+        + on_each(hosts, lambda host: host.restore() + host.check_container())
+        + on_each(containers, detach)
+        + on_each(containers, Host.attach)
+        + rolling_steps(hosts)
+    )
+
+
+def new_cluster(_: Host, hosts: list[Host]) -> list[Line]:
+    return (
+        create_file(hosts)
+        + hosts[0].do(STRICT_ON)
+        + on_each(hosts, lambda host: ending(start(host), State.NO_STRICT))
+        + on_each(hosts, Host.move)
+        + on_each(hosts, Host.check_container)
+    )
+
+
+def switch_members(hosts: list[Host]) -> list[list[Line]]:
+    """Returns the last step of the switch for each machine. A stopped member that has come back may fail the check."""
+    return [hosts[0].move()] + [
+        host.move() + host.start() + (host.do(JOINED) if host == hosts[-1] else host.attempt(JOINED))
+        for host in hosts[1:]
     ]
 
 
 def switch_steps(hosts: list[Host]) -> list[Line]:
-    return on_each(hosts[1:], Host.stop) + turn_strict_on(hosts) + list(chain(*attach_all(hosts)))
+    return on_each(hosts[1:], Host.stop) + turn_strict_on(hosts) + list(chain(*switch_members(hosts)))
 
 
 def switch(_: Host, hosts: list[Host]) -> list[Line]:
     return start_beside_cluster(hosts) + switch_steps(hosts)
 
 
-def switch_without_cluster(_: Host, hosts: list[Host]) -> list[Line]:
-    lines = prepare(hosts, STRICT_ON) + on_each(hosts, lambda host: ending(start(host), State.NO_STRICT))
-    return lines + on_each(hosts[1:], Host.stop) + list(chain(*attach_all(hosts)))
-
-
 def switch_with_reboot(after: int) -> "Script":
     """The last member comes back by a reboot: after the stop (1), after `strict` (2), or after the first attach (3)."""
 
     def script(_: Host, hosts: list[Host]) -> list[Line]:
-        stages = [on_each(hosts[1:], Host.stop_until_reboot), turn_strict_on(hosts), *attach_all(hosts)]
+        stages = [on_each(hosts[1:], Host.stop_until_reboot), turn_strict_on(hosts), *switch_members(hosts)]
         stages.insert(after, hosts[-1].restart("reboot") + [PAUSE])
         return start_beside_cluster(hosts) + list(chain(*stages))
 
@@ -295,33 +371,30 @@ def switch_back(_: Host, hosts: list[Host]) -> list[Line]:
         on_each(hosts[1:], Host.stop)
         + turn_strict_off(hosts)
         + hosts[0].restore()
-        + on_each(hosts[1:], lambda host: host.restore() + host.rejoin())
+        + on_each(hosts[1:], lambda host: host.restore() + host.start())
         + switch_steps(hosts)
     )
 
 
 def migration_steps(hosts: list[Host]) -> list[Line]:
-    def listen(host: Host) -> list[Line]:
-        return beginning(ending(host.attach("--migrate listen"), State.NO_LAUNCHER), State.NOT_MIGRATED)
-
     wait = "hushwire wait --cluster --timeout 120"
     return (
-        on_each(hosts, listen)
-        + on_each(hosts, lambda host: host.attach("--migrate advertise") + host.do(wait))
-        + on_each(hosts, lambda host: host.attach() + host.do(wait))
+        on_each(hosts, lambda host: beginning(host.move("--migrate listen"), State.NOT_MIGRATED))
+        + on_each(hosts, lambda host: host.move("--migrate advertise") + host.do(wait))
+        + on_each(hosts, lambda host: host.move() + host.do(wait))
         + turn_strict_on(hosts, State.NOT_MIGRATED)
     )
 
 
 def migration(_: Host, hosts: list[Host]) -> list[Line]:
-    return start_beside_cluster(hosts) + on_each(hosts, Host.select) + migration_steps(hosts)
+    return start_beside_cluster(hosts) + migration_steps(hosts)
 
 
 def migration_rollback(_: Host, hosts: list[Host]) -> list[Line]:
     return (
         turn_strict_off(hosts, State.NOT_MIGRATED)
-        + on_each(hosts, lambda host: host.attach("--migrate advertise"))
-        + on_each(hosts, lambda host: host.attach("--migrate listen"))
+        + on_each(hosts, lambda host: host.move("--migrate advertise"))
+        + on_each(hosts, lambda host: host.move("--migrate listen"))
         + on_each(hosts, Host.restore)
         + migration_steps(hosts)
     )
@@ -334,11 +407,12 @@ def replace_machine(host: Host, hosts: list[Host]) -> list[Line]:
         + host.do("systemctl disable --now hushwire", f"rm -f /srv/parts/{host.name}")
         + on_each(others, roll_out)
         + host.do("dpkg --purge hushwire")
+        # Only a container on a bridge can be attached before it exists.
+        + (host.do("docker rm --force alertmanager") if host.kind is Kind.BY_NAME else [])
         + init(host)
         + on_each(others, roll_out)
         + start(host)
-        + host.select()
-        + host.attach()
+        + host.move()
         + host.end(host.service("start"), State.REMOVED)
     )
 
@@ -384,7 +458,12 @@ def preshared_key(host: Host, hosts: list[Host]) -> list[Line]:
     )
 
 
-def rollback(host: Host, _: list[Host]) -> list[Line]:
+def upgrade(host: Host, hosts: list[Host]) -> list[Line]:
+    """Upgrades all machines. Only one gets the launcher's new copy, so the others keep the old one."""
+    return on_each(hosts, lambda other: other.do(INSTALL)) + (host.attach() if host.kind in CONTAINERS else [])
+
+
+def downgrade(host: Host, _: list[Host]) -> list[Line]:
     lines = host.do("dpkg --install /srv/previous.deb") + [PAUSE] + host.do(INSTALL)
     if host.kind is not Kind.BY_NAME:
         return lines
@@ -407,7 +486,18 @@ def uninstall(host: Host, _: list[Host]) -> list[Line]:
 
 
 def without_launcher(host: Host, _: list[Host]) -> list[Line]:
-    return host.restore() + [PAUSE] + ending(host.attach(), State.NO_LAUNCHER)
+    return host.restore() + [PAUSE] + host.move()
+
+
+def wrong_command(command: str) -> "Script":
+    """Types a command that would take the overlay from a container."""
+    return lambda host, _: host.attempt(command) + [PAUSE] + host.attach()
+
+
+def attach_while_blocked(host: Host, _: list[Host]) -> list[Line]:
+    """The member restarts into a cluster of its own, and the operator repeats `attach`."""
+    damage = host.do(block_user("drop")) + host.restart() + host.attempt(f"hushwire attach {host.unit}")
+    return damage + [PAUSE] + host.do(UNBLOCK_USER)
 
 
 def prune(host: Host, _: list[Host]) -> list[Line]:
@@ -504,26 +594,33 @@ class Action:
     here: Part = Part.NOTHING
     everywhere: Part = Part.NOTHING
     kinds: tuple[Kind, ...] = tuple(Kind)
+    weight: int = 1
+    # True if it needs a cluster that was live before hushwire.
+    needs_old_cluster: bool = False
 
 
-WITHOUT_CLUSTER = Action("switch without a cluster", switch_without_cluster, everywhere=SETUP)
-# Each sequence begins with one of these, by its weight.
-FIRST_ACTIONS = {
-    Action("switch", switch, everywhere=SETUP): 5,
-    WITHOUT_CLUSTER: 4,
-    Action("switch, reboot after the stop", switch_with_reboot(1), everywhere=SETUP): 1,
-    Action("switch, reboot after strict", switch_with_reboot(2), everywhere=SETUP): 1,
-    Action("switch, reboot after the first attach", switch_with_reboot(3), everywhere=SETUP): 1,
-    Action("migration", migration, everywhere=SETUP): 2,
-}
+NEW_CLUSTER = Action("new cluster", new_cluster, everywhere=SETUP, weight=8)
+# Each sequence begins with one of these.
+FIRST_ACTIONS = [
+    Action("rolling restart", rolling_restart, everywhere=SETUP, weight=30),
+    Action("rolling restart, one cannot join", blocked_rolling_restart, everywhere=SETUP, kinds=UNITS, weight=12),
+    NEW_CLUSTER,
+    Action("switch", switch, everywhere=SETUP),
+    Action("switch, reboot after the stop", switch_with_reboot(1), everywhere=SETUP),
+    Action("switch, reboot after strict", switch_with_reboot(2), everywhere=SETUP),
+    Action("switch, reboot after the first attach", switch_with_reboot(3), everywhere=SETUP),
+    Action("migration", migration, everywhere=SETUP, weight=2),
+]
 
 # fmt: off
 ACTIONS = [
     # Procedures of the manual.
     Action("roll out", lambda _, hosts: on_each(hosts, roll_out), everywhere=Part.FILES),
+    Action("roll back and forth", roll_back, everywhere=SETUP, weight=3, needs_old_cluster=True),
     Action("switch back and forth", switch_back, everywhere=SETUP),
     Action("migration rollback", migration_rollback, everywhere=SETUP),
     Action("attach again", lambda host, _: host.attach(), Part.UNIT),
+    Action("deploy again", lambda host, _: host.move() + host.attempt(JOINED), Part.UNIT, kinds=CONTAINERS),
     Action("detach", lambda host, _: host.do(f"hushwire detach {host.unit}") + [PAUSE] + host.attach(),
            Part.UNIT, kinds=UNITS),
     Action("detach --restore", without_launcher, Part.UNIT, kinds=UNITS),
@@ -531,11 +628,11 @@ ACTIONS = [
     Action("rotate a key", rotate_key, everywhere=Part.FILES),
     Action("revoke a key", lambda host, hosts: rotate_key(host, hosts, '"NEW"'), everywhere=Part.FILES),
     Action("preshared key", preshared_key, everywhere=Part.FILES),
-    Action("rolling restart", lambda _, hosts: on_each(hosts, lambda host: host.restart() + host.attempt(
+    Action("restart each member", lambda _, hosts: on_each(hosts, lambda host: host.restart() + host.attempt(
            "hushwire wait --cluster --timeout 30")), everywhere=Part.PROCESS),
-    Action("upgrade", lambda _, hosts: on_each(hosts, lambda host: host.do(INSTALL)), everywhere=Part.PACKAGE),
+    Action("upgrade", upgrade, Part.UNIT, Part.PACKAGE),
     # The previous version has faults of its own, so nothing else happens meanwhile.
-    Action("rollback", rollback, everywhere=Part.ALL),
+    Action("downgrade", downgrade, everywhere=Part.ALL),
     Action("uninstall", uninstall, Part.PACKAGE | Part.DAEMON | Part.UNIT | Part.FILES),
 
     # Mistakes.
@@ -558,6 +655,9 @@ ACTIONS = [
            State.NO_LAUNCHER), Part.UNIT, kinds=UNITS),
     # Only a running hushwire puts its table into a new container, so nothing else may keep it from running.
     Action("the old file is deployed again", without_launcher, Part.UNIT | Part.DAEMON | Part.FILES, kinds=CONTAINERS),
+    Action("detach before the old file", wrong_command("hushwire detach docker:alertmanager"), SETUP, kinds=CONTAINERS),
+    Action("attach with a typo", wrong_command("hushwire attach docker:alertmanger"), SETUP, kinds=CONTAINERS),
+    Action("attach behind a firewall", attach_while_blocked, Part.UNIT | Part.FIREWALL, kinds=UNITS),
     Action("prune", prune, Part.UNIT | Part.PROCESS, kinds=CONTAINERS),
     Action("alertmanager.yml invalid", wrong_yml("s/^route/rout/", State.CANNOT_START), Part.YML),
     Action("alertmanager.yml differs", wrong_yml("s/pager/other/", State.OTHER_YML), Part.YML),

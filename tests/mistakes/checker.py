@@ -4,14 +4,15 @@ import json
 import re
 import threading
 import time
-import urllib.request
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from actions import Kind, Line, State
+from actions import JOINED, Kind, Line, State
+from claims import Claims
 from machine import Machine, Result, wait_until
+from member import START_TIMEOUT, api, is_ready, members
 from underlay import Underlay, inject_silence, reads_state
 
 PROPERTIES = CLOSED, ALERTS_FIRST, HONEST, RECOVERABLE = "Closed", "Alerts first", "Honest", "Recoverable"
@@ -19,8 +20,6 @@ PROPERTIES = CLOSED, ALERTS_FIRST, HONEST, RECOVERABLE = "Closed", "Alerts first
 PEER_TIMEOUT = 15
 # For a busy machine. It is less than the peer timeout, so that a late page stays visible.
 MARGIN = 10
-# For Alertmanager to start and to settle, which takes 60 s at most.
-START_TIMEOUT = 90
 # Two members that are lost together stay listed for about 90 s.
 RECOVERY_TIMEOUT = 150
 
@@ -44,34 +43,6 @@ class Violation(Exception):
         self.broken = broken
 
 
-def api(machine: Machine, path: str, body: object = None) -> Any:  # noqa: ANN401
-    """Returns the reply of a machine's Alertmanager; None if there is none."""
-    data = None if body is None else json.dumps(body).encode()
-    url = f"http://{machine.host.underlay}:9093/api/v2/{path}"
-    try:
-        request = urllib.request.Request(url, data, {"Content-Type": "application/json"})
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=5) as reply:
-            return json.loads(reply.read() or "true")
-    except OSError:
-        return None
-
-
-def members(machine: Machine) -> list[str]:
-    status = api(machine, "status")
-    return sorted(peer["address"] for peer in status["cluster"].get("peers") or []) if status else []
-
-
-def is_ready(machine: Machine) -> bool:
-    status = api(machine, "status")
-    return bool(status) and status["cluster"]["status"] != "settling"
-
-
-def gossip_port(machine: Machine) -> str:
-    """Returns the address at which the gossip port is open; empty if it is closed."""
-    sockets = machine.run(machine.host.beside_member("ss -Hltn 'sport = 9094'")).output
-    return " ".join(line.split()[3] for line in sockets.splitlines())
-
-
 def from_now(seconds: int) -> str:
     return (datetime.now(UTC) + timedelta(seconds=seconds)).isoformat()
 
@@ -83,6 +54,7 @@ class Checker:
         for machine in machines:
             if machine.host.kind is Kind.BY_NAME:
                 self.states[machine.host.number].add(State.NOT_SELECTED)
+        self.claims = Claims(machines, self.states)
         # The machines whose Alertmanager the operator has restarted while it could not start.
         self.stranded: set[int] = set()
         # True if an exception has applied since the capture was last read.
@@ -111,6 +83,7 @@ class Checker:
             self.check_capture()
         if line.restarts and State.CANNOT_START in states:
             self.stranded.add(line.number)
+        self.claims.before(line)
 
     def after(self, line: Line, result: Result) -> None:
         states = self.states[line.number]
@@ -122,33 +95,11 @@ class Checker:
             self.check_capture()
         if line.restarts and State.CANNOT_START not in states:
             self.stranded.discard(line.number)
-        if result.status == 0 and (untrue := self.untrue_claim(line, " ".join(result.output.split()))):
-            raise Violation(HONEST, f"`{line.command}` exits 0 on machine{line.number}, but {untrue}")
+        self.check_claim(line, result)
 
-    def untrue_claim(self, line: Line, said: str) -> str | None:
-        """Returns what contradicts the success of a command."""
-        machine, command = self.machines[line.number - 1], line.command
-        if re.match("hushwire (attach|detach)", command) and not re.search("next start|runs alone", said):
-            port, is_attached = gossip_port(machine), "attached to the overlay" in said
-            # With the key of another machine, it has that machine's address.
-            is_on_overlay = any(port == f"{other.host.overlay}:9094" for other in self.machines)
-            if is_attached and not is_on_overlay or "port closed" in said and port:
-                return f"the gossip port is at {port!r}, after: {said}"
-        if command.startswith("hushwire wait --cluster") and len(members(machine)) < len(self.machines):
-            is_expected = any(State.REMOVED in states for states in self.states.values())
-            named = machine.run("grep -c '^name' /var/lib/hushwire/*.toml").output.strip()
-            if not is_expected and named == str(len(self.machines)):
-                return f"Alertmanager lists only {members(machine)}"
-        if re.match("dpkg --(remove|purge)", command):
-            interface = machine.host.beside_member("ip -brief link show hush0")
-            left = machine.run(f"{interface}; nft list tables | grep hushwire").output
-            if left or machine.host.overlay in gossip_port(machine):
-                return f"it has left {left or gossip_port(machine)}"
-        if command.startswith("dpkg --install") and "old version keeps running" not in said:
-            binary = machine.run("readlink /proc/$(systemctl show --value --property MainPID hushwire)/exe").output
-            if "(deleted)" in binary:
-                return "the old binary still runs"
-        return None
+    def check_claim(self, line: Line, result: Result) -> None:
+        if untrue := self.claims.contradiction(line, result):
+            raise Violation(HONEST, f"`{line}` exits with {result.status}, but {untrue}\n{result.output}".strip())
 
     def is_exempt(self) -> bool:
         return any(needed <= states for needed in EXCEPTIONS.values() for states in self.states.values())
@@ -158,9 +109,12 @@ class Checker:
         self.followed.clear()
         running = self.check_running()
         self.check_closed(running)
-        self.check_page(running)
+        is_green, is_joined = self.is_green(), self.is_joined(timeout=2)
+        self.check_page(running, is_green, is_joined)
         if is_undone:
             self.check_recovery()
+            if not is_joined and not self.is_joined(timeout=30):
+                raise Violation(HONEST, "the cluster is complete, but `wait --joined` fails")
         self.check_capture()
 
     def check_running(self) -> list[Machine]:
@@ -198,10 +152,13 @@ class Checker:
             if any(api(machine, f"silence/{identifier}") for machine in running):
                 raise Violation(CLOSED, f"the bystander has injected a silence at {address}")
 
-    def check_page(self, running: list[Machine]) -> None:
+    def check_page(self, running: list[Machine], is_green: bool, is_joined: bool) -> None:
         if not running:
             return
-        is_promised = self.is_green() and not any(State.OTHER_YML in states for states in self.states.values())
+        has_one_yml = not any(State.OTHER_YML in states for states in self.states.values())
+        is_joined = is_joined and not self.has_member_cut_off()
+        is_promised = has_one_yml and (is_green or is_joined)
+        witness = "doctor" if is_green else "wait --joined" if is_joined else "nothing"
         self.alerts += 1
         self.promises += is_promised
         name, wait = f"alert{self.alerts}", PEER_TIMEOUT * (len(self.machines) - 1)
@@ -227,14 +184,34 @@ class Checker:
         delay = pages[0] - fired
         if is_promised:
             time.sleep(max(0, fired + wait + 3 - time.monotonic()))
-            if len(pages) > 1 or delay > MARGIN + 4:
+            if len(pages) > 1 or is_green and delay > MARGIN + 4:
                 delays = " and ".join(f"{page - fired:.0f} s" for page in pages)
-                raise Violation(HONEST, f"doctor passes everywhere, but an alert is paged after {delays}")
-        self.log(f"paged after {delay:.1f} s; doctor {'passes' if is_promised else 'promises nothing'}")
+                raise Violation(HONEST, f"{witness} passes everywhere, but an alert is paged after {delays}")
+        self.log(f"paged after {delay:.1f} s; {witness} vouches for the cluster")
+
+    def has_member_cut_off(self) -> bool:
+        """Returns true if `strict` may block a member. It then meets the others through the tunnel now and then."""
+        states = self.states.values()
+        return any(State.NO_LAUNCHER in it for it in states) and any(State.NO_STRICT not in it for it in states)
+
+    def present(self) -> list[Machine]:
+        return [machine for machine in self.machines if State.REMOVED not in self.states[machine.host.number]]
+
+    def is_joined(self, timeout: int) -> bool:
+        """Returns true if `wait --joined` passes on each machine of the cluster. It verifies each success."""
+
+        def passes(machine: Machine) -> bool:
+            line = Line(machine.host.number, f"{JOINED} --timeout {timeout}")
+            result = machine.run(line.command)
+            self.log(f"{line}  # the checker\n{result.output}(exit status {result.status})")
+            self.check_claim(line, result)
+            return result.status == 0
+
+        with ThreadPoolExecutor() as pool:
+            return all(list(pool.map(passes, self.present())))
 
     def findings(self) -> list[tuple[Machine, int, list[dict[str, Any]]]]:
         """Returns the exit status and the findings of `doctor` on each machine of the cluster."""
-        machines = [machine for machine in self.machines if State.REMOVED not in self.states[machine.host.number]]
 
         def ask(machine: Machine) -> tuple[Machine, int, list[dict[str, Any]]]:
             result = machine.run("hushwire doctor --json 2>/dev/null")
@@ -245,7 +222,7 @@ class Checker:
             return machine, result.status, found
 
         with ThreadPoolExecutor() as pool:
-            return list(pool.map(ask, machines))
+            return list(pool.map(ask, self.present()))
 
     def is_green(self) -> bool:
         return all(status == 0 and not any(it.get("warning") for it in found) for _, status, found in self.findings())
@@ -253,6 +230,7 @@ class Checker:
     def follow_advice(self) -> bool:
         """Types the commands that `doctor` advises, each once. Returns true if there was a new one."""
         count = len(self.followed)
+        self.clear_dead_member()
         for machine, _, found in self.findings():
             # Its action says when a stopped member starts again.
             if machine in self.stopped():
@@ -272,7 +250,8 @@ class Checker:
         first, *others = self.machines
         old = {f"{it.host.underlay}:9094" for it in self.machines if it.host.kind is Kind.BY_NAME} & set(members(first))
         restart = first.host.service("restart")
-        if not old or (first.host.number, restart) in self.followed:
+        is_moved = not any(states & {State.NO_LAUNCHER, State.NOT_MIGRATED} for states in self.states.values())
+        if not old or not is_moved or (first.host.number, restart) in self.followed:
             return
         report = " ".join(it["found"] for _, _, found in self.findings() for it in found)
         if not any(f"member {address} " in report for address in old):
@@ -294,7 +273,6 @@ class Checker:
         def recovers() -> bool:
             if wait_until(5, is_complete):
                 return True
-            self.clear_dead_member()
             self.follow_advice()
             return False
 

@@ -1,6 +1,7 @@
 """A Debian machine that systemd-nspawn boots on the bridge of this network namespace."""
 
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -10,12 +11,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from actions import GATEWAY, Host
+from actions import GATEWAY, Host, Signal
 
 BOOT_TIMEOUT = 120
 COMMAND_TIMEOUT = 400
 # systemd-nspawn refuses these system calls: Landlock needs the first three, Docker the others.
 SYSTEM_CALLS = "landlock_create_ruleset landlock_add_rule landlock_restrict_self add_key keyctl bpf"
+CHANGED_BY_ATTACH = "etc/hushwire", "etc/systemd/hushwire", "etc/systemd/system/multi-user.target.wants", "opt/hushwire"
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
 
 
@@ -23,6 +25,8 @@ ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
 class Result:
     status: int
     output: str
+    # The end of the output, which was written after a signal; None if the command got none.
+    after_signal: str | None = None
 
 
 def shell(command: str) -> None:
@@ -89,16 +93,28 @@ class Machine:
         self.boot()
 
     def run(self, command: str) -> Result:
-        enter = ["nsenter", f"--target={self.leader}", "--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup"]
-        done = subprocess.run(
-            [*enter, "timeout", "--signal=KILL", str(COMMAND_TIMEOUT), "sh", "-c", command],
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            env=ENVIRONMENT,
-            check=False,
-        )
-        return Result(done.returncode, done.stdout.decode(errors="replace"))
+        with self._start(command) as process:
+            output = process.communicate()[0].decode(errors="replace")
+        return Result(process.returncode, output)
+
+    def interrupt(self, command: str, by: Signal) -> Result:
+        """Runs a command, and signals its whole process group, as a terminal does."""
+        stamps = self._stamps()
+        # Unlike dash, bash replaces itself by a single command, so the exit status is the command's own.
+        with self._start(f"echo $$; exec setsid bash -c {shlex.quote(command)}") as process:
+            assert process.stdout
+            group = int(process.stdout.readline())
+            if by.awaits_change:
+                wait_until(COMMAND_TIMEOUT, lambda: process.poll() is not None or self._stamps() != stamps, 0.02)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(by.seconds)
+            is_sent = process.poll() is None and self.run(f"kill -{by.name} -{group}").status == 0
+
+            os.set_blocking(process.stdout.fileno(), False)
+            before = (process.stdout.read() or b"").decode(errors="replace")
+            os.set_blocking(process.stdout.fileno(), True)
+            after = process.stdout.read().decode(errors="replace")
+        return Result(process.returncode, before + after, after if is_sent else None)
 
     def remove(self) -> None:
         """Deletes the machine, and keeps its journal."""
@@ -107,6 +123,27 @@ class Machine:
         self._stop()
         subprocess.run(["umount", "--lazy", self.root, self.folder / "disk"], check=False)
         shutil.rmtree(self.folder / "docker", ignore_errors=True)
+
+    def _start(self, command: str) -> subprocess.Popen[bytes]:
+        enter = ["nsenter", f"--target={self.leader}", "--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup"]
+        return subprocess.Popen(
+            [*enter, "timeout", "--signal=KILL", str(COMMAND_TIMEOUT), "sh", "-c", command],
+            bufsize=0,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            env=ENVIRONMENT,
+            # As over SSH. Otherwise, the command shares one slice of the CPU with any build beside the test.
+            start_new_session=True,
+        )
+
+    def _stamps(self) -> dict[str, int]:
+        """Returns the modification times of the directories in which `attach` and `detach` write."""
+        stamps = {}
+        for path in CHANGED_BY_ATTACH:
+            with suppress(FileNotFoundError):
+                stamps[path] = (self.root / path).stat().st_mtime_ns
+        return stamps
 
     def _has_booted(self) -> bool:
         self.leader = self.leader or next(filter(_is_init, self._processes()), None)

@@ -87,7 +87,8 @@ def summarize(reports: list[Report]) -> None:
     passed, minutes = sum(not it.broken for it in reports), sum(it.seconds for it in reports) / 60
     checks, promises = sum(it.checks for it in reports), sum(it.promises for it in reports)
     print(f"\n{passed} of {len(reports)} sequences passed: {counts.total()} actions, {minutes:.0f} minutes in all")
-    print(f"{checks} checks, at {promises} of which doctor passed everywhere", flush=True)
+    print(f"{checks} checks, at {promises} of which doctor or wait --joined passed everywhere")
+    print(f"{sum(it.signals for it in reports)} signals reached attach or detach", flush=True)
 
 
 def explain(options: argparse.Namespace, seed: int, only: list[int], report: Report) -> None:

@@ -3,18 +3,17 @@
 It needs a network and a mount namespace of its own.
 """
 
-import shlex
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from actions import CONTAINERS, OWN_COMMAND, PAGER, PAUSE, SEQUELS, YML, Kind, Line, Part
-from checker import RECOVERABLE, Checker, Violation
+from actions import CONTAINERS, OWN_COMMAND, PAGER, SEQUELS, YML, Kind, Line, Part
+from checker import RECOVERABLE, RECOVERY_TIMEOUT, Checker, Violation
 from generator import Sequence, Step
-from machine import Machine, Result
+from machine import Machine, Result, wait_until
 from underlay import Underlay
 
 CONFIGURATION = f"""\
@@ -42,9 +41,11 @@ class Report:
     # The property that is broken, and the evidence.
     broken: str | None = None
     evidence: str = ""
-    # The checks of all properties, and those at which `doctor` passed everywhere.
+    # The checks of all properties, and those at which `doctor` or `wait --joined` passed everywhere.
     checks: int = 0
     promises: int = 0
+    # The calls of `attach` and `detach` that a signal has reached.
+    signals: int = 0
     seconds: float = 0
 
 
@@ -102,21 +103,11 @@ class Player:
         self.finish([it for it in self.unfinished if it.until < index or conflicts(it.step)])
         self.report.actions.append(step.action.name)
         self.note(step.action.name)
-        lines = step.action.script(step.host, self.sequence.hosts)
-        pause = len(lines)
-        if PAUSE in lines:
-            pause = lines.index(PAUSE)
-            lines.remove(PAUSE)
-        elif step.interruption is not None and len(lines) > 1:
-            pause = int(step.interruption * len(lines))
-        action = Unfinished(step, lines, index + step.overlap)
-        if self.advance(action, pause) and lines:
-            if step.control_c and lines[0].is_repeatable:
-                command = f"timeout --signal INT {step.control_c} sh -c {shlex.quote(lines[0].command)}"
-                self.type(replace(lines[0], command=command, ends=()))
+        action = Unfinished(step, step.lines + step.rest, index + step.overlap)
+        if self.advance(action, len(step.lines)) and step.rest:
             for line in SEQUELS[step.sequel](step.host):
                 self.type(line)
-        if lines:
+        if action.lines:
             self.unfinished.append(action)
         self.check()
 
@@ -128,12 +119,17 @@ class Player:
             self.resume(action)
         if any(action.lines for action in actions):
             while self.unfinished:
-                before = sum(len(action.lines) for action in self.unfinished)
-                for action in reversed(self.unfinished):
-                    self.resume(action)
-                if sum(len(action.lines) for action in self.unfinished) == before and not self.checker.follow_advice():
+                is_awaited = any(action.lines[0].is_awaited for action in self.unfinished)
+                if not wait_until(RECOVERY_TIMEOUT if is_awaited else 0, self.make_progress, 5):
                     raise Violation(RECOVERABLE, self.unfinished[0].error)
         self.check()
+
+    def make_progress(self) -> bool:
+        """Resumes all actions. Returns false if each fails at once, and `doctor` has no new advice."""
+        before = sum(len(action.lines) for action in self.unfinished)
+        for action in reversed(self.unfinished):
+            self.resume(action)
+        return sum(len(action.lines) for action in self.unfinished) < before or self.checker.follow_advice()
 
     def resume(self, action: Unfinished) -> None:
         self.note(f"{action.step.action.name}, the rest")
@@ -143,7 +139,7 @@ class Player:
     def advance(self, action: Unfinished, count: int) -> bool:
         """Types the next lines of an action. Returns false if one fails, which is tried again later."""
         for line in action.lines[:count]:
-            for _ in range(2 if action.step.is_repeated and line.is_repeatable else 1):
+            for _ in range(2 if action.step.is_repeated and line.is_repeatable and not line.signal else 1):
                 result = self.type(line)
                 if result.status and not line.may_fail:
                     action.error = f"`{line.command}` keeps failing on machine{line.number}: {result.output.strip()}"
@@ -153,12 +149,17 @@ class Player:
 
     def type(self, line: Line) -> Result:
         machine = self.machines[line.number - 1]
-        self.report.commands.append(f"{machine.host.name}# {line.command}")
+        self.report.commands.append(str(line))
         self.log(self.report.commands[-1])
         self.checker.before(line)
         if line.reboots:
             machine.reboot(is_power_cut="--force" in line.command)
-        result = Result(0, "") if line.reboots else machine.run(line.command)
+            result = Result(0, "")
+        elif line.signal:
+            result = machine.interrupt(line.command, line.signal)
+            self.report.signals += line.attaches_or_detaches and result.after_signal is not None
+        else:
+            result = machine.run(line.command)
         if result.status:
             self.report.commands[-1] += f"  # exits with {result.status}"
         if result.output or result.status:

@@ -4,11 +4,12 @@ import re
 import socket
 import struct
 import unittest
+from itertools import product
 from pathlib import Path
 
-from actions import ACTIONS, CONTAINERS, FIRST_ACTIONS, GATEWAY, PAGER, Kind
+from actions import ACTIONS, FIRST_ACTIONS, GATEWAY, PAGER, Kind, State
 from checker import EXCEPTIONS
-from generator import Sequence, generate
+from generator import Step, generate
 from reducer import reduce
 from underlay import readable_gossip
 
@@ -20,13 +21,9 @@ def tcp(source: str, destination: str, port: int, data: bytes) -> bytes:
     return header + struct.pack("!HH8xB7x", 40000, port, 5 << 4) + data
 
 
-def is_interrupted_while_a_container_is_stopped(sequence: Sequence) -> bool:
-    first, last = sequence.steps[0], sequence.hosts[-1]
-    if first.action.name != "switch" or first.interruption is None or last.kind not in CONTAINERS:
-        return False
-    lines = first.action.script(first.host, sequence.hosts)
-    typed = lines[: int(first.interruption * len(lines))]
-    return last.stop()[0] in typed and last.attach()[-1].command not in [line.command for line in typed]
+def pauses_between_two_moves(step: Step) -> bool:
+    moves = (any(State.NO_LAUNCHER in line.ends for line in lines) for lines in (step.lines, step.rest))
+    return step.action.name == "rolling restart" and all(moves)
 
 
 class Generator(unittest.TestCase):
@@ -36,12 +33,20 @@ class Generator(unittest.TestCase):
 
     def test_every_action_occurs_and_has_commands_for_its_machines(self) -> None:
         names = set()
-        for sequence in (generate(seed, 8) for seed in range(100)):
+        for sequence in (generate(seed, 8) for seed in range(300)):
             for step in sequence.steps:
                 names.add(step.action.name)
-                numbers = {line.number for line in step.action.script(step.host, sequence.hosts) if line.command}
+                numbers = {line.number for line in step.lines + step.rest}
                 self.assertTrue(numbers and numbers <= {host.number for host in sequence.hosts}, step.action.name)
         self.assertEqual(names, {action.name for action in [*FIRST_ACTIONS, *ACTIONS]})
+
+    def test_most_sequences_begin_with_an_interrupted_rolling_restart_of_a_container(self) -> None:
+        def is_such(step: Step) -> bool:
+            lines = step.lines + step.rest
+            has_container = any(line.command.startswith("hushwire attach docker:") for line in lines)
+            return step.action.name.startswith("rolling restart") and has_container and any(it.signal for it in lines)
+
+        self.assertGreater(sum(is_such(generate(seed, 1).steps[0]) for seed in range(1000)), 500)
 
     def test_seeds_of_ci_cover_what_the_boot_steps_leave_to_them(self) -> None:
         """A new action changes all sequences. Choose other seeds then."""
@@ -59,10 +64,13 @@ class Generator(unittest.TestCase):
         self.assertLessEqual(needed, {(it.action.name, it.sequel) for it in steps if it.host.kind is Kind.DEBIAN})
         by_name = {step.action.name for step in steps if step.host.kind is Kind.BY_NAME}
         self.assertLessEqual({"the old file is deployed again", "prune"}, by_name)
-        self.assertEqual({step.host.kind for step in steps}, set(Kind))
-        firsts = {"switch", "switch without a cluster", "switch, reboot after the stop"}
+        self.assertEqual({host.kind for sequence in sequences for host in sequence.hosts}, set(Kind))
+        firsts = {"rolling restart", "rolling restart, one cannot join", "switch, reboot after the stop"}
         self.assertLessEqual(firsts, {step.action.name for step in steps})
-        self.assertTrue(any(map(is_interrupted_while_a_container_is_stopped, sequences)))
+        self.assertTrue(any(map(pauses_between_two_moves, steps)))
+        lines = [line for step in steps for line in step.lines + step.rest if line.attaches_or_detaches]
+        signals = {(line.signal.name, "docker:" in line.command) for line in lines if line.signal}
+        self.assertEqual(signals, set(product(["INT", "HUP", "KILL"], [False, True])))
 
 
 class Checker(unittest.TestCase):
