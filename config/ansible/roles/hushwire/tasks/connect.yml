@@ -4,6 +4,9 @@
   ansible.builtin.ping:
   register: _hushwire_ping
   ignore_unreachable: true
+  any_errors_fatal: false
+  # Any other failure ends the run at the next task.
+  failed_when: false
   when: hushwire_public_key is defined
 
 - name: Go on without an offline machine
