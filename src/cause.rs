@@ -423,7 +423,7 @@ causes! {
     NoAlertmanager = "no_alertmanager", Identified, "Gossip port", Launcher {
         message: "no Alertmanager listens on the gossip port of {machine}" + ", {detail}",
         fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`. If it runs, or is a \
-            container, `hushwire doctor` there names the fix",
+            container, run `hushwire doctor` on that machine",
     }
     ContainerSetup = "container_setup", Identified, "Container", Launcher {
         message: "{detail}",

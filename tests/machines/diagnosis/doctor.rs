@@ -242,7 +242,7 @@ fn cause_in_alertmanager_is_named() {
     drop(first);
     diagnosed(&tunnels[0], "no Alertmanager", &["Alertmanager: Gossip port"]);
     let text = diagnosed(&tunnels[1], "no Alertmanager", &["machine1: Gossip port"]);
-    assert_says(&text, "or is a container, `hushwire doctor` there names the fix");
+    assert_says(&text, "or is a container, run `hushwire doctor` on that machine");
 
     // Alertmanager advertises the address of the interface with the default route.
     lab.machine(1).ip("route add default via 192.0.2.254");
