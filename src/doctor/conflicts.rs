@@ -26,13 +26,16 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
     let (name, listen_port) = (&config.interface.name, config.interface.listen_port);
     let from_error = |error: Error| Warning::other(error.to_string());
 
-    let mut found = Vec::new();
-    if interface.is_none_or(|running| running.name != *name) {
-        found.extend(overlay::name_conflict(name).map(from_error));
-    }
+    let has_name = interface.is_some_and(|running| running.name == *name);
+    let taken_name = if has_name { None } else { overlay::name_conflict(name) };
+    // Between two starts of the service, systemd keeps its TUN and its UDP sockets.
+    let is_stored =
+        matches!(&taken_name, Some(Error::Busy { owner: Some(it), .. }) if it.command == "systemd");
+
+    let mut found = Vec::from_iter(taken_name.filter(|_| !is_stored).map(from_error));
     found.extend(ipv6(config).map(from_error));
     found.extend(namespace(config));
-    if interface.is_none_or(|running| running.listen_port != listen_port) {
+    if !is_stored && interface.is_none_or(|running| running.listen_port != listen_port) {
         found.extend(port(listen_port).map(Warning::other));
     }
     found.extend(metrics(config, running));

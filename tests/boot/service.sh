@@ -247,3 +247,15 @@ old_systemd() {
   restart hushwire
   is_member
 }
+
+# systemd holds the interface and the port for the next start, which is no conflict.
+between_starts() {
+  with_tunnel new
+  printf '[Service]\nRestartSec=1h\n' | install -D -m 644 /dev/stdin "$tree$UNITS/hushwire.service.d/slow.conf"
+  succeeds systemctl daemon-reload
+  kill_process "$(main_pid)"
+  until_true 30 on sh -c 'systemctl show --property SubState hushwire | grep auto-restart' || fail 'hushwire does not exit'
+  succeeds ip link show hush0
+  refuses '✗' hushwire doctor
+  ! grep 'in use' "$work/said" || fail "doctor blames systemd: $(<"$work/said")"
+}
