@@ -12,7 +12,7 @@ haproxy_cluster() {
   start_alerts
   attach_live_containers
   on_both both_advise 'rolling restart' 'the switch'
-  on_both deploy_proxied '[+ ]'
+  on_both move_proxied
   # The next function empties the capture.
   no_plaintext
   add_strict
@@ -29,7 +29,7 @@ haproxy_rollback() {
   start_prometheus 2
   start_alerts
   attach_live_containers
-  on_both deploy_proxied '[+ ]'
+  on_both move_proxied
   on_both waits_for_offer 'strict = 65534'
   on_both deploy_proxied '[- ]'
   on_both counts_members 2
@@ -102,6 +102,11 @@ both_advise() {
     said "$1"
     [[ $(tr -s ' \n' ' ' <"$work/said") != *"$2"* ]] || fail "$command says \"$2\": $(<"$work/said")"
   done
+}
+
+move_proxied() {
+  type_in "$(guide_block block:haproxy-leave)"
+  deploy_proxied '[+ ]'
 }
 
 # deploy_proxied MARKS
