@@ -138,7 +138,7 @@ lane_systems() {
   part 'Kubernetes' kubernetes
   part 'containers' as_root containers
   part 'newer Alertmanager' as_root scripts/unstable.sh --launcher
-  part 'booted system' as_root scripts/boot.sh --short
+  JOBS=4 part 'booted system' as_root scripts/boot.sh --short
 }
 
 lane_simulations() {
