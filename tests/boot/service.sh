@@ -181,13 +181,12 @@ start_office() {
 
 # Uses the example files of the package.
 own_namespace() {
-  local units=/etc/systemd/system
   with_package_flags
   start_office
   on sh -ec "cd /usr/share/doc/hushwire/examples
-    cp alertmanager-netns.service $units
-    install -D -m 644 -t $units/hushwire.service.d hushwire.service.d/container.conf
-    install -D -m 644 -t $units/prometheus-alertmanager.service.d alertmanager.service.d/overlay.conf
+    cp alertmanager-netns.service $UNITS
+    install -D -m 644 -t $UNITS/hushwire.service.d hushwire.service.d/container.conf
+    install -D -m 644 -t $UNITS/prometheus-alertmanager.service.d alertmanager.service.d/overlay.conf
     systemctl daemon-reload"
   sed -i '1i [interface]\nnetns = "/run/netns/alertmanager"' "$tree/etc/hushwire/hushwire.toml"
   on systemctl restart prometheus-alertmanager || fail 'Alertmanager does not start first'
@@ -201,7 +200,7 @@ own_namespace() {
   on hushwire firewall --remove || fail 'cannot remove the tables'
   if on ip netns exec alertmanager nft list tables | grep hushwire; then fail 'a table is left'; fi
   on systemctl stop alertmanager-netns
-  on sh -c "rm -r $units/alertmanager-netns.service $units/*.service.d; systemctl daemon-reload"
+  on sh -c "rm -r $UNITS/alertmanager-netns.service $UNITS/*.service.d; systemctl daemon-reload"
   sed -i 1,2d "$tree/etc/hushwire/hushwire.toml"
   purge
 }
