@@ -43,6 +43,7 @@
       # A member that runs alone moves before the new ones start, because they get its silences.
       starting: "{{ (alone + stopped) | reject('in', moving) | list }}"
       is_complete: "{{ moving + alone + stopped == [] and _hushwire_reports | length == groups[hushwire_group] | length }}"
+      is_split: "{{ last | length > 1 and not has_strict }}"
       has_strict: "{{ has_strict }}"
       defers_strict: "{{ not has_strict and (moving + _hushwire_peers_outside != [] or (alone != [] and overlay != [])) }}"
       pid: "{{ _hushwire_report.member.pid }}"
@@ -71,6 +72,13 @@
       If no member has moved yet, instead delete the line with strict in /etc/hushwire/hushwire.toml on each machine,
       and run `systemctl reload-or-restart hushwire`.
   when: _hushwire_plan.has_strict and inventory_hostname in _hushwire_plan.moving
+
+- name: Refuse a cluster that is split already
+  ansible.builtin.fail:
+    msg: >-
+      Several members run alone although their flags name peers, so it is unclear whether this cluster is new or live.
+      Repeat the run when they have rejoined, or stop all of them but the one whose silences you want to keep.
+  when: _hushwire_plan.is_split and _hushwire_report.member.awaits_peers
 
 - name: Write and load the shared file
   ansible.builtin.import_tasks: load.yml
