@@ -12,8 +12,6 @@ ansible:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/molecule/shared/inventory/tests.yml
   env:
     ANSIBLE_ROLES_PATH: ${MOLECULE_PROJECT_DIRECTORY}/roles
-  playbooks:
-    converge: ${MOLECULE_PROJECT_DIRECTORY}/playbook.yml
 scenario:
   test_sequence:
     - prepare

@@ -7,7 +7,7 @@
     - name: Prepare the machine
       ansible.builtin.import_tasks: ../shared/tasks/image.yml
       vars:
-        image_programs: /usr/bin/socat
+        image_programs: /usr/bin/socat /usr/bin/pgrep /usr/bin/pkill
 
     - name: Make the key and the certificate of both proxies
       ansible.builtin.command: openssl req -x509 -newkey rsa:2048 -nodes -keyout - -subj /CN=proxy
