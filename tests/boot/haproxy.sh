@@ -32,6 +32,7 @@ haproxy_rollback() {
   on_both move_proxied
   on_both waits_for_offer 'strict = 65534'
   on_both deploy_proxied '[- ]'
+  use_machine 1 && type_in "$(guide_block block:haproxy-restart)"
   on_both counts_members 2
   on_both type_in "$(guide_block block:docker-detach)"
   on_both shares_new_silence
