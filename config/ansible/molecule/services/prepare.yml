@@ -12,7 +12,8 @@
 
     - name: First start members whose peer refuses them
       ansible.builtin.shell: |
-        echo 'ARGS="--cluster.peer=192.0.2.254:9094"' >/etc/default/prometheus-alertmanager && systemctl start prometheus-alertmanager
+        echo 'ARGS="--cluster.advertise-address=192.0.2.{{ number }}:9094 --cluster.peer=192.0.2.254:9094"' \
+          >/etc/default/prometheus-alertmanager && systemctl start prometheus-alertmanager
       changed_when: true
 
     - name: The playbook does not take them for a new cluster
