@@ -233,8 +233,9 @@ causes! {
     }
     UnknownKey = "unknown_key", Identified, "Old key", PeerBlocks {
         message: "{machine} uses a public key that is not in the file of {peer}" + ": {detail}",
-        fix: "run `hushwire reload` on {machine}, which applies the key in its private.key. If the new one is right, \
-            write it into the [[peer]] block of {machine} in your copy of the file, and roll that out",
+        fix: "run `hushwire reload` on {machine}, which applies the key in its private.key. If that key is right, and \
+            not one that you have revoked, write it into the [[peer]] block of {machine} in your copy of the file, and \
+            roll that out",
         trouble: Observer "our_key_changed", Peer "their_key_changed";
     }
     PresharedKey = "preshared_key", Identified, "Preshared key", PeerBlocks {
