@@ -251,8 +251,8 @@ fn refuse_harm(
             None => format!("{}, which matches no container,", Netns::Container(wanted.clone())),
         };
         return Err(refusal(format_args!(
-            "{} uses the overlay, and {other} would take the interface away. A machine has one member: stop that \
-             one first, or use --force{running}",
+            "{} uses the overlay, and {other} would take the interface away. A machine has one member: name its \
+             container, stop it first, or use --force{running}",
             member.process.describe()
         )));
     }
