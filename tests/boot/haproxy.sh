@@ -198,6 +198,8 @@ with_proxied_containers() {
   on_both type_in 'docker compose up --no-start'
   on_both start_haproxy
   [[ -z ${waiting_machine-} ]] || { use_machine "$waiting_machine" && let_script_wait; }
+  # machine1 starts first, so it gets the join. machine2 may get no stream for minutes.
+  use_machine 1
   record inside "$leader" -i any host 172.28.0.2 and not port 9093 and not port 9099
   on_both start_proxied_container
 }
