@@ -48,6 +48,9 @@ docker_live_cluster() {
   use_machine 1
   refuses 'run `hushwire attach docker:alertmanager`' hushwire attach alertmanager
   move_container_unit
+  # This stands for the guide's two minutes. A member that started now might not list the killed one, and would then take
+  # the same turn to page as machine1.
+  on_both counts_members 2
   use_machine 2 && move_project_as_printed
   add_strict
   check_docker_cluster
