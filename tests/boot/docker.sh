@@ -47,7 +47,6 @@ docker_live_cluster() {
 
   use_machine 1
   refuses 'run `hushwire attach docker:alertmanager`' hushwire attach alertmanager
-  expect_kill
   move_container_unit
   # This stands for the guide's two minutes. A member that started now might not list the killed one, and would then take
   # the same turn to page as machine1.
@@ -56,7 +55,6 @@ docker_live_cluster() {
   add_strict
   check_docker_cluster
 
-  use_machine 1 && expect_kill
   on_both reboot_member
   update_container
   [[ $(storage_volume) == "$volume" ]] || fail 'the container has another volume'
@@ -231,11 +229,6 @@ move_container_unit() {
   words=$(sed -n '/^Replace/,$s/^    //p' "$work/said")
   write_container_unit "$options" "$words"
   deploy_and_join 'systemctl daemon-reload; systemctl restart alertmanager'
-}
-
-# Records that this machine's member is going to be killed.
-expect_kill() {
-  killed_hosts+=("$(on docker inspect --format '{{.Config.Hostname}}' alertmanager)")
 }
 
 # deploy_and_join COMMANDS

@@ -8,8 +8,6 @@ readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2 [3]=203.0.113.2) PROJECT=/root/mo
 readonly ALERT_INTERVAL=4 MAX_ALERTS=400
 # The true warning for a live cluster, in a procedure that starts hushwire before it turns `strict` on.
 readonly OPEN_PORT='gossip port is open outside the overlay'
-# The host names of the members that the step has killed, as their notifications show them.
-killed_hosts=()
 
 # The pages
 
@@ -183,28 +181,15 @@ nothing_is_lost() {
   ((last < MAX_ALERTS)) || fail 'the alerts have ended too early'
   until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
   sleep 75
-  twice=$(pages | comm -23 - <(last_pages_of_killed) | uniq --repeated | xargs)
+  twice=$(pages | uniq --repeated | xargs)
   [[ -z $twice ]] || fail "paged twice: $twice"
   on_both gets_silence earlier
   "$expects_plaintext" || no_plaintext
-  twice=$(pages | uniq --repeated | xargs)
-  echo "each of $(pages | uniq | wc -l) alerts was paged once${twice:+, except for the last page of a killed member: $twice}"
+  echo "each of $(pages | wc -l) alerts was paged once"
 }
 
 pages() {
-  alert_names <"$work/alerts"
-}
-
-# Alertmanager gossips a page up to 200 ms after sending it. If it is killed in between, the page is repeated on any network.
-last_pages_of_killed() {
-  local host
-  for host in "${killed_hosts[@]}"; do
-    sed -n "\#\"externalURL\":\"http://$host:#p" "$work/alerts" | tail -n 1
-  done | alert_names
-}
-
-alert_names() {
-  sed -n 's/.*"groupLabels":{"alertname":"\([^"]*\).*/\1/p' | sort
+  grep --only-matching '"groupLabels":{"alertname":"[^"]*' "$work/alerts" | cut -d '"' -f 6 | sort
 }
 
 unpaged() {
