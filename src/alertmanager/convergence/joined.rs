@@ -173,6 +173,17 @@ impl JoinCheck {
             return Err(NotJoined::Yet(missing));
         }
 
+        // Only on the overlay: elsewhere, Alertmanager 0.25 can list a dead member forever.
+        let mut moved = responders.iter().filter(|it| config.is_in_overlay(it.identity.0.ip()));
+        if let Some(local) = responders.first()
+            && let Some(other) = moved.find(|other| shares_turn(local, other))
+        {
+            return Err(NotJoined::Yet(vec![format!(
+                "{} still lists the previous instance of {}, so both can notify until it is dropped",
+                local.machine, other.machine
+            )]));
+        }
+
         // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
         // Its result can be newer than the reports that name the firewall.
         if matches!(status.interface.gossip_port, GossipPort::Unknown | GossipPort::Dropped) {
@@ -327,6 +338,15 @@ fn splits(responders: &[Responder]) -> Vec<String> {
     splits
 }
 
+/// Returns true if two members would notify together, because only `local` lists a previous instance of `other`.
+///
+/// Each member waits for those in its own list whose names sort before its name.
+fn shares_turn(local: &Responder, other: &Responder) -> bool {
+    let turn = |it: &Responder| it.listed.iter().filter(|(_, name)| *name < it.identity.1).count();
+    let mut only_local = local.listed.difference(&other.listed);
+    only_local.any(|(address, _)| *address == other.identity.0) && turn(local) == turn(other)
+}
+
 /// Returns true if one member lists another, directly or through the members that it lists.
 fn knows(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
     let mut known = BTreeSet::from([&from.identity]);
@@ -374,6 +394,20 @@ mod tests {
             splits(&[&[2, 3], &[1], &[9]]),
             ["machine1 and machine3 are in separate clusters"]
         );
+    }
+
+    #[test]
+    fn previous_instance_matters_only_if_two_members_share_a_turn() {
+        let is_shared = |name: &[u8], listers: usize| {
+            let mut responders = responders(&[&[2], &[1]]);
+            for responder in &mut responders[..listers] {
+                responder.listed.insert((identity(2).0, name.to_vec()));
+            }
+            shares_turn(&responders[0], &responders[1])
+        };
+        assert!(is_shared(&[0], 1));
+        assert!(!is_shared(&[0], 2), "both wait for it");
+        assert!(!is_shared(&[1, 0], 1), "neither waits for it");
     }
 
     #[test]
