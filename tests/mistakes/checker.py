@@ -12,7 +12,7 @@ from typing import Any
 from actions import JOINED, Kind, Line, State
 from claims import Claims
 from machine import Machine, Result, wait_until
-from member import START_TIMEOUT, api, dead_names, is_ready, members
+from member import START_TIMEOUT, api, is_ready, members
 from underlay import Underlay, inject_silence, reads_state
 
 PROPERTIES = CLOSED, ALERTS_FIRST, HONEST, RECOVERABLE = "Closed", "Alerts first", "Honest", "Recoverable"
@@ -157,10 +157,6 @@ class Checker:
             return
         has_one_yml = not any(State.OTHER_YML in states for states in self.states.values())
         is_joined = is_joined and not self.has_member_cut_off()
-        if is_joined and (dead := dead_names(self.machines)):
-            # Unlike `doctor`, it ignores them. If only some members list one, two can take the same turn to page.
-            self.log(f"wait --joined passes, with dead members listed: {', '.join(sorted(dead))}")
-            is_joined = False
         is_promised = has_one_yml and (is_green or is_joined)
         witness = "doctor" if is_green else "wait --joined" if is_joined else "nothing"
         self.alerts += 1

@@ -45,12 +45,6 @@ def cluster_of(machine: Machine, machines: list[Machine]) -> dict[Machine, str]:
     return {it: known[name] for it, (name, _) in views.items() if name in known}
 
 
-def dead_names(machines: list[Machine]) -> set[str]:
-    """Returns the names that are still listed, and belong to no member that answers."""
-    views = [view(it) for it in machines]
-    return {name for _, listed in views for name in listed} - {name for name, _ in views}
-
-
 def is_ready(machine: Machine) -> bool:
     status = api(machine, "status")
     return bool(status) and status["cluster"]["status"] != "settling"
