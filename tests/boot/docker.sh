@@ -376,8 +376,21 @@ start_project() {
 start_container_unit() {
   prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
   { echo services: && neighbours; } >"$tree$COMPOSE_FILE"
+  write_wait_for_gossip
   write_container_unit '--publish 9094:9094 --publish 9094:9094/udp' "$READER_FLAGS $(old_cluster_flags)"
   type_in 'docker compose up --detach; systemctl enable --now alertmanager'
+}
+
+# Alertmanager gossips a page up to 200 ms after sending it. If it is killed in between, the page is repeated, with or without
+# hushwire. So the unit's kill waits for the next page, and then for the middle of the gap that follows.
+write_wait_for_gossip() {
+  install /dev/stdin "$tree/usr/local/bin/wait-for-gossip" <<'END'
+#!/bin/sh
+pages() { curl --silent --max-time 2 127.0.0.1:9093/metrics | grep ^alertmanager_notification_requests_total; }
+before=$(pages) end=$(($(date +%s) + $1))
+while [ "$(pages)" = "$before" ] && [ "$(date +%s)" -le "$end" ]; do sleep 0.1; done
+sleep 1.5
+END
 }
 
 # write_container_unit OPTIONS WORDS
@@ -391,6 +404,7 @@ ExecStartPre=-docker rm --force alertmanager
 ExecStart=docker run --rm --name alertmanager --network monitoring_default --publish 127.0.0.1:9093:9093 \\
   --publish ${HOSTS[machine]}:9093:9093 --volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml \\
   $1 prom/alertmanager $2
+ExecStop=wait-for-gossip $ALERT_INTERVAL
 ExecStop=-docker kill alertmanager
 Restart=always
 RestartSec=1
