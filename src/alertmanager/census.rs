@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::memberlist::{self, Alive, Error, Member};
+use super::memberlist::{self, Alive, Error, Member, MemberList};
 use crate::config::model::Config;
 use crate::sys::parallel;
 
@@ -20,6 +20,7 @@ pub(crate) type Identity = (SocketAddr, Vec<u8>);
 /// The response of the member at one address.
 pub(crate) struct Answer {
     pub(crate) listed: Alive,
+    pub(crate) suspects: Alive,
     /// Its own entry; `None` if it has acknowledged no ping.
     pub(crate) identity: Option<Identity>,
 }
@@ -31,8 +32,9 @@ pub(crate) fn take(
     timeout: Duration,
 ) -> Vec<Result<Answer, Error>> {
     parallel::map(members, |&Member { address, .. }| {
-        let listed = memberlist::fetch_one(address, label, timeout)?;
-        Ok(Answer { identity: identify(address, &listed, label), listed })
+        let MemberList { alive, suspects } =
+            memberlist::fetch_with_suspects(address, label, timeout)?;
+        Ok(Answer { identity: identify(address, &alive, label), listed: alive, suspects })
     })
 }
 

@@ -62,6 +62,7 @@ pub(crate) struct JoinCheck {
     /// The members that have answered only outside the overlay. They count as live while they are listed, or one stall
     /// among many polls would pass the check.
     out_of_reach: Alive,
+    allows_shared_turn: bool,
 }
 
 /// The machines of the configuration, by whether their member can be queried.
@@ -77,6 +78,14 @@ struct Responder {
     machine: String,
     identity: Identity,
     listed: Alive,
+    suspects: Alive,
+}
+
+impl Responder {
+    /// Returns the members that it waits for before it notifies: those whose names sort before its own.
+    fn ahead(&self) -> impl Iterator<Item = &Identity> {
+        self.listed.union(&self.suspects).filter(|(_, name)| *name < self.identity.1)
+    }
 }
 
 impl fmt::Display for Joined {
@@ -92,6 +101,11 @@ impl fmt::Display for Joined {
 impl JoinCheck {
     pub(crate) fn with_label(label: Option<String>) -> Self {
         Self { label, ..Self::default() }
+    }
+
+    /// Returns a check whose failure causes a rollback. A shared turn ends by itself, and a rollback would not end it sooner.
+    pub(crate) fn before_rollback() -> Self {
+        Self { allows_shared_turn: true, ..Self::default() }
     }
 
     /// Checks the cluster once. Must be called in the network namespace of the interface.
@@ -125,8 +139,8 @@ impl JoinCheck {
         for (index, (member, answer)) in reachable.iter().zip(answers).enumerate() {
             let Member { name, address } = member;
             match answer {
-                Ok(Answer { listed, identity: Some(identity) }) => {
-                    responders.push(Responder { machine: name.clone(), identity, listed });
+                Ok(Answer { listed, suspects, identity: Some(identity) }) => {
+                    responders.push(Responder { machine: name.clone(), identity, listed, suspects });
                 }
                 Ok(_) => missing.push(format!("{name}: {address} does not acknowledge a ping")),
                 Err(error) if is_refusal(&error) && index == 0 => missing.push(format!(
@@ -174,14 +188,11 @@ impl JoinCheck {
         }
 
         // Only on the overlay: elsewhere, Alertmanager 0.25 can list a dead member forever.
-        let mut moved = responders.iter().filter(|it| config.is_in_overlay(it.identity.0.ip()));
-        if let Some(local) = responders.first()
-            && let Some(other) = moved.find(|other| shares_turn(local, other))
+        let has_moved = |it: &Responder| config.is_in_overlay(it.identity.0.ip());
+        if !self.allows_shared_turn
+            && let Some(cause) = shared_turn(&responders, has_moved)
         {
-            return Err(NotJoined::Yet(vec![format!(
-                "{} still lists the previous instance of {}, so both can notify until it is dropped",
-                local.machine, other.machine
-            )]));
+            return Err(NotJoined::Yet(vec![cause]));
         }
 
         // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
@@ -192,7 +203,7 @@ impl JoinCheck {
             return Err(NotJoined::Yet(vec![text]));
         }
 
-        let outside = responders.iter().filter(|it| !config.is_in_overlay(it.identity.0.ip()));
+        let outside = responders.iter().filter(|it| !has_moved(it));
         Ok(Joined {
             others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
             outside: outside.map(|it| it.machine.clone()).collect(),
@@ -223,8 +234,8 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
         let Member { name, address } = member;
         match answer {
-            Ok(Answer { listed, identity: Some(identity) }) => {
-                responders.push(Responder { machine: name.clone(), identity, listed });
+            Ok(Answer { listed, suspects, identity: Some(identity) }) => {
+                responders.push(Responder { machine: name.clone(), identity, listed, suspects });
             }
             Ok(_) => found.push(format!("{name}: {address} does not acknowledge a ping")),
             Err(error) if index == 0 => {
@@ -338,13 +349,23 @@ fn splits(responders: &[Responder]) -> Vec<String> {
     splits
 }
 
-/// Returns true if two members would notify together, because only `local` lists a previous instance of `other`.
-///
-/// Each member waits for those in its own list whose names sort before its name.
-fn shares_turn(local: &Responder, other: &Responder) -> bool {
-    let turn = |it: &Responder| it.listed.iter().filter(|(_, name)| *name < it.identity.1).count();
-    let mut only_local = local.listed.difference(&other.listed);
-    only_local.any(|(address, _)| *address == other.identity.0) && turn(local) == turn(other)
+/// Describes two members that would notify together, because only one of them waits for a member's previous instance.
+fn shared_turn(members: &[Responder], has_moved: impl Fn(&Responder) -> bool) -> Option<String> {
+    let successor = |of: &Identity| {
+        members.iter().find(|it| has_moved(it) && it.identity.0 == of.0 && it.identity != *of)
+    };
+    for one in members {
+        for other in members.iter().filter(|it| it.ahead().count() == one.ahead().count()) {
+            let mut extra = one.ahead().filter(|member| other.ahead().all(|it| it != *member));
+            if let Some(restarted) = extra.find_map(successor) {
+                return Some(format!(
+                    "{} still lists the previous instance of {}, and notifies together with {} until that is dropped",
+                    one.machine, restarted.machine, other.machine
+                ));
+            }
+        }
+    }
+    None
 }
 
 /// Returns true if one member lists another, directly or through the members that it lists.
@@ -375,6 +396,7 @@ mod tests {
             machine: format!("machine{number}"),
             identity: identity(number),
             listed: others.iter().copied().chain([number]).map(identity).collect(),
+            suspects: Alive::new(),
         };
         (1..).zip(lists).map(responder).collect()
     }
@@ -403,11 +425,26 @@ mod tests {
             for responder in &mut responders[..listers] {
                 responder.listed.insert((identity(2).0, name.to_vec()));
             }
-            shares_turn(&responders[0], &responders[1])
+            shared_turn(&responders, |_| true).is_some()
         };
         assert!(is_shared(&[0], 1));
         assert!(!is_shared(&[0], 2), "both wait for it");
         assert!(!is_shared(&[1, 0], 1), "neither waits for it");
+    }
+
+    #[test]
+    fn previous_instance_of_any_member_counts_while_it_is_a_suspect() {
+        for restarted in 1..=3 {
+            let mut responders = responders(&[&[2, 3], &[1, 3], &[1, 2]]);
+            let previous = (identity(restarted).0, vec![0]);
+            responders[0].listed.insert(previous.clone());
+            responders[1].suspects.insert(previous.clone());
+            let cause = shared_turn(&responders, |_| true).unwrap();
+            assert!(cause.starts_with("machine2 ") && cause.contains("with machine3"), "{cause}");
+
+            responders[2].suspects.insert(previous);
+            assert_eq!(shared_turn(&responders, |_| true), None);
+        }
     }
 
     #[test]

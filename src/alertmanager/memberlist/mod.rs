@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+pub(crate) use state::MemberList;
 pub use state::{Alive, Entry, Kind, read_state};
 
 use super::decoder::{self, Format, Record};
@@ -21,9 +22,9 @@ use crate::sys::parallel;
 use crate::sys::timed_stream::TimedStream;
 
 /// A member's state: its entries as records, and then its member list.
-pub(crate) const STATE: Format<Alive> = Format {
+pub(crate) const STATE: Format<MemberList> = Format {
     name: "state",
-    decode: |input, visit| read_state(input, &mut |entry| visit(to_record(entry))),
+    decode: |input, visit| state::read_with_suspects(input, &mut |entry| visit(to_record(entry))),
 };
 
 /// memberlist rejects a label at once. A later close means that it has hit its own deadline of 10 s.
@@ -74,7 +75,15 @@ pub(crate) fn fetch_one(
     label: &str,
     timeout: Duration,
 ) -> Result<Alive, Error> {
-    fetch_members(&[Member::at(address)], label, timeout).remove(0)
+    fetch_with_suspects(address, label, timeout).map(|list| list.alive)
+}
+
+pub(crate) fn fetch_with_suspects(
+    address: SocketAddr,
+    label: &str,
+    timeout: Duration,
+) -> Result<MemberList, Error> {
+    fetch(address, label, timeout, &mut |_| {})
 }
 
 /// Requests the member list of each member.
@@ -97,10 +106,7 @@ pub(crate) fn fetch_states(
     visit: impl Fn(usize, Entry) + Sync,
 ) -> Vec<Result<Alive, Error>> {
     parallel::map(members.iter().enumerate(), |(index, &Member { address, .. })| {
-        match fetch(address, label, timeout, &mut |it| visit(index, it)) {
-            Err(Error::Closed | Error::Timeout(_)) if speaks_tls(address) => Err(Error::Tls),
-            result => result,
-        }
+        fetch(address, label, timeout, &mut |it| visit(index, it)).map(|list| list.alive)
     })
 }
 
@@ -113,13 +119,25 @@ pub(crate) fn ping(address: SocketAddr, label: &str, name: &[u8], timeout: Durat
     response.is_ok_and(|length| length > 0)
 }
 
-#[expect(clippy::disallowed_methods, reason = "this function times the response")]
 fn fetch(
     address: SocketAddr,
     label: &str,
     timeout: Duration,
     visit: &mut dyn FnMut(Entry),
-) -> Result<Alive, Error> {
+) -> Result<MemberList, Error> {
+    match exchange(address, label, timeout, visit) {
+        Err(Error::Closed | Error::Timeout(_)) if speaks_tls(address) => Err(Error::Tls),
+        result => result,
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "this function times the response")]
+fn exchange(
+    address: SocketAddr,
+    label: &str,
+    timeout: Duration,
+    visit: &mut dyn FnMut(Entry),
+) -> Result<MemberList, Error> {
     let mut stream = TimedStream::tcp(address, timeout).map_err(Error::Connect)?;
     let connected = Instant::now();
 
@@ -133,8 +151,8 @@ fn fetch(
         Ok(Some(_)) => {}
     }
 
-    let alive = STATE.read(stream, &mut |record| visit(from_record(record)));
-    alive.map_err(|error| match error.kind() {
+    let list = STATE.read(stream, &mut |record| visit(from_record(record)));
+    list.map_err(|error| match error.kind() {
         ErrorKind::InvalidData => Error::Malformed,
         decoder::FAILED => Error::Decoder(error),
         _ => Error::Truncated(error),

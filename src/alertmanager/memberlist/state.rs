@@ -7,6 +7,8 @@ use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, BufRead};
 use std::net::SocketAddr;
 
+use serde::{Deserialize, Serialize};
+
 use crate::net::memberlist::wire::{Reader, Value, malformed};
 use crate::net::memberlist::{self, Node, PUSH_PULL, StateHeader};
 
@@ -15,6 +17,14 @@ const MAX_MEMBERS: usize = 4096;
 
 /// The gossip addresses and names of the members that one Alertmanager considers alive.
 pub type Alive = BTreeSet<(SocketAddr, Vec<u8>)>;
+
+/// The members that one Alertmanager has not dropped.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct MemberList {
+    pub(crate) alive: Alive,
+    /// These have missed a probe, and still count for the order of notifications.
+    pub(crate) suspects: Alive,
+}
 
 /// The two kinds of replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,19 +59,28 @@ pub(super) fn request(label: &str) -> Vec<u8> {
 /// # Errors
 /// `UnexpectedEof` if the response is truncated, `InvalidData` if it is malformed, or the error of the stream.
 pub fn read_state(response: impl BufRead, visit: &mut dyn FnMut(Entry)) -> io::Result<Alive> {
+    read_with_suspects(response, visit).map(|list| list.alive)
+}
+
+pub(super) fn read_with_suspects(
+    response: impl BufRead,
+    visit: &mut dyn FnMut(Entry),
+) -> io::Result<MemberList> {
     let (message_type, mut reader) = memberlist::open(response)?;
     if message_type != PUSH_PULL {
         return Err(malformed());
     }
 
     let StateHeader { nodes, state_len } = StateHeader::read(&mut reader)?;
-    let mut alive = Alive::new();
+    let mut list = MemberList::default();
     for _ in 0..nodes {
         let node = Node::read(&mut reader)?;
         if node.is_alive() {
-            alive.insert((node.address, node.name));
+            list.alive.insert((node.address, node.name));
+        } else if node.is_suspect() {
+            list.suspects.insert((node.address, node.name));
         }
-        if alive.len() > MAX_MEMBERS {
+        if list.alive.len() + list.suspects.len() > MAX_MEMBERS {
             return Err(malformed());
         }
     }
@@ -72,7 +91,7 @@ pub fn read_state(response: impl BufRead, visit: &mut dyn FnMut(Entry)) -> io::R
         (1, Value::Bytes { end }) => part(reader, end, visit),
         _ => Ok(()),
     })?;
-    Ok(alive)
+    Ok(list)
 }
 
 /// Reads a `Part` of cluster.proto: its name, then length-prefixed entries. Skips unknown parts.
@@ -228,6 +247,20 @@ pub(crate) mod tests {
         // It ends in the year 2100, and is retained for five days.
         assert_eq!(expires, 4_102_444_800 + 5 * 86_400);
         assert_eq!(read(BufReader::with_capacity(1, &response[..])).unwrap(), (alive, entries));
+    }
+
+    #[test]
+    fn suspect_is_told_from_an_alive_a_dead_and_a_departed_member() {
+        let mut response = b"\x06\x82\xa5Nodes\x04\xacUserStateLen\x00".to_vec();
+        for state in 0..4 {
+            response.extend(b"\x83\xa4Addr\xa4\xc0\x00\x02\x01\xa4Port");
+            response.push(10 + state);
+            response.extend(b"\xa5State");
+            response.push(state);
+        }
+        let list = read_with_suspects(&response[..], &mut |_| {}).unwrap();
+        let ports = |members: Alive| Vec::from_iter(members.iter().map(|it| it.0.port()));
+        assert_eq!([list.alive, list.suspects].map(ports), [[10], [11]]);
     }
 
     #[test]

@@ -99,7 +99,7 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
 
 /// Waits until the restarted member has joined. The error names the cause.
 pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
-    let (mut check, mut has_met_member) = (JoinCheck::default(), false);
+    let (mut check, mut has_met_member) = (JoinCheck::before_rollback(), false);
     retry(JOIN_TIMEOUT, |left| {
         // The full check can take longer than a member may run alone. Later, it may only suspect the others for a moment.
         has_met_member =

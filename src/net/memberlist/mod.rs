@@ -25,6 +25,7 @@ const LABEL: u8 = 244;
 
 /// Node states, from memberlist's state.go.
 const STATE_ALIVE: u64 = 0;
+const STATE_SUSPECT: u64 = 1;
 
 /// Returns what precedes each datagram and request in a cluster with this label, which may be empty.
 pub(crate) fn label_header(label: &[u8]) -> Vec<u8> {
@@ -160,6 +161,10 @@ impl Node {
 
     pub(crate) fn is_alive(&self) -> bool {
         self.state == STATE_ALIVE
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.state == STATE_SUSPECT
     }
 }
 
