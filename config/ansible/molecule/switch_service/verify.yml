@@ -16,6 +16,13 @@
       ansible.builtin.command: grep --quiet Silenced /var/lib/prometheus/alertmanager/silences
       changed_when: false
 
+    - name: Its first successor had them, and needed no second restart
+      ansible.builtin.command: journalctl --unit prometheus-alertmanager --output cat --grep 'msg="Starting Alertmanager"'
+      register: starts
+      changed_when: false
+      failed_when: starts.stdout_lines | length != 2
+      when: inventory_hostname == 'machine2.example.org'
+
     - name: The export has the silences
       ansible.builtin.command: cat /var/lib/hushwire-silences.json
       register: export

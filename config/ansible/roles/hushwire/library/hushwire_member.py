@@ -239,11 +239,19 @@ class Member:
 
     def recover(self, unsaved: list[str]) -> None:
         """Gives the stopped member the spare copies of these files. It must start in any case, since no other runs."""
-        for name in unsaved:
-            if self.spare and name in self.spare:
+        self.append_spare(unsaved)
+        self.warn_unsaved(unsaved)
+
+    def append_spare(self, names: list[str]) -> None:
+        for name, content in (self.spare or {}).items():
+            if name in names:
                 # Such a file is a sequence of records, in which a later one replaces an earlier one.
                 path = Path(STOPPED.read_text(), name)
-                self.write(path, self.read(path)[1] + base64.b64decode(self.spare[name]))
+                self.write(path, self.read(path)[1] + base64.b64decode(content))
+
+    def warn_unsaved(self, unsaved: list[str]) -> None:
+        for name in unsaved:
+            if self.spare and name in self.spare:
                 effect = "It got the copy of a member that had stopped before it, which lacks any later change."
             elif name == "silences":
                 effect = "Restore them with `amtool silence import /var/lib/hushwire-silences.json`."
@@ -290,18 +298,20 @@ class Service(Member):
         is_hidden = self.state(process) == "outside" and flag(process.words, TLS, "")
         is_remaining = self.spare is not None and self.state(process) == "outside"
         if is_remaining:
-            self.note_stop(process)
+            self.prepare_unsaved_stop(process)
         self.run("hushwire", "attach", self.name, *(["--force"] if is_hidden else []))
-        # `attach` restarts it in one step, so that it can roll back. The successor notifies nothing while it settles.
-        unsaved = self.unsaved() if is_remaining else []
-        if unsaved:
-            self.run("systemctl", "stop", self.name)
-            try:
-                self.recover(unsaved)
-            finally:
-                self.start()
+        if is_remaining:
+            self.warn_unsaved(self.unsaved())
         if not self.is_current(self.process()):
             self.run("systemctl", "restart", self.name)
+
+    def prepare_unsaved_stop(self, process: Process) -> None:
+        """Puts the spare copies in place beforehand, since `attach` restarts in one step. A good stop replaces them."""
+        self.note_stop(process)
+        self.append_spare(list(STATE_FILES))
+        # They must be older than the stop, in whole seconds.
+        time.sleep(1.1)
+        self.note_stop(process)
 
     def remove_tls(self) -> None:
         if self.name.startswith(DEBIAN_DEFAULTS.name) and DEBIAN_DEFAULTS.exists():
