@@ -411,11 +411,11 @@ impl<'a> LocalAlertmanager<'a> {
             container_fix: self.container_fix.as_deref(),
         };
 
-        let mut checks = local.check_listed(self.config);
+        let mut checks = local.check_stale(self.config);
         let expected = self.config.peers.iter().filter(|peer| self.config.gossips_with(peer));
         // An unknown address may be that of a peer whose failure is reported already.
-        if healthy.len() < expected.count() {
-            checks.retain(|check| check.cause() != Some(Cause::UnknownMember));
+        if healthy.len() >= expected.count() {
+            checks.extend(local.check_unknown(self.config));
         }
 
         let listed: Vec<_> = listed.iter().map(|(address, _)| address.ip()).collect();

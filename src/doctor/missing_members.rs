@@ -40,22 +40,18 @@ enum Response {
 }
 
 impl LocalMember<'_> {
-    /// Returns the failures for listed members that no process stands behind, or that the file does not have.
-    pub(super) fn check_listed(&self, config: &Config) -> Vec<Check> {
-        let mut checks = Vec::new();
-        for address in observed::stale(self.listed) {
-            if let Some(machine) = machine_at(config, address.ip()) {
-                checks.push(Check::failed_here(Cause::StaleMember, &machine));
-            }
-        }
+    /// Returns the failures for listed members that no process stands behind.
+    pub(super) fn check_stale(&self, config: &Config) -> Vec<Check> {
+        let stale = observed::stale(self.listed).into_iter();
+        let machines = stale.filter_map(|address| machine_at(config, address.ip()));
+        machines.map(|machine| Check::failed_here(Cause::StaleMember, &machine)).collect()
+    }
 
+    /// Returns the failures for listed members that the file does not have.
+    pub(super) fn check_unknown(&self, config: &Config) -> Vec<Check> {
         let addresses: BTreeSet<_> = self.listed.iter().map(|(address, _)| *address).collect();
-        for address in addresses {
-            if machine_at(config, address.ip()).is_none() {
-                checks.push(Check::failed_here(Cause::UnknownMember, &address.to_string()));
-            }
-        }
-        checks
+        let unknown = addresses.iter().filter(|it| machine_at(config, it.ip()).is_none());
+        unknown.map(|it| Check::failed_here(Cause::UnknownMember, &it.to_string())).collect()
     }
 
     /// Returns the failure for a member that is missing here. It must run in the namespace of the interface.

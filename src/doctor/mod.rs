@@ -240,10 +240,10 @@ fn by_peer(mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) -> Vec<Check> 
     let mut checks = Vec::new();
     for result in results {
         let subject = Subject::Peer(result.peer.label().to_owned());
-        let about_peer = |check: &Check| check.clone().about(subject.clone());
-        checks.extend(result.checks.iter().map(about_peer));
+        let about_peer = |check: Check| check.about(subject.clone());
+        checks.extend(result.checks().map(about_peer));
         checks.extend(diagnoses.extract_if(.., |diagnosis| diagnosis.subject == subject));
-        checks.extend(result.tcp_fallback.iter().map(about_peer));
+        checks.extend(result.checks_of_fallback().map(about_peer));
     }
 
     // The rest is between other machines.
@@ -269,7 +269,7 @@ fn check_kernel(
     }
 
     for result in &mut affected {
-        result.attribute_to_this_machine();
+        result.is_dropped_here = true;
         view.drop_symptoms(result.peer);
     }
     drops

@@ -31,9 +31,13 @@ const LOSS_THRESHOLD: usize = 2;
 /// The result for one peer.
 pub(super) struct PeerResult<'a> {
     pub(super) peer: &'a PeerStatus,
-    pub(super) checks: Vec<Check>,
+    checks: Vec<Check>,
+    /// What was lost during the probes.
+    loss: Option<String>,
     /// Why TCP does not replace UDP. This does not explain why UDP fails.
-    pub(super) tcp_fallback: Vec<Check>,
+    tcp_fallback: Vec<Check>,
+    /// True if this machine drops packets itself, so that advice about the path would mislead.
+    pub(super) is_dropped_here: bool,
     pub(super) round_trip: Option<Duration>,
     /// True if the checks explain or refute the symptoms that the machines report.
     overrides_symptoms: bool,
@@ -48,7 +52,9 @@ impl<'a> PeerResult<'a> {
         Self {
             peer,
             checks,
+            loss: None,
             tcp_fallback: Vec::new(),
+            is_dropped_here: false,
             round_trip: None,
             overrides_symptoms: false,
             suspected: None,
@@ -78,19 +84,28 @@ impl<'a> PeerResult<'a> {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.peer.up && !self.checks.iter().any(Check::is_failure)
+        self.peer.up && !self.has_loss() && !self.checks.iter().any(Check::is_failure)
     }
 
     pub(super) fn has_loss(&self) -> bool {
-        self.checks.iter().any(|it| it.cause() == Some(Cause::PacketLoss))
+        self.loss.is_some()
     }
 
-    /// Withdraws the advice about the path, because this machine drops packets itself.
-    pub(super) fn attribute_to_this_machine(&mut self) {
-        self.tcp_fallback.clear();
-        for loss in self.checks.iter_mut().filter(|it| it.cause() == Some(Cause::PacketLoss)) {
-            loss.fix = Some("first fix the drops on this machine".to_owned());
-        }
+    /// Returns the checks of the tunnel.
+    pub(super) fn checks(&self) -> impl Iterator<Item = Check> {
+        let loss = self.loss.as_deref().map(|detail| {
+            let context = Context { machine: THIS_MACHINE, peer: self.peer.label(), detail };
+            let failure = Check::failed(Cause::PacketLoss, context);
+            match self.is_dropped_here {
+                true => failure.with_fix("first fix the drops on this machine"),
+                false => failure,
+            }
+        });
+        self.checks.iter().cloned().chain(loss)
+    }
+
+    pub(super) fn checks_of_fallback(&self) -> impl Iterator<Item = Check> {
+        self.tcp_fallback.iter().filter(|_| !self.is_dropped_here).cloned()
     }
 }
 
@@ -227,8 +242,8 @@ impl Prober<'_> {
         }
 
         result.round_trip = replies.and_then(Replies::median_round_trip);
-        if let Some(loss) = self.check_loss(peer, replies) {
-            result.checks.push(loss);
+        result.loss = self.describe_loss(peer, replies);
+        if result.has_loss() {
             return PeerResult { overrides_symptoms: true, ..result };
         }
 
@@ -306,8 +321,8 @@ impl Prober<'_> {
         }
     }
 
-    /// Returns a failure if the peer's counters have had gaps during the probes, and the pings do not contradict that.
-    fn check_loss(&self, peer: &PeerStatus, replies: Option<&Replies>) -> Option<Check> {
+    /// Describes the gaps in the peer's counters during the probes, unless the pings contradict them.
+    fn describe_loss(&self, peer: &PeerStatus, replies: Option<&Replies>) -> Option<String> {
         let lost = self.refetch(peer)?.counters.rx_lost.saturating_sub(peer.counters.rx_lost);
         // If small pings all pass, the gaps are large datagrams.
         if lost < LOSS_THRESHOLD as u64 || replies.is_some_and(|it| !is_lossy(it)) {
@@ -318,8 +333,7 @@ impl Prober<'_> {
         if let Some(replies) = replies.filter(|it| it.count() > 0) {
             detail += &format!(", and {} % of pings", 100 * replies.missing() / ping::COUNT);
         }
-        let context = Context { machine: THIS_MACHINE, peer: peer.label(), detail: &detail };
-        Some(Check::failed(Cause::PacketLoss, context))
+        Some(detail)
     }
 
     /// Returns what the pings show about the largest gossip datagram, and the pings that are missing.
