@@ -115,16 +115,16 @@ migrate_project() {
 growing_cluster() {
   with_docker_hosts
   use_machine 1
-  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: single' \
     '    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
   type_in "$(guide_block block:docker-up)"
   counts_members 1
   succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
 
   on_workstation "$(guide_block block:docker-new-keys)"
-  on_workstation "$(guide_block block:docker-attach)"
+  on_workstation "$(guide_block block:docker-attach-single | sed s/YOUR_CONTAINER/single/)"
   use_machine 1
-  merge_printed_lines docker:alertmanager
+  merge_printed_lines docker:single
   type_in "$(guide_block block:docker-trial)"
   gets_silence earlier
 
