@@ -201,6 +201,44 @@ sidecar_new_cluster() {
   [[ -z $(alertmanager_container) ]] || fail 'the unit has started Alertmanager'
 }
 
+sidecar_third_machine() {
+  local before
+  with_two_machines
+  on_both prepare_sidecar_host
+  create_sidecar_keys
+  on_both type_in "$(guide_block block:sidecar-up)"
+  on_both counts_members 2
+  add_silence earlier
+  before=$(on_both inspect_member)
+
+  add_machine 3
+  prepare_machine
+  prepare_sidecar_host
+  on_workstation "$(guide_block block:sidecar-add-machine)"
+  sed -i "s/machine3.example.org:/${HOSTS[3]}:/g" "$work/hushwire.toml"
+  on_both replace_host_names
+  type_in "$(guide_block block:sidecar-up)"
+  gets_silence earlier
+  on_both counts_members 3
+  on_both type_in "$(guide_block block:sidecar-check)"
+
+  type_in 'docker compose stop alertmanager; docker compose down'
+  power_off
+  unset 'leaders[3]'
+  sed -i '$!N; /^\[\[peer\]\]\nname = "machine3"/Q; P; D' "$work/hushwire.toml"
+  on_workstation "$(guide_block block:sidecar-roll-out)"
+  on_both replace_host_names
+  on_both until_true 60 forgets_machine3
+  on_both counts_members 2
+  on_both type_in "$(guide_block block:sidecar-check)"
+  [[ $(on_both inspect_member) == "$before" ]] || fail 'a member was restarted'
+}
+
+forgets_machine3() {
+  type_in 'docker compose exec hushwire /hushwire status'
+  ! grep machine3 "$work/said"
+}
+
 # Alertmanager has just started, so it knows its peer only through a working sidecar.
 sidecar_rejoins() {
   until_true 90 lists_machine1 || fail 'the member has not rejoined'
@@ -294,19 +332,24 @@ prepare_pod_host() {
 
 # shrink_without_package COMMANDS: creates the shared file, tests the tunnel, and stops machine2's member with these commands.
 shrink_without_package() {
-  local command
   on_both build_hushwire_image
   use_machine 1
   type_in "$(guide_block block:sidecar-top | sed "s/ alertmanager / $(alertmanager_container) /")"
   said '65534 /bin/alertmanager'
   create_sidecar_keys
+  check_before_switch
+  use_machine 2
+  stops_with saved "$1"
+}
+
+# Tests the tunnel with a temporary container, and that Prometheus sends to machine1.
+check_before_switch() {
+  local command
   while read -r command; do
     on_both type_in "$command"
   done < <(engine_block block:sidecar-tunnel-test block:pod-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
   type_in "$(guide_block block:list-alertmanagers)"
   said "${HOSTS[1]}:9093"
-  use_machine 2
-  stops_with saved "$1"
 }
 
 # stop_remaining_member COMMANDS

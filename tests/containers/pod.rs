@@ -149,8 +149,11 @@ fn silences_survive_the_replacement_of_a_pod_with_an_anonymous_volume() {
     type_in(&old_script);
     add_silence(machine);
 
-    let copy = block("block:pod-copy-storage").replace("30 alertmanager", "30 alertmanager-app");
-    type_in(&copy.replace("cp alertmanager", "cp alertmanager-app"));
+    let stop =
+        block("block:stop-podman-container").replace("30 alertmanager", "30 alertmanager-app");
+    for commands in [stop, block("block:pod-copy-storage")] {
+        type_in(&commands.replace("cp alertmanager", "cp alertmanager-app"));
+    }
     // The second replacement needs no copy.
     for _ in 0..2 {
         podman.run(&["pod", "rm", "--force", "alertmanager"]);
