@@ -22,7 +22,8 @@ host_firewall() {
   on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
   on systemctl restart prometheus-alertmanager
   is_whole_within 30
-  on hushwire doctor >"$work/doctor" || fail "$(cat "$work/doctor")"
+  # The firewall may have dropped three probes before it had the rules. The next one follows within 7 s.
+  until_true 30 on hushwire doctor || fail "$(on hushwire doctor)"
 
   on "$@" >/dev/null || fail "$*"
   on systemctl restart prometheus-alertmanager
