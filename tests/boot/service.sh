@@ -5,25 +5,31 @@
 # Follows the network guide, then the advice of `hushwire doctor` once the rule for the overlay is gone.
 host_firewalls() {
   with_package_flags
+  # The rules come first, or doctor would rightly report the probes that ufw has dropped meanwhile.
+  add_rules_of_guide ufw
   on ufw --force enable >/dev/null || fail 'ufw does not start'
   host_firewall ufw ufw delete allow in on hush0
   on ufw disable >/dev/null
   on systemctl start firewalld || fail 'firewalld does not start'
+  add_rules_of_guide firewalld
   host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0
   on systemctl stop firewalld
   purge
+}
+
+# add_rules_of_guide NAME
+add_rules_of_guide() {
+  grep "<!-- row:rules-$1 -->" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
+  on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
 }
 
 # host_firewall NAME COMMAND...: the command takes the rule for the overlay away.
 host_firewall() {
   local name=$1
   shift
-  grep "<!-- row:rules-$name -->" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
-  on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
   on systemctl restart prometheus-alertmanager
   is_whole_within 30
-  # The firewall may have dropped three probes before it had the rules. The next one follows within 7 s.
-  until_true 30 on hushwire doctor || fail "$(on hushwire doctor)"
+  on hushwire doctor >"$work/doctor" || fail "$(cat "$work/doctor")"
 
   on "$@" >/dev/null || fail "$*"
   on systemctl restart prometheus-alertmanager
