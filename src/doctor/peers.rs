@@ -32,7 +32,7 @@ const LOSS_THRESHOLD: usize = 2;
 pub(super) struct PeerResult<'a> {
     pub(super) peer: &'a PeerStatus,
     checks: Vec<Check>,
-    /// What was lost during the probes.
+    /// The packet loss during the probes, as text.
     loss: Option<String>,
     /// Why TCP does not replace UDP. This does not explain why UDP fails.
     tcp_fallback: Vec<Check>,
