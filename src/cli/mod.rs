@@ -31,7 +31,7 @@ use crate::net::ip::is_single;
 #[doc(hidden)]
 pub use entry::main;
 
-// The types of versions 0.3 to 0.9.
+// The types of versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use crate::compat::cli::{
     AlertmanagerFlags, Arguments, Command, CommandLine, Container, Doctor, Firewall, Init,

@@ -1,4 +1,4 @@
-//! The command line as versions 0.3 to 0.9 published it.
+//! The command line as versions 0.3 to 0.10 published it.
 //!
 //! These types are exhaustive, so they never grow. They are parsed by the definitions of [`Cli`], and written back into
 //! it to run. A new command or option passes through, and needs no change here.

@@ -1,4 +1,4 @@
-//! The configuration as versions 0.3 to 0.9 published it. Its methods forward to those of [`model::Config`].
+//! The configuration as versions 0.3 to 0.10 published it. Its methods forward to those of [`model::Config`].
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};

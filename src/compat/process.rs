@@ -1,4 +1,4 @@
-//! The functions of `process` with the names and signatures of versions 0.3 to 0.9.
+//! The functions of `process` with the names and signatures of versions 0.3 to 0.10.
 
 use std::collections::BTreeSet;
 

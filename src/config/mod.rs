@@ -59,7 +59,7 @@ pub(crate) use text::hash;
 pub use text::plain;
 pub use values::Rule;
 
-// The forms of versions 0.3 to 0.9. hushwire itself uses those in `model`, `parser` and `loader`.
+// The forms of versions 0.3 to 0.10. hushwire itself uses those in `model`, `parser` and `loader`.
 #[doc(hidden)]
 pub use crate::compat::{
     config::{Config, parse_for_all},

@@ -51,7 +51,7 @@ mod reset;
 pub(crate) mod tcp;
 mod timer;
 
-// Paths of versions 0.3 to 0.9.
+// Paths of versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use {crate::compat::stream, egress_probe as way_out, tcp::transport as tcp_transport};
 

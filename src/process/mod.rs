@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-// Names and signatures of versions 0.3 to 0.9.
+// Names and signatures of versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use crate::compat::process::{
     blocked_while_stopped, blocked_while_stopped as closed_without_hushwire, declared_for_all,

@@ -11,7 +11,7 @@ use std::thread;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-// The name of versions 0.3 to 0.9.
+// The name of versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use super::pidfd::PidFd as Process;
 

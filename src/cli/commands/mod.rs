@@ -46,7 +46,7 @@ use crate::text::{shell, wrap};
 
 pub use device::{DeviceEnvironment, run as run_device};
 
-// The entry points of versions 0.3 to 0.9.
+// The entry points of versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use crate::compat::cli::{run, run_line};
 
