@@ -1,5 +1,5 @@
 //! Runs the scripts of the packages in a directory that stands for the machine's root, with a `systemctl` that only
-//! writes down what it is asked. tests/boot/attach.sh tests the removal, which needs a real systemd.
+//! writes down what it is asked. tests/boot/steps/attach.sh tests the removal, which needs a real systemd.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

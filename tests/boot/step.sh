@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # step.sh STEP TREE DIRECTORY CGROUP: boots a fresh machine, and runs one step on it. DIRECTORY has the packages.
+# A step can use lib/, and its own file in steps/.
 #
 #      this host                               a Debian tree, booted by systemd-nspawn
 #   prometheus-alertmanager                   prometheus-alertmanager.service
@@ -22,15 +23,16 @@ readonly SUBNETS=([1]=192.0.2 [2]=198.51.100 [3]=203.0.113)
 leaders=() nspawns=()
 
 main() {
-  local step=$1 file
+  local step=$1 file own_file
   lower=$2 run=$3 groups=$4
   hushwire=$run/hushwire work=$run/scratch reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false
   . tests/guides.sh
-  for file in checks fixtures attach interrupt containers package rolling service switch docker docker_host haproxy special bench; do
+  own_file=$(grep --files-with-matches "^$step() " tests/boot/steps/*.sh) || fail "tests/boot/steps has no function $step"
+  for file in tests/boot/lib/*.sh "$own_file"; do
     # shellcheck source=/dev/null
-    . "tests/boot/$file.sh"
+    . "$file"
   done
   trap 'remember_error "$?"' ERR
   trap 'exit 1' USR1

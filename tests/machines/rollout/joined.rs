@@ -1,6 +1,6 @@
 //! A live cluster moves by a rolling restart: what `hushwire wait --joined`, `doctor` and the log say on the way.
 //!
-//! `attach` needs systemd, so tests/boot/rolling.sh tests it, and counts the notifications.
+//! `attach` needs systemd, so tests/boot/steps/systemd.sh tests it, and counts the notifications.
 
 use nix::sys::signal::Signal;
 

@@ -1,173 +1,8 @@
-# Steps for Alertmanager in a container: the launcher, the network driver, and the guide for Compose and podman pods.
+# Steps that type the guide for the sidecar: Compose, its host network, and podman pods.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-readonly IMAGE_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager'
 readonly QUADLETS=/etc/containers/systemd
-
-docker_and_compose() {
-  with_docker
-  succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
-  refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
-  succeeds hushwire install-launcher /opt/hushwire
-  succeeds sh -ec "docker run --detach --name alertmanager --network host $LAUNCHER_OPTIONS prom/alertmanager $LAUNCHED"
-  is_member
-  succeeds docker rm --force alertmanager fragile
-  compose_up
-}
-
-compose_shutdown() {
-  with_compose_member
-  shutdown_is_announced
-}
-
-compose_faults() {
-  with_compose_member
-  faults docker-compose -f /root/launcher.yml restart
-  becomes_member
-}
-
-# The launcher runs Alertmanager alone when the removal begins, and has restarted it before hushwire stops.
-removal_during_join() {
-  local container
-  with_compose_member
-  succeeds dpkg --remove hushwire
-  said "restarted the container $(on docker ps --format '{{.Names}}'). Its Alertmanager now runs alone"
-  listens ''
-  container=$(on docker ps --quiet)
-  succeeds docker kill --signal STOP "$container"
-  reinstall
-  install -D /dev/stdin "$tree/root/late/systemctl" <<END
-#!/bin/sh
-if [ "\$*" = 'stop hushwire*.socket hushwire*.service' ]; then
-  docker kill --signal CONT $container
-  timeout 60 sh -c 'until ss -Hltn | grep -F 10.99.0.2:9094; do sleep 0.1; done' >/root/late/joined
-fi
-exec /usr/bin/systemctl "\$@"
-END
-  succeeds env "PATH=/root/late:$PATH" dpkg --remove hushwire
-  succeeds test -s /root/late/joined
-  listens ''
-  reinstall
-  becomes_member
-  succeeds docker-compose -f /root/launcher.yml down
-}
-
-# The container of config/docker/launcher.yml is a member.
-with_compose_member() {
-  with_docker
-  succeeds hushwire install-launcher /opt/hushwire
-  compose_up
-}
-
-with_docker() {
-  with_strict_tunnel
-  start_docker
-}
-
-start_docker() {
-  succeeds systemctl enable --now docker
-  import_stock_image
-}
-
-start_podman() {
-  # This host may have the controller for podman's default limit in version 1 of the control groups.
-  printf '[containers]\npids_limit = 0\n' >"$tree/etc/containers/containers.conf"
-  import_stock_image
-}
-
-# Debian's binary, in the layout and with the user of the official image.
-import_stock_image() {
-  install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
-  succeeds sh -ec 'cd /root/stock
-    ln -s sh bin/sed
-    install -d -m 1777 tmp
-    cp --parents --dereference --recursive $(ldd /usr/bin/prometheus-alertmanager | grep -o "/lib[^ ]*") /usr/share/prometheus .
-    install -D /usr/bin/prometheus-alertmanager bin/alertmanager
-    install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
-    install -d -o nobody alertmanager
-    tar --create . | "$0" import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
-      --change "CMD $1" --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' \
-    "$engine" "[\"${IMAGE_FLAGS/ /\", \"}\"]"
-}
-
-compose_up() {
-  sed 's/.*- --storage.path.*/&\n      - --cluster.peer-timeout=1s\n      - --cluster.settle-timeout=1s/' \
-    config/docker/launcher.yml >"$tree/root/launcher.yml"
-  cp "$tree/etc/prometheus/alertmanager.yml" "$tree/root/"
-  succeeds docker-compose -f /root/launcher.yml up --detach
-  is_member
-}
-
-docker_driver() {
-  local run=(docker run --detach --restart always --network gossip --name alertmanager alertmanager)
-  with_package_flags
-  succeeds systemctl stop "$DEBIAN" hushwire
-  succeeds hushwire firewall --remove
-  on sh -ec 'install -D -m 644 -t /etc/systemd/system/hushwire.service.d \
-    /usr/share/doc/hushwire/examples/hushwire.service.d/docker-plugin.conf
-    systemctl enable --quiet hushwire-docker.socket
-    systemctl daemon-reload
-    systemctl restart hushwire'
-  on systemctl start docker || fail 'hushwire or Docker does not start'
-  copy_image_files
-  succeeds sh -c 'tar --create --directory /root/image . |
-    docker import --change "ENTRYPOINT [\"/usr/bin/prometheus-alertmanager\"]" - alertmanager'
-  on docker network create --driver hushwire --ipam-driver hushwire gossip >/dev/null || fail 'no network'
-  # shellcheck disable=SC2046
-  on "${run[@]}" --config.file=/etc/prometheus/alertmanager.yml --storage.path=/data \
-    $(on hushwire alertmanager-flags) >/dev/null || fail 'no container'
-  container_is_whole
-  crashes
-  on systemctl restart docker || fail 'Docker does not restart'
-  container_is_whole
-  on systemctl stop --quiet docker.socket docker hushwire
-  on systemctl start hushwire docker || fail 'hushwire or Docker does not start again'
-  container_is_whole
-  container_without_hushwire
-  at=1
-  on docker rm --force alertmanager >/dev/null
-  on docker network rm gossip >/dev/null || fail 'Docker keeps the network'
-  on systemctl disable --now --quiet hushwire-docker.socket
-  on systemctl stop docker.socket docker containerd
-  on rm -r /etc/systemd/system/hushwire.service.d
-  purge
-}
-
-# Docker tries no container again that could not start.
-container_without_hushwire() {
-  on systemctl stop --quiet hushwire
-  kill_process "$(on docker inspect --format '{{.State.Pid}}' alertmanager)"
-  container_is_whole
-  on systemctl stop --quiet hushwire
-  # systemd counts the starts of Docker.
-  on systemctl reset-failed docker
-  on systemctl restart docker || fail 'Docker does not restart without hushwire'
-  container_is_whole
-  # Without its key, hushwire does not know its address.
-  on mv /etc/hushwire/private.key /root/
-  on systemctl stop --quiet hushwire
-  if on docker restart alertmanager 2>"$work/refused"; then fail 'a container started without an address'; fi
-  grep -q 'it cannot start: ' "$work/refused" || fail "Docker: $(cat "$work/refused")"
-  on mv /root/private.key /etc/hushwire/
-  container_is_whole
-}
-
-container_is_whole() {
-  until_true 30 on docker exec alertmanager /usr/bin/prometheus-alertmanager --version || fail 'the container does not run'
-  at=$(on docker inspect --format '{{.State.Pid}}' alertmanager)
-  is_whole_within 30
-}
-
-# Copies Debian's Alertmanager, with its libraries and files, to /root/image.
-copy_image_files() {
-  on sh -ec 'program=/usr/bin/prometheus-alertmanager
-    mkdir /root/image
-    cp --parents --dereference --recursive $program $(ldd $program | grep -o "/lib[^ ]*") /etc/prometheus \
-      /usr/share/prometheus /root/image'
-}
-
-# The guide for Compose and podman pods
 
 # Docker starts the two containers in any order, so it restarts several times.
 sidecar_new_cluster() {
@@ -234,6 +69,82 @@ sidecar_third_machine() {
   [[ $(on_both inspect_member) == "$before" ]] || fail 'a member was restarted'
 }
 
+sidecar_switch() {
+  local stop
+  stop=$(guide_block block:stop-compose-service | sed 's#:/alertmanager#&/data#')
+  with_live_projects pod
+  shrink_without_package "$stop"
+  on_both prepare_sidecar
+  stop_remaining_member "$stop"
+  on_both move_to_sidecar
+  check_sidecars "$(guide_block block:sidecar-check)"
+  on_both keeps_ports
+  nothing_is_lost
+  silences_survive_replacing_all "$(guide_block block:sidecar-deploy)"
+}
+
+podman_quadlet() {
+  engine=podman
+  with_two_machines
+  on_both make_images
+  killed_quadlet_is_noticed
+  on_both start_quadlets
+  cluster_is_live
+  shrink_without_package "$(guide_block block:stop-quadlet)"
+  on_both prepare_pod
+  stop_remaining_member "$(guide_block block:stop-quadlet)"
+  on_both move_to_pod
+  check_sidecars "$(guide_block block:pod-check)"
+  nothing_is_lost
+
+  on_both tunnel_outlasts_slow_stop
+  pod_survives_restarts
+  pod_starts_while_sidecar_hangs
+  roll_back_to_quadlets
+}
+
+podman_new_cluster() {
+  engine=podman
+  with_two_machines
+  on_both prepare_pod_host
+  create_sidecar_keys
+  on_both type_in "$(guide_block block:quadlet-new)"
+  on_both type_in "$(guide_block block:pod-check)"
+  on_both counts_members 2
+}
+
+host_network_switch() {
+  with_live_members start_own_project
+  on_both build_hushwire_image
+  create_sidecar_keys
+  check_before_switch
+
+  on_both prepare_host_project
+  stop_members "$(guide_block block:stop-compose-service)"
+  on_both replace_member "$(guide_block block:sidecar-up)"
+  on_both type_in "$(guide_block block:sidecar-check)"
+  nothing_is_lost
+}
+
+# The old containers have anonymous volumes.
+podman_script_switch() {
+  engine=podman
+  with_live_members start_own_container
+  on_both build_hushwire_image
+  create_sidecar_keys
+  check_before_switch
+
+  on_both prepare_pod_script
+  stop_members "$(guide_block block:stop-podman-container)"
+  on_both replace_member "$(guide_block block:pod-copy-storage && guide_block block:pod-replace)"
+  on_both type_in "$(guide_block block:pod-check)"
+  nothing_is_lost
+
+  use_machine 1
+  succeeds podman cp /usr/bin/amtool alertmanager-app:/bin/
+  type_in "$(guide_block block:pod-import-silences)"
+}
+
 forgets_machine3() {
   type_in 'docker compose exec hushwire /hushwire status'
   ! grep machine3 "$work/said"
@@ -280,40 +191,6 @@ install_sidecar_unit() {
   type_in "$(guide_block block:sidecar-unit)"
 }
 
-sidecar_switch() {
-  local stop
-  stop=$(guide_block block:stop-compose-service | sed 's#:/alertmanager#&/data#')
-  with_live_projects pod
-  shrink_without_package "$stop"
-  on_both prepare_sidecar
-  stop_remaining_member "$stop"
-  on_both move_to_sidecar
-  check_sidecars "$(guide_block block:sidecar-check)"
-  on_both keeps_ports
-  nothing_is_lost
-  silences_survive_replacing_all "$(guide_block block:sidecar-deploy)"
-}
-
-podman_quadlet() {
-  engine=podman
-  with_two_machines
-  on_both make_images
-  killed_quadlet_is_noticed
-  on_both start_quadlets
-  cluster_is_live
-  shrink_without_package "$(guide_block block:stop-quadlet)"
-  on_both prepare_pod
-  stop_remaining_member "$(guide_block block:stop-quadlet)"
-  on_both move_to_pod
-  check_sidecars "$(guide_block block:pod-check)"
-  nothing_is_lost
-
-  on_both tunnel_outlasts_slow_stop
-  pod_survives_restarts
-  pod_starts_while_sidecar_hangs
-  roll_back_to_quadlets
-}
-
 roll_back_to_quadlets() {
   local number
   expects_plaintext=true
@@ -325,16 +202,6 @@ roll_back_to_quadlets() {
   on_both type_in "$(guide_block block:quadlet-restore)"
   on_both counts_members 2
   on_both gets_silence earlier
-}
-
-podman_new_cluster() {
-  engine=podman
-  with_two_machines
-  on_both prepare_pod_host
-  create_sidecar_keys
-  on_both type_in "$(guide_block block:quadlet-new)"
-  on_both type_in "$(guide_block block:pod-check)"
-  on_both counts_members 2
 }
 
 prepare_pod_host() {
@@ -366,19 +233,6 @@ check_before_switch() {
   said "${HOSTS[1]}:9093"
 }
 
-# stop_remaining_member COMMANDS
-stop_remaining_member() {
-  use_machine 1
-  type_in "$(guide_block block:export-silences)"
-  stops_with saved "$1"
-}
-
-# stops_with VERDICT COMMANDS
-stops_with() {
-  type_in "$2"
-  [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the stop does not print \"$1\": $(<"$work/said")"
-}
-
 prepare_sidecar() {
   project pod '[+ ]' >"$tree$COMPOSE_FILE"
   type_in "$(guide_block block:sidecar-trial)"
@@ -402,12 +256,6 @@ prepare_pod() {
 move_to_pod() {
   type_in "$(guide_block block:quadlet-start)"
   check_moved_member
-}
-
-# Once machine1 has restarted, no packet at all may use the gossip port.
-check_moved_member() {
-  ((machine == 2)) || : >"$work/clear"
-  counts_members "$machine"
 }
 
 # check_sidecars COMMANDS
@@ -490,4 +338,24 @@ pod_starts_while_sidecar_hangs() {
 
 pod_process() {
   on podman inspect --format '{{.State.Pid}}' alertmanager-app
+}
+
+prepare_host_project() {
+  guide_block block:sidecar-host-change | own_project |
+    sed '/^services:$/r '<(sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' config/pod/compose.yml) >"$tree$COMPOSE_FILE"
+  printf '  %s: {}\n' launcher hushwire >>"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:sidecar-host-trial)"
+  said 'alertmanager, version'
+}
+
+prepare_pod_script() {
+  sed 's#--stop-timeout 30#& --volume /etc/prometheus:/etc/alertmanager:ro#' config/pod/podman/pod.sh >"$tree$PROJECT/pod.sh"
+  type_in "$(guide_block block:pod-trial | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
+  said 'alertmanager, version'
+}
+
+start_own_container() {
+  start_podman
+  type_in "podman run --detach --name alertmanager --publish 9093:9093 --publish 9094:9094 --publish 9094:9094/udp \
+    --volume /etc/prometheus:/etc/alertmanager:ro prom/alertmanager $IMAGE_FLAGS $(old_cluster_flags)"
 }

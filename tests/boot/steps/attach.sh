@@ -1,6 +1,9 @@
 # Steps for `attach`, `detach` and the removal, with each kind of unit for Alertmanager.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+readonly BASICS='--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager'
+readonly TIMERS='--cluster.peer-timeout=1s --cluster.settle-timeout=1s'
 
 debian_unit() {
   with_debian_member
@@ -429,4 +432,26 @@ live_container() {
   refuses 'is in a live cluster with 192.0.2.1:9095' hushwire doctor
   kill "$old"
   until_true 60 on sh -c '! hushwire check 2>&1 | grep warning' || fail 'the last member counts as a cluster'
+}
+
+# has_argument UNIT ARGUMENT
+has_argument() {
+  on grep --quiet --null-data --line-regexp --fixed-strings -e "$2" "/proc/$(main_pid "$1")/cmdline" ||
+    fail "$1 has lost the argument $2"
+}
+
+# own.service is a member through `attach`. A later drop-in has the flags of its former cluster.
+with_own_member() {
+  with_strict_tunnel
+  unit own <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address="
+  succeeds systemctl enable --now own
+  listens ''
+  succeeds hushwire attach own
+  is_member
+  mkdir "$tree$UNITS/own.service.d"
+  printf '[Service]\nExecStart=\nExecStart=alertmanager %s %s\n' "$BASICS $TIMERS" \
+    '--cluster.listen-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9095' >"$tree$UNITS/own.service.d/override.conf"
+  succeeds systemctl daemon-reload
+  restart own
+  is_member
 }

@@ -1,6 +1,6 @@
 # Steps that type the migration guide for containers whose gossip passes socat, and HAProxy with mutual TLS.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 readonly START_SCRIPT=/etc/alertmanager/start.sh PROXY_SOCKETS=/var/lib/haproxy/gossip PROXY_CONFIG=/etc/haproxy/haproxy.cfg
 # What a stream of memberlist begins with, and what a silence or an entry of the notification log contains.
@@ -149,10 +149,6 @@ stops_unsaved() {
 }
 
 # The checks
-
-add_silence() {
-  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment "$1" "alertname=$1"
-}
 
 shares_new_silence() {
   add_silence "from-machine$machine"

@@ -1,10 +1,7 @@
-# The states in which steps begin. Each `with_` function starts from a fresh machine.
+# The states in which steps with one booted machine begin. Each `with_` function starts from a fresh machine.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-readonly DEBIAN=prometheus-alertmanager DEFAULTS=/etc/default/prometheus-alertmanager UNITS=/etc/systemd/system
-readonly BASICS='--config.file=/etc/prometheus/alertmanager.yml --storage.path=/var/lib/prometheus/alertmanager'
-readonly TIMERS='--cluster.peer-timeout=1s --cluster.settle-timeout=1s'
 readonly OPERATOR_ARGS="ARGS='--cluster.listen-address=\"\" --cluster.peer-timeout 1s --cluster.settle-timeout=1s'"
 
 # with_tunnel PACKAGE: hushwire runs on both machines, and Alertmanager on the peer.
@@ -47,22 +44,6 @@ with_attached_debian_member() {
   is_member
 }
 
-# own.service is a member through `attach`. A later drop-in has the flags of its former cluster.
-with_own_member() {
-  with_strict_tunnel
-  unit own <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address="
-  succeeds systemctl enable --now own
-  listens ''
-  succeeds hushwire attach own
-  is_member
-  mkdir "$tree$UNITS/own.service.d"
-  printf '[Service]\nExecStart=\nExecStart=alertmanager %s %s\n' "$BASICS $TIMERS" \
-    '--cluster.listen-address=192.0.2.2:9094 --cluster.peer=192.0.2.1:9095' >"$tree$UNITS/own.service.d/override.conf"
-  succeeds systemctl daemon-reload
-  restart own
-  is_member
-}
-
 # with_explicit_flags [PACKAGE]: Debian's unit is a member through the flags in its file, as version 0.1 set it up.
 # The peer has Alertmanager's default timers.
 with_explicit_flags() {
@@ -100,14 +81,6 @@ use_package_flags() {
   is_whole_within 30
 }
 
-with_version_0_1() {
-  with_explicit_flags 0.1
-  rules >"$work/rules"
-  if ! grep -q unreachable "$work/rules" || ! grep -q 'table inet hushwire$' "$work/rules"; then
-    fail 'version 0.1 has no rules'
-  fi
-}
-
 # Creates the keys and the configuration of both machines.
 configure_both() {
   "$hushwire" init --name here --address 10.99.0.1 --endpoint 192.0.2.1:51820 \
@@ -120,12 +93,6 @@ configure_both() {
   cp "$tree/etc/hushwire/private.key" "$work/peer/there.key"
 }
 
-# Writes the first key and the first configuration of the machine.
-restore_configuration() {
-  install -D -m 600 "$work/peer/there.key" "$tree/etc/hushwire/private.key"
-  install -m 644 "$work/peer/blocks" "$tree/etc/hushwire/hushwire.toml"
-}
-
 # start_peer FLAG...: starts hushwire and Alertmanager on this host, and waits for the tunnel and the API.
 start_peer() {
   STATE_DIRECTORY=$work/peer/state "$hushwire" up --config "$work/peer/hushwire.toml" >"$work/hushwire.log" 2>&1 &
@@ -136,4 +103,34 @@ start_peer() {
     $("$hushwire" alertmanager-flags --config "$work/peer/hushwire.toml") >"$work/alertmanager.log" 2>&1 &
   until_true 60 curl --silent --fail 127.0.0.1:9093/-/ready ||
     fail "Alertmanager does not start here: $(tail -n 5 "$work/alertmanager.log")"
+}
+
+# Starts a second overlay, hushwire@office, and rotates its key.
+start_office() {
+  on sh -c 'umask 077; hushwire genkey >/etc/hushwire/office.key'
+  printf '[interface]\nname = "office0"\nprivate_key_file = "office.key"\naddress = ["10.98.0.1/24"]\nlisten_port = 51821\n' \
+    >"$tree/etc/hushwire/office.toml"
+  on systemctl start hushwire@office || fail 'hushwire@office does not start'
+  on ip -oneline address show office0 | grep 'inet 10.98.0.1/24' || fail 'no address'
+  on nft list table inet hushwire_office0 >/dev/null || fail 'no table'
+  on hushwire status --interface office0 >/dev/null || fail 'no status'
+  local before
+  before=$(main_pid hushwire@office)
+  on sh -c 'umask 077; hushwire genkey >/etc/hushwire/office.key'
+  on systemctl reload hushwire@office || fail 'a reload refused a new key'
+  [[ $(main_pid hushwire@office) != "$before" ]] || fail 'a reload with a new key was no restart'
+  [[ $(on hushwire status --interface office0) == *"$(on sh -c 'hushwire pubkey </etc/hushwire/office.key')"* ]] ||
+    fail 'the new key is not in use'
+  until_true 5 is_well || fail 'the first overlay does not work any more'
+}
+
+with_project_directory() {
+  prometheus=127.0.0.1
+  with_docker
+  install -D -m 644 -t "$tree$PROJECT" "$tree/etc/prometheus/alertmanager.yml"
+}
+
+with_docker() {
+  with_strict_tunnel
+  start_docker
 }

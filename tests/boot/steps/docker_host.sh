@@ -1,12 +1,10 @@
 # Steps for one Docker host: `attach docker:NAME`, the reader's mistakes, and what happens to such a container afterwards.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 readonly NETNS_FILE=/etc/hushwire/hushwire.netns DROP_INS=$UNITS/hushwire.service.d
 # The options and the words after the image for a container with the launcher.
 readonly LAUNCHER_OPTIONS='--volume /opt/hushwire:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro --entrypoint /opt/hushwire/hushwire'
-# An Alertmanager that the peer cannot join.
-readonly ALONE="$IMAGE_FLAGS --cluster.listen-address="
 readonly LAUNCHED="exec --wait=30 -- /bin/alertmanager $IMAGE_FLAGS"
 
 container_attach() {
@@ -123,19 +121,6 @@ attach_on_host_network() {
   deploy <config/docker/launcher.yml
   is_member
   type_in "$(guide_block block:docker-check)"
-}
-
-host_state() {
-  on sh -c 'find /etc/hushwire /etc/systemd/system /opt -printf "%p %m %l\n" -type f -exec md5sum {} \; | sort
-    systemctl show --property ActiveState,UnitFileState hushwire; nft list tables | sort'
-}
-
-# changes_nothing COMMAND...
-changes_nothing() {
-  local before
-  before=$(host_state)
-  "$@"
-  [[ $(host_state) == "$before" ]] || fail "$*: $(diff <(echo "$before") <(host_state))"
 }
 
 # keeps_service COMMAND...: it does not even restart hushwire.
@@ -345,37 +330,6 @@ old_container() {
   doctor_says 'has exited with status 1, and waits for its restart'
 }
 
-driver_faults() {
-  with_project_directory
-  type_in "$(guide_block block:driver-enable)"
-  changes_nothing refuses 'see "Leave the driver"' hushwire attach docker:alertmanager
-  doctor_says 'Docker has no network of hushwire'
-  succeeds docker network create gossip
-  doctor_says 'the network gossip has the driver bridge'
-  type_in "$(grep '^ *docker network' "$work/said")"
-  doctor_says 'no container is on the network gossip'
-  succeeds docker run --detach --name broken --restart always --network gossip prom/alertmanager --no-such-flag
-  doctor_says 'container broken is restarting, with exit status 1'
-  succeeds docker rm --force broken
-
-  old_file | deploy
-  is_reported 'if the old container is back'
-  said 'port 9094 is open on this host, outside the overlay'
-
-  succeeds docker network rm gossip
-  sed 's/^    image: .*/&\n    container_name: alertmanager/' config/docker/network-driver.yml | deploy
-  is_whole_within 60
-  succeeds hushwire wait --joined
-  reinstall
-  refuses 'needs the network driver' dpkg --remove hushwire
-  is_whole_within 30
-  type_in 'docker compose stop alertmanager'
-  type_in "$(guide_block block:driver-leave | sed 's/gossip/monitoring_&/')"
-  deploy <config/docker/compose.yml
-  type_in "$(guide_block block:docker-joined)"
-  is_whole_within 60
-}
-
 rollback_to_0_6() {
   local started package
   with_named_container
@@ -452,47 +406,76 @@ repair_container() {
   ! grep -e --volumes-from "$work/said" || fail 'the package still warns'
 }
 
-with_project_directory() {
-  prometheus=127.0.0.1
-  with_docker
-  install -D -m 644 -t "$tree$PROJECT" "$tree/etc/prometheus/alertmanager.yml"
-}
-
 with_named_container() {
   with_project_directory
   succeeds hushwire attach docker:monitoring/alertmanager
 }
 
-# deploy <COMPOSE_FILE
-deploy() {
-  cat >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:docker-up)"
+docker_and_compose() {
+  with_docker
+  succeeds docker create --name fragile --volume /usr/bin/hushwire:/hushwire prom/alertmanager
+  refuses 'container fragile mounts /usr/bin/hushwire' dpkg --remove hushwire
+  succeeds hushwire install-launcher /opt/hushwire
+  succeeds sh -ec "docker run --detach --name alertmanager --network host $LAUNCHER_OPTIONS prom/alertmanager $LAUNCHED"
+  is_member
+  succeeds docker rm --force alertmanager fragile
+  compose_up
 }
 
-# Prints the Compose file as it was before hushwire.
-old_file() {
-  sed '/hushwire/d; s#"9093:9093"#&, "9094:9094", "9094:9094/udp"#' config/docker/compose.yml
+compose_shutdown() {
+  with_compose_member
+  shutdown_is_announced
 }
 
-# container_process [NAME]
-container_process() {
-  on docker inspect --format '{{.State.Pid}}' "${1:-alertmanager}"
+compose_faults() {
+  with_compose_member
+  faults docker-compose -f /root/launcher.yml restart
+  becomes_member
 }
 
-# is_reported WARNING: the log and the status have it, and `doctor` has the fix for a container.
-is_reported() {
-  until_true 90 on sh -c "journalctl --unit hushwire | grep 'WARN.*$1'" || fail "the log lacks: $1"
-  succeeds hushwire status
-  said "$1"
-  doctor_says 'put `hushwire exec` into the Compose file'
+# The launcher runs Alertmanager alone when the removal begins, and has restarted it before hushwire stops.
+removal_during_join() {
+  local container
+  with_compose_member
+  succeeds dpkg --remove hushwire
+  said "restarted the container $(on docker ps --format '{{.Names}}'). Its Alertmanager now runs alone"
+  listens ''
+  container=$(on docker ps --quiet)
+  succeeds docker kill --signal STOP "$container"
+  reinstall
+  install -D /dev/stdin "$tree/root/late/systemctl" <<END
+#!/bin/sh
+if [ "\$*" = 'stop hushwire*.socket hushwire*.service' ]; then
+  docker kill --signal CONT $container
+  timeout 60 sh -c 'until ss -Hltn | grep -F 10.99.0.2:9094; do sleep 0.1; done' >/root/late/joined
+fi
+exec /usr/bin/systemctl "\$@"
+END
+  succeeds env "PATH=/root/late:$PATH" dpkg --remove hushwire
+  succeeds test -s /root/late/joined
+  listens ''
+  reinstall
+  becomes_member
+  succeeds docker-compose -f /root/launcher.yml down
 }
 
-doctor_says() {
-  until_true 60 has_finding "$1" || fail "doctor does not say \"$1\": $(<"$work/said")"
-  cat "$work/said"
-  ! grep -E 'attach UNIT|retries by itself|as root' "$work/said" || fail 'that advice does not help here'
+# The container of config/docker/launcher.yml is a member.
+with_compose_member() {
+  with_docker
+  succeeds hushwire install-launcher /opt/hushwire
+  compose_up
 }
 
-has_finding() {
-  ! on hushwire doctor >"$work/said" 2>&1 && tr -s ' \n' ' ' <"$work/said" | grep --fixed-strings -e "$1"
+compose_up() {
+  sed 's/.*- --storage.path.*/&\n      - --cluster.peer-timeout=1s\n      - --cluster.settle-timeout=1s/' \
+    config/docker/launcher.yml >"$tree/root/launcher.yml"
+  cp "$tree/etc/prometheus/alertmanager.yml" "$tree/root/"
+  succeeds docker-compose -f /root/launcher.yml up --detach
+  is_member
+}
+
+# Waits until the launcher has replaced an Alertmanager that runs alone.
+becomes_member() {
+  is_whole_within 60
+  listens 10.99.0.2:9094
 }

@@ -1,6 +1,6 @@
 # Steps for the packages: the RPM, upgrades, rollbacks and removal.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 readonly STATE=/var/lib/hushwire/etc-hushwire-hushwire REMOVED=10.99.0.9
 
@@ -305,4 +305,51 @@ test_dependencies() {
   has_active_units 0 added
   has_active_units 5 earlier
   [[ ! -e $tree/usr/sbin/policy-rc.d ]] || fail 'the policy is left behind'
+}
+
+# firing COMMAND...: runs a command while a new alert fires each second, as Prometheus sends it. Each must be notified.
+firing() {
+  local prometheus
+  send_alerts &
+  prometheus=$!
+  "$@"
+  kill "$prometheus"
+  wait "$prometheus" || true
+  until_true 60 all_are_notified || fail "no notification of $(missing_notifications | head -n 3)"
+  echo "all of $(wc -l <"$work/fired") alerts were notified"
+}
+
+# Names alerts by the time, and lists them in a file.
+send_alerts() {
+  local name url
+  : >"$work/fired"
+  while sleep 1; do
+    name=fired$(date +%s%N)
+    for url in http://127.0.0.1:9093 http://192.0.2.2:9093; do
+      amtool --alertmanager.url="$url" alert add "$name" 2>/dev/null || true
+    done
+    echo "$name" >>"$work/fired"
+  done
+}
+
+all_are_notified() {
+  [[ -z $(missing_notifications) ]]
+}
+
+missing_notifications() {
+  grep --only-matching 'fired[0-9]*' "$work/alerts" | sort --unique | comm -13 - "$work/fired"
+}
+
+with_version_0_1() {
+  with_explicit_flags 0.1
+  rules >"$work/rules"
+  if ! grep -q unreachable "$work/rules" || ! grep -q 'table inet hushwire$' "$work/rules"; then
+    fail 'version 0.1 has no rules'
+  fi
+}
+
+# Writes the first key and the first configuration of the machine.
+restore_configuration() {
+  install -D -m 600 "$work/peer/there.key" "$tree/etc/hushwire/private.key"
+  install -m 644 "$work/peer/blocks" "$tree/etc/hushwire/hushwire.toml"
 }

@@ -1,6 +1,6 @@
 # Steps for hushwire's own units: accidents, invalid files, host firewalls and other overlays.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 # Follows the network guide, then the advice of `hushwire doctor` once the rule for the overlay is gone.
 host_firewalls() {
@@ -165,25 +165,6 @@ second_overlay() {
   succeeds rm /etc/hushwire/office.toml /etc/hushwire/office.key
   succeeds test ! -e /run/wireguard/office0.sock
   wg_finds hush0
-}
-
-# Starts a second overlay, hushwire@office, and rotates its key.
-start_office() {
-  on sh -c 'umask 077; hushwire genkey >/etc/hushwire/office.key'
-  printf '[interface]\nname = "office0"\nprivate_key_file = "office.key"\naddress = ["10.98.0.1/24"]\nlisten_port = 51821\n' \
-    >"$tree/etc/hushwire/office.toml"
-  on systemctl start hushwire@office || fail 'hushwire@office does not start'
-  on ip -oneline address show office0 | grep 'inet 10.98.0.1/24' || fail 'no address'
-  on nft list table inet hushwire_office0 >/dev/null || fail 'no table'
-  on hushwire status --interface office0 >/dev/null || fail 'no status'
-  local before
-  before=$(main_pid hushwire@office)
-  on sh -c 'umask 077; hushwire genkey >/etc/hushwire/office.key'
-  on systemctl reload hushwire@office || fail 'a reload refused a new key'
-  [[ $(main_pid hushwire@office) != "$before" ]] || fail 'a reload with a new key was no restart'
-  [[ $(on hushwire status --interface office0) == *"$(on sh -c 'hushwire pubkey </etc/hushwire/office.key')"* ]] ||
-    fail 'the new key is not in use'
-  until_true 5 is_well || fail 'the first overlay does not work any more'
 }
 
 # Uses the example files of the package.

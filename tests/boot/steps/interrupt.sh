@@ -1,6 +1,6 @@
 # Steps in which `attach` and `detach` get a signal, or the cluster changes while they wait.
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2034,SC2016 # step.sh reads all files; single quotes hold text for the booted machine
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 # Starts a command as a terminal's shell does, and saves its process group.
 readonly AS_JOB=(env --default-signal setsid --wait sh -c 'echo $$ >/run/job; exec "$@"' -)

@@ -1,0 +1,86 @@
+# Lets Prometheus fire a new alert every 4 s, and counts the pages. Alertmanager has its default timers.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+readonly ALERT_INTERVAL=4 MAX_ALERTS=400
+
+# prometheus_files DIRECTORY HOST HOST...: Prometheus sends to all hosts, and resends at its default interval.
+# It discovers the host `alertmanager` through Docker.
+prometheus_files() {
+  local first="{static_configs: [{targets: ['$2:9093']}]}"
+  [[ $2 != alertmanager ]] || first="{
+    docker_sd_configs: [{host: 'unix:///run/docker.sock', filters: [{name: name, values: [alertmanager]}]}],
+    relabel_configs: [{source_labels: [__meta_docker_port_private], regex: 9093, action: keep}]}"
+  cat >"$1/prometheus.yml" <<END
+global: {evaluation_interval: 4s}
+alerting: {alertmanagers: [$first, {static_configs: [{targets: [$(printf '"%s:9093",' "${@:3}")]}]}]}
+rule_files: [rules.yml]
+END
+  echo 'groups: []' >"$1/rules.yml"
+  rule_files+=("$1/rules.yml")
+}
+
+# start_prometheus COUNT: one on this host sends to that many machines.
+start_prometheus() {
+  prometheus_files "$work" "${HOSTS[@]:1:$1}"
+  prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" >"$work/prometheus.log" 2>&1 &
+  until_true 60 curl --silent --fail 127.0.0.1:9090/-/ready || fail "Prometheus does not start: $(<"$work/prometheus.log")"
+}
+
+cluster_is_live() {
+  start_alerts
+  [[ -s $work/clear ]] || fail 'the capture does not see the plaintext cluster'
+}
+
+# Waits for the cluster, adds a silence, and starts the alerts.
+start_alerts() {
+  local number file
+  on_both counts_members "${#leaders[@]}"
+  on_both until_true 60 is_settled
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
+  on_both gets_silence earlier
+  first_alert=$((EPOCHSECONDS + 5))
+  for file in "${rule_files[@]}"; do
+    {
+      echo 'groups: [{name: test, rules: ['
+      for ((number = 0; number < MAX_ALERTS; number++)); do
+        echo "{alert: fired$number, expr: vector(time()) > $((first_alert + number * ALERT_INTERVAL))},"
+      done
+      echo ']}]'
+    } >"$file"
+  done
+  # This PID namespace has only the processes of this step.
+  # shellcheck disable=SC2046 # a list of process ids
+  kill -HUP $(pidof prometheus)
+  until_true 90 grep --word-regexp fired1 "$work/alerts" || fail 'the cluster does not page'
+}
+
+# Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.
+nothing_is_lost() {
+  local last=$(((EPOCHSECONDS - first_alert) / ALERT_INTERVAL)) twice
+  ((last < MAX_ALERTS)) || fail 'the alerts have ended too early'
+  until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
+  sleep 75
+  twice=$(pages | uniq --repeated | xargs)
+  [[ -z $twice ]] || fail "paged twice: $twice"
+  on_both gets_silence earlier
+  "$expects_plaintext" || no_plaintext
+  echo "each of $(pages | wc -l) alerts was paged once"
+}
+
+pages() {
+  grep --only-matching '"groupLabels":{"alertname":"[^"]*' "$work/alerts" | cut -d '"' -f 6 | sort
+}
+
+unpaged() {
+  seq --format 'fired%.0f' 0 "$1" | sort | comm -23 - <(pages)
+}
+
+are_paged() {
+  [[ -z $(unpaged "$1") ]]
+}
+
+test_alert_arrives() {
+  type_in "$(guide_block block:docker-test-alert)"
+  until_true 60 grep HushwireTest "$work/alerts" || fail 'the test alert does not arrive'
+}

@@ -1,0 +1,82 @@
+# Starts Docker or podman with the images, and deploys and inspects containers.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+readonly IMAGE_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager'
+# The reader's container engine.
+engine=docker
+# An Alertmanager that the peer cannot join.
+readonly ALONE="$IMAGE_FLAGS --cluster.listen-address="
+
+start_docker() {
+  succeeds systemctl enable --now docker
+  import_stock_image
+}
+
+start_podman() {
+  # This host may have the controller for podman's default limit in version 1 of the control groups.
+  printf '[containers]\npids_limit = 0\n' >"$tree/etc/containers/containers.conf"
+  import_stock_image
+}
+
+# Debian's binary, in the layout and with the user of the official image.
+import_stock_image() {
+  install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
+  succeeds sh -ec 'cd /root/stock
+    ln -s sh bin/sed
+    install -d -m 1777 tmp
+    cp --parents --dereference --recursive $(ldd /usr/bin/prometheus-alertmanager | grep -o "/lib[^ ]*") /usr/share/prometheus .
+    install -D /usr/bin/prometheus-alertmanager bin/alertmanager
+    install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
+    install -d -o nobody alertmanager
+    tar --create . | "$0" import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
+      --change "CMD $1" --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' \
+    "$engine" "[\"${IMAGE_FLAGS/ /\", \"}\"]"
+}
+
+make_images() {
+  local program
+  "start_$engine"
+  sed 's/192.0.2.1/receiver/' "$tree/etc/prometheus/alertmanager.yml" >"$tree$PROJECT/alertmanager.yml"
+  install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
+  for program in grep sed sh wget; do ln -s busybox "$tree/root/neighbour/bin/$program"; done
+  # shellcheck disable=SC2046 # a list of files
+  cp --parents --dereference $(ldd "$tree"/root/neighbour/bin/* 2>/dev/null | grep -o '/lib[^ ]*' | sort -u) "$tree/root/neighbour"
+  succeeds sh -c "tar --create --directory /root/neighbour . | $engine import - neighbour"
+}
+
+# deploy <COMPOSE_FILE
+deploy() {
+  cat >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-up)"
+}
+
+# Prints the Compose file as it was before hushwire.
+old_file() {
+  sed '/hushwire/d; s#"9093:9093"#&, "9094:9094", "9094:9094/udp"#' config/docker/compose.yml
+}
+
+# container_process [NAME]
+container_process() {
+  on docker inspect --format '{{.State.Pid}}' "${1:-alertmanager}"
+}
+
+alertmanager_container() {
+  on "$engine" ps --filter name=alertmanager --format '{{.Names}}'
+}
+
+inspect_member() {
+  on docker inspect --format '{{.Id}} {{.State.StartedAt}} {{json .Config}} {{json .HostConfig}}' "$(alertmanager_container)"
+}
+
+# Deletes the member's container, and creates it again from Docker's report, as Watchtower does.
+update_container() {
+  type_in "name=$(alertmanager_container)"'
+    config=$(docker inspect --format "{{json .Config}}" $name)
+    host=$(docker inspect --format "{{json .HostConfig}}" $name)
+    docker stop $name
+    docker rm $name
+    curl -sS --fail-with-body --unix-socket /run/docker.sock -H Content-Type:application/json \
+      -d "${config%\}}, \"HostConfig\": $host}" "localhost/containers/create?name=$name"
+    docker start $name'
+}

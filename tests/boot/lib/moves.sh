@@ -1,0 +1,77 @@
+# The parts of the guides that move live containers onto the overlay.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+# What each machine attaches.
+declare -A selectors=([machine1]=monitoring/alertmanager [machine2]=monitoring/alertmanager)
+
+# Steps 1 to 3 for a live cluster, which must leave the old containers as they are.
+attach_live_containers() {
+  local before
+  on_both install_package
+  before=$(on_both inspect_member)
+  on_workstation "$(guide_block block:docker-live-keys)"
+  on_workstation "$(guide_block block:docker-attach | sed 's/docker:alertmanager/docker:${selectors[$m]}/')"
+  on_both type_in "$(guide_block block:docker-joined)"
+  [[ $(on_both inspect_member) == "$before" ]] || fail 'attach has changed a container'
+}
+
+move_project() {
+  project docker '[+ ]' >"$tree$COMPOSE_FILE"
+  deploy_and_join "$(guide_block block:docker-up)"
+}
+
+# deploy_and_join COMMANDS
+deploy_and_join() {
+  type_in "$1"
+  type_in "$(guide_block block:docker-joined)"
+}
+
+# Step 5. The last member has moved, so no payload may use the gossip port any more.
+add_strict() {
+  local line
+  : >"$work/clear"
+  line=$(guide_block block:docker-strict | sed -n 's/^+//p')
+  on_both waits_for_offer "$line"
+  sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
+  on_workstation "$(guide_block block:docker-roll-out)"
+}
+
+check_docker_cluster() {
+  on_both type_in 'hushwire doctor'
+  on_both prometheus_reaches_members
+  on_both keeps_ports
+  test_alert_arrives
+}
+
+# stop_remaining_member COMMANDS
+stop_remaining_member() {
+  use_machine 1
+  type_in "$(guide_block block:export-silences)"
+  stops_with saved "$1"
+}
+
+# stops_with VERDICT COMMANDS
+stops_with() {
+  type_in "$2"
+  [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the stop does not print \"$1\": $(<"$work/said")"
+}
+
+# Once machine1 has restarted, no packet at all may use the gossip port.
+check_moved_member() {
+  ((machine == 2)) || : >"$work/clear"
+  counts_members "$machine"
+}
+
+# stop_members COMMANDS
+stop_members() {
+  use_machine 2
+  stops_with saved "$1"
+  stop_remaining_member "$1"
+}
+
+# replace_member COMMANDS
+replace_member() {
+  type_in "$1"
+  check_moved_member
+}

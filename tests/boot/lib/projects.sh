@@ -1,0 +1,133 @@
+# A live cluster in the reader's Compose projects, and what must survive its move.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+# Alertmanager's own default for the storage is not that of our recipes.
+readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
+
+# with_live_projects GUIDE: each machine has a Compose project, as the diff of that guide shows it before the change.
+with_live_projects() {
+  with_two_machines
+  on_both make_images
+  on_both start_project "$1"
+  cluster_is_live
+  on_both remember_ports
+}
+
+start_project() {
+  prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
+  project "$1" '[- ]' >"$tree$COMPOSE_FILE"
+  type_in 'docker compose up --detach'
+}
+
+# project GUIDE MARKS: prints a Compose file: the lines of that guide's diff with these marks, and the reader's own lines.
+project() {
+  local line change flags sidecar=config/pod/alertmanager-owns.yml
+  case $1 in
+    docker) change=$(guide_block block:docker-live-change) ;;
+    pod) change=$(guide_block block:sidecar-change) ;;
+  esac
+  flags="$READER_FLAGS $(old_cluster_flags)"
+  while IFS= read -r line; do
+    echo "$line"
+    case $line in
+      services:)
+        neighbours
+        [[ $1$2 != 'pod[+ ]' ]] || sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' "$sidecar"
+        ;;
+      '  alertmanager:') printf '    %s\n' 'image: prom/alertmanager' 'restart: always' "command: $flags" ;;
+      '    ports:') printf '      - %s:9093:9093\n' 127.0.0.1 "${HOSTS[machine]}" ;;
+      '    volumes:') printf '      - %s\n' ./alertmanager.yml:/etc/alertmanager/alertmanager.yml ${storage:+"$storage"} ;;
+    esac
+  done < <(sed -n "s/^$2//p" <<<"$change")
+  [[ $1$2 != 'pod[+ ]' ]] || echo 'volumes: {launcher: {}, hushwire: {}}'
+  [[ -z ${storage-} ]] || echo 'volumes: {data: {}}'
+}
+
+# The receiver has a service name, and passes each request on to this host.
+neighbours() {
+  cat <<'END'
+  prometheus:
+    image: neighbour
+    restart: always
+    command: /bin/prometheus --config.file=/monitoring/prometheus.yml --storage.tsdb.path=/data
+    ports: ["127.0.0.1:9090:9090"]
+    volumes: [".:/monitoring:ro", "/run/docker.sock:/run/docker.sock"]
+  receiver:
+    image: neighbour
+    restart: always
+    command: /bin/busybox nc -ll -p 9099 -e /bin/busybox nc 192.0.2.1 9099
+END
+}
+
+# Prints the published ports of Alertmanager's API, with their bind addresses.
+published_api() {
+  on docker port "$(alertmanager_container)" 9093 | sort
+}
+
+remember_ports() {
+  published_api >"$disk/ports"
+  [[ -s $disk/ports ]] || fail 'the API is not published'
+}
+
+keeps_ports() {
+  published_api | diff "$disk/ports" - || fail "machine$machine publishes other ports"
+}
+
+# Prometheus asks Docker once a minute.
+prometheus_reaches_members() {
+  local command container
+  container=$(on "$engine" ps --quiet --filter name=prometheus)
+  command=$(guide_block block:prometheus-reaches-members | sed "s/docker exec prometheus/$engine exec $container/")
+  until_true 90 lists_two_members "$command" || fail "Prometheus on machine$machine: $(<"$work/said")"
+  cat "$work/said"
+}
+
+lists_two_members() {
+  on sh -c "$1" >"$work/said" 2>&1 && (($(sort --unique "$work/said" | grep --count ^reached) == 2))
+}
+
+# silences_survive_replacing_all COMMANDS: both machines get a changed Compose file at the same moment.
+silences_survive_replacing_all() {
+  local number replacements=()
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment unsaved alertname=none
+  on_both gets_silence unsaved
+  for number in 1 2; do
+    use_machine "$number"
+    sed -i 's/^    command: --config.file/    labels: [changed]\n&/' "$tree$COMPOSE_FILE"
+    type_in "$1" &
+    replacements+=($!)
+  done
+  for number in "${replacements[@]}"; do wait "$number"; done
+  on_both counts_members 2
+  [[ $(on docker ps --quiet --filter label=changed) ]] || fail 'the container was not replaced'
+  on_both gets_silence unsaved
+}
+
+# with_live_members FUNCTION: that starts a member which gossips in plaintext. Prometheus runs on this host.
+with_live_members() {
+  prometheus=192.0.2.1
+  with_two_machines
+  on_both "$1"
+  start_prometheus 2
+  cluster_is_live
+}
+
+start_own_project() {
+  start_docker
+  deploy_own_project
+}
+
+deploy_own_project() {
+  printf ' %s\n' services: '  alertmanager:' '    ports: ["9093:9093", "9094:9094", "9094:9094/udp"]' '    volumes:' |
+    own_project >"$tree$COMPOSE_FILE"
+  type_in 'docker compose up --detach'
+}
+
+# own_project <DIFF: prints a Compose file with the lines of a diff, and the reader's image, flags and volumes.
+own_project() {
+  sed -e 's/^[+ ]//' \
+    -e "/^  alertmanager:$/a \    image: prom/alertmanager\n    command: $IMAGE_FLAGS $(old_cluster_flags)" \
+    -e '/^    volumes:$/a \      - /etc/prometheus:/etc/alertmanager:ro\n      - storage:/alertmanager'
+  printf '%s\n' volumes: '  storage: {}'
+}

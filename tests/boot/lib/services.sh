@@ -1,0 +1,94 @@
+# A live cluster of Debian's services, and the parts of the systemd guide that move it.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+start_tunnels() {
+  type_block block:quick-start-init
+  type_block block:quick-start-start
+}
+
+move_members() {
+  type_block block:quick-start-attach
+  said 'all members have moved'
+  : >"$work/clear"
+}
+
+# refuses_to_move TEXT: step 3 ends at the first machine with this text, and no member has restarted.
+refuses_to_move() {
+  local before
+  before=$(on_both main_pid "$DEBIAN")
+  type_block block:quick-start-attach
+  (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "step 3 does not end at a refusal: $(<"$work/said")"
+  said "$1"
+  [[ $(on_both main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
+  on_both succeeds test ! -e "/etc/systemd/hushwire/$DEBIAN.service"
+}
+
+# A reader types `doctor` at once, and must see no failure.
+passes_doctor() {
+  type_block block:quick-start-doctor
+  (($(grep --count '✓ its cluster has every' "$work/said") == ${#leaders[@]})) || fail "doctor: $(<"$work/said")"
+  ! grep '✗' "$work/said" || fail "doctor: $(<"$work/said")"
+}
+
+add_offered_strict() {
+  local line
+  passes_doctor
+  line=$(grep --max-count 1 --only-matching 'strict = .*' "$work/said") || fail 'doctor does not offer strict'
+  sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
+  type_block block:quick-start-roll-out
+  passes_doctor
+  ! grep 'strict =' "$work/said" || fail 'strict is not in force'
+}
+
+remove_strict() {
+  expects_plaintext=true
+  sed -i '/^strict/d' "$work/hushwire.toml"
+  type_block block:roll-back-file
+}
+
+restore_members() {
+  type_block block:roll-back-members
+  (($(grep --count '^restarted' "$work/said") == 2)) || fail "detach: $(<"$work/said")"
+  ! grep warning "$work/said" || fail "detach: $(<"$work/said")"
+  on_both counts_members 2
+}
+
+# with_live_services COUNT FLAGS [TRANSPORT]: one function prints a member's flags, and the other starts its proxy.
+# A Prometheus on this host sends to all members.
+with_live_services() {
+  prometheus=192.0.2.1
+  with_machines "$1"
+  on_both install_package
+  on_both "${3:-true}"
+  on_both start_service "$2"
+  start_prometheus "$1"
+  cluster_is_live
+}
+
+start_service() {
+  write_flags "$1"
+  succeeds systemctl enable --now "$DEBIAN"
+  until_true 60 api /-/ready || fail "Alertmanager does not start on machine$machine"
+}
+
+write_flags() {
+  echo "ARGS='$("$1" | xargs)'" >"$tree$DEFAULTS"
+}
+
+# peer_flags [PORT]
+peer_flags() {
+  local number
+  for number in "${!leaders[@]}"; do
+    ((number == machine)) || echo "--cluster.peer=${HOSTS[number]}:${1:-9094}"
+  done
+}
+
+separate_flags() {
+  echo "--cluster.advertise-address=${HOSTS[machine]}:9094"
+}
+
+default_flags() {
+  separate_flags
+  peer_flags
+}

@@ -1,0 +1,297 @@
+# Steps that type the Docker guide on two or three machines, while alerts fire.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+# The README's quick start.
+docker_new_cluster() {
+  with_docker_hosts
+  on_workstation "$(guide_block block:docker-new-keys)"
+  on_workstation "$(guide_block block:docker-attach)" >"$work/said"
+  shows block:docker-attached
+  on_both type_in "$(guide_block block:docker-first-start)"
+  use_machine 2 && type_in "$(guide_block block:docker-check)"
+  use_machine 1 && type_in "$(guide_block block:docker-check)"
+  shows block:docker-checked
+  on_both logs_no_warning
+
+  start_prometheus 2
+  start_alerts
+  on_both type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
+  on_both logs_no_warning
+  on_both reboot_member
+  on_both type_in "$(guide_block block:docker-check)"
+  test_alert_arrives
+  nothing_is_lost
+}
+
+# On machine1, a unit owns the container, kills it, and keeps no storage. machine2 has a Compose service with an anonymous
+# volume. Both get the lines that `attach` prints.
+docker_live_cluster() {
+  local volume
+  with_two_machines
+  on_both make_images
+  use_machine 1 && start_container_unit
+  use_machine 2 && start_project docker
+  selectors[machine1]=alertmanager
+  cluster_is_live
+  on_both remember_ports
+  volume=$(storage_volume)
+  attach_live_containers
+
+  use_machine 1
+  refuses 'run `hushwire attach docker:alertmanager`' hushwire attach alertmanager
+  move_container_unit
+  # This stands for the guide's two minutes. A member that started now might not list the killed one, and would then take
+  # the same turn to page as machine1.
+  on_both counts_members 2
+  use_machine 2 && move_project_as_printed
+  add_strict
+  check_docker_cluster
+
+  on_both reboot_member
+  update_container
+  [[ $(storage_volume) == "$volume" ]] || fail 'the container has another volume'
+  on_both type_in "$(guide_block block:docker-check)"
+  stays_encrypted
+}
+
+# The guide's own diff, a prune, and the rollback.
+compose_live_cluster() {
+  local storage=data:/alertmanager
+  with_live_projects docker
+  attach_live_containers
+  on_both move_project
+  add_strict
+  check_docker_cluster
+  silences_survive_replacing_all 'docker compose up --detach'
+  type_in 'docker compose stop alertmanager; docker system prune --force; docker compose up --detach'
+  type_in "$(guide_block block:docker-joined)"
+  refuses 'First deploy the old file on all machines' hushwire detach docker:monitoring/alertmanager
+  no_payload
+
+  sed -i '/^strict/d' "$work/hushwire.toml"
+  on_workstation "$(guide_block block:docker-roll-out)"
+  on_both restore_project
+  on_both type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
+  on_both counts_members 2
+  nothing_is_lost
+}
+
+# The members' flags name each other on a port that is not published. Each has a silence of its own, in an anonymous volume.
+separate_containers() {
+  with_docker_hosts
+  on_both start_separate_project
+
+  # The reader takes them for a live cluster at first.
+  on_workstation "$(guide_block block:docker-live-keys)"
+  on_workstation "$(guide_block block:docker-attach)"
+  refuses 'nothing listens on' hushwire wait --joined --timeout 5
+
+  on_workstation "$(guide_block block:docker-new-keys | sed 's/$/ || true/')"
+  grep --quiet '^strict = ' "$work/hushwire.toml" || fail 'the file lacks strict'
+  on_workstation "$(guide_block block:docker-separate-attach)"
+  on_both type_in "$(guide_block block:docker-separate-check)"
+  on_both move_separate_project
+  on_both type_in "$(guide_block block:docker-check)"
+  on_both gets_silence of-machine1
+  on_both gets_silence of-machine2
+  start_prometheus 2
+  start_alerts
+  nothing_is_lost
+
+  on_both type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:docker-up)"
+  on_both type_in "$(guide_block block:docker-detach)"
+  on_both counts_members 1
+  on_both gets_silence of-machine1
+}
+
+# One Alertmanager with the image's flags and an anonymous volume gets a peer, and then a third machine joins.
+growing_cluster() {
+  with_docker_hosts
+  use_machine 1
+  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: single' \
+    '    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-up)"
+  counts_members 1
+  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
+
+  on_workstation "$(guide_block block:docker-new-keys)"
+  on_workstation "$(guide_block block:docker-attach-single | sed s/YOUR_CONTAINER/single/)"
+  use_machine 1
+  merge_printed_lines docker:single
+  type_in "$(guide_block block:docker-trial)"
+  gets_silence earlier
+
+  use_machine 2
+  type_in "$(guide_block block:docker-first-start)"
+  on_both type_in "$(guide_block block:docker-check)"
+  gets_silence earlier
+
+  add_machine 3
+  prepare_machine
+  prepare_docker_host
+  on_workstation "$(guide_block block:docker-add-machine)"
+  type_in "$(guide_block block:docker-first-start)"
+  type_in "$(guide_block block:docker-check)"
+  gets_silence earlier
+  on_both counts_members 3
+  on_both type_in "$(guide_block block:docker-check)"
+}
+
+# A container and a service share one file.
+container_and_service() {
+  with_docker_hosts
+  on_workstation "$(guide_block block:docker-live-keys)"
+  sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
+  on_both copy_shared_file
+  use_machine 1
+  save_compose_file
+  type_in 'hushwire attach docker:alertmanager; docker compose up --detach'
+  use_machine 2
+  type_in "systemctl enable --now hushwire; hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
+  on_both counts_members 2
+  on_both type_in 'hushwire wait --cluster --timeout 90; hushwire doctor'
+}
+
+# For scripts/bench.sh. Both machines have the same file and the same gossip, so their CPU times compare the two recipes.
+idle_cpu_time() {
+  local before after
+  container_and_service
+  sleep 15
+  for _ in {1..5}; do
+    mapfile -t before < <(on_both cpu_microseconds)
+    sleep 30
+    mapfile -t after < <(on_both cpu_microseconds)
+    echo "µs of CPU time in 10 s: container $(((after[0] - before[0]) / 3)), service $(((after[1] - before[1]) / 3))"
+  done
+}
+
+start_separate_project() {
+  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+    '    ports: ["9093:9093"]' '    volumes: ["./alertmanager.yml:/etc/alertmanager/alertmanager.yml"]' \
+    "    command: $IMAGE_FLAGS --cluster.listen-address=:6783 --cluster.peer=${HOSTS[3 - machine]}:6783" >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-up)"
+  add_own_silence
+}
+
+move_separate_project() {
+  merge_printed_lines docker:alertmanager
+  type_in "$(guide_block block:docker-trial)"
+  gets_silence "of-machine$machine"
+}
+
+# The guide
+
+save_compose_file() {
+  guide_block block:docker-compose-file >"$tree$COMPOSE_FILE"
+}
+
+restore_project() {
+  project docker '[- ]' >"$tree$COMPOSE_FILE"
+  deploy_and_join "$(guide_block block:docker-up)"
+}
+
+move_project_as_printed() {
+  merge_printed_lines docker:monitoring/alertmanager
+  said 'Delete the lines that publish port 9094'
+  sed -i '/- 9094:9094/d' "$tree$COMPOSE_FILE"
+  deploy_and_join "$(guide_block block:docker-up)"
+}
+
+# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints into the reader's file.
+merge_printed_lines() {
+  type_in "hushwire attach $1"
+  sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
+}
+
+move_container_unit() {
+  local options words
+  type_in 'hushwire attach docker:alertmanager'
+  said 'ends with the container'
+  options=$(sed -n '/^Add these options/,/^Replace/s/^    //p' "$work/said")
+  words=$(sed -n '/^Replace/,$s/^    //p' "$work/said")
+  write_container_unit "$options" "$words"
+  deploy_and_join 'systemctl daemon-reload; systemctl restart alertmanager'
+}
+
+# Afterwards
+
+# The other member must know of the shutdown long before its probes would fail, and the boot must log no warning.
+reboot_member() {
+  local rebooted=$machine
+  succeeds hushwire wait --cluster --timeout 120
+  power_off
+  use_machine $((3 - rebooted))
+  until_true 2 has_members 1 || fail "machine$rebooted has not announced its shutdown"
+  use_machine "$rebooted"
+  boot
+  on_both counts_members 2
+  use_machine "$rebooted"
+  on journalctl --boot --unit hushwire --quiet --output cat >"$work/said"
+  said 'overlay up'
+  ! grep -E 'WARN|ERROR' "$work/said" >"$work/warnings" || fail "machine$machine has logged at its boot: $(<"$work/warnings")"
+}
+
+storage_volume() {
+  on docker inspect --format '{{range .Mounts}}{{if eq .Destination "/alertmanager"}}{{.Name}}{{end}}{{end}}' \
+    "$(alertmanager_container)" | grep . || fail 'the storage is in no volume'
+}
+
+# The reader's machines
+
+with_docker_hosts() {
+  with_two_machines
+  on_both prepare_docker_host
+}
+
+prepare_docker_host() {
+  install_package
+  start_docker
+  cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
+}
+
+# The neighbours are in a Compose project, and Alertmanager joins its network.
+start_container_unit() {
+  prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
+  { echo services: && neighbours; } >"$tree$COMPOSE_FILE"
+  write_wait_for_gossip
+  write_container_unit '--publish 9094:9094 --publish 9094:9094/udp' "$READER_FLAGS $(old_cluster_flags)"
+  type_in 'docker compose up --detach; systemctl enable --now alertmanager'
+}
+
+# Alertmanager gossips a page up to 200 ms after sending it. If it is killed in between, the page is repeated, with or without
+# hushwire. So the unit's kill waits for the next page, and then for the middle of the gap that follows.
+write_wait_for_gossip() {
+  install /dev/stdin "$tree/usr/local/bin/wait-for-gossip" <<'END'
+#!/bin/sh
+sent() { curl --silent --max-time 2 127.0.0.1:9093/metrics | grep ^alertmanager_notification_requests_total; }
+before=$(sent) end=$(($(date +%s) + $1))
+while [ "$(sent)" = "$before" ] && [ "$(date +%s)" -le "$end" ]; do sleep 0.1; done
+sleep 1.5
+END
+}
+
+# write_container_unit OPTIONS WORDS
+write_container_unit() {
+  cat >"$tree$UNITS/alertmanager.service" <<END
+[Unit]
+Requires=docker.service
+After=docker.service
+[Service]
+ExecStartPre=-docker rm --force alertmanager
+ExecStart=docker run --rm --name alertmanager --network monitoring_default --publish 127.0.0.1:9093:9093 \\
+  --publish ${HOSTS[machine]}:9093:9093 --volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml \\
+  $1 prom/alertmanager $2
+ExecStop=wait-for-gossip $ALERT_INTERVAL
+ExecStop=-docker kill alertmanager
+Restart=always
+RestartSec=1
+[Install]
+WantedBy=multi-user.target
+END
+}
+
+# The control group has all of hushwire's processes, and the threads that have exited.
+cpu_microseconds() {
+  on sed -n 's/^usage_usec //p' /sys/fs/cgroup/system.slice/hushwire.service/cpu.stat
+}
