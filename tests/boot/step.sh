@@ -27,7 +27,7 @@ main() {
   lower=$2 run=$3 groups=$4
   hushwire=$run/hushwire work=$run/scratch reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
-  current=$step at=1 alerts=0 expects_plaintext=false
+  current=$step at=1 alerts=0 expects_plaintext=false expects_empty_packets=false
   . tests/guides.sh
   own_file=$(grep --files-with-matches "^$step() " tests/boot/steps/*.sh) || fail "tests/boot/steps has no function $step"
   for file in tests/boot/lib/*.sh "$own_file"; do
@@ -40,7 +40,7 @@ main() {
   prepare
   add_machine 1
   "$step"
-  "$expects_plaintext" || no_plaintext
+  check_capture
   [[ ! -s $reason ]] || exit 1
 }
 

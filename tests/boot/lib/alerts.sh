@@ -35,10 +35,10 @@ cluster_is_live() {
 # Waits for the cluster, adds a silence, and starts the alerts.
 start_alerts() {
   local number file
-  on_both counts_members "${#leaders[@]}"
-  on_both until_true 60 is_settled
+  on_each counts_members "${#leaders[@]}"
+  on_each until_true 60 is_settled
   succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
-  on_both gets_silence earlier
+  on_each gets_silence earlier
   first_alert=$((EPOCHSECONDS + 5))
   for file in "${rule_files[@]}"; do
     {
@@ -63,8 +63,8 @@ nothing_is_lost() {
   sleep 75
   twice=$(pages | uniq --repeated | xargs)
   [[ -z $twice ]] || fail "paged twice: $twice"
-  on_both gets_silence earlier
-  "$expects_plaintext" || no_plaintext
+  on_each gets_silence earlier
+  check_capture
   echo "each of $(pages | wc -l) alerts was paged once"
 }
 

@@ -5,8 +5,8 @@
 readonly HOSTS=([1]=192.0.2.2 [2]=198.51.100.2 [3]=203.0.113.2) PROJECT=/root/monitoring
 readonly COMPOSE_FILE=$PROJECT/compose.yml
 
-# on_both COMMAND...: runs a function for each booted machine, of which most steps have two.
-on_both() {
+# on_each COMMAND...: runs a function for each booted machine.
+on_each() {
   local number
   for number in "${!leaders[@]}"; do
     use_machine "$number"
@@ -25,7 +25,7 @@ with_machines() {
   rule_files=()
   echo 1 >/proc/sys/net/ipv4/ip_forward
   for ((number = 2; number <= $1; number++)); do add_machine "$number"; done
-  on_both prepare_machine
+  on_each prepare_machine
 }
 
 prepare_machine() {

@@ -8,12 +8,12 @@ declare -A selectors=([machine1]=monitoring/alertmanager [machine2]=monitoring/a
 # Steps 1 to 3 for a live cluster, which must leave the old containers as they are.
 attach_live_containers() {
   local before
-  on_both install_package
-  before=$(on_both inspect_member)
+  on_each install_package
+  before=$(on_each inspect_member)
   on_workstation "$(guide_block block:docker-live-keys)"
   on_workstation "$(guide_block block:docker-attach | sed 's/docker:alertmanager/docker:${selectors[$m]}/')"
-  on_both type_in "$(guide_block block:docker-joined)"
-  [[ $(on_both inspect_member) == "$before" ]] || fail 'attach has changed a container'
+  on_each type_in "$(guide_block block:docker-joined)"
+  [[ $(on_each inspect_member) == "$before" ]] || fail 'attach has changed a container'
 }
 
 move_project() {
@@ -32,15 +32,15 @@ add_strict() {
   local line
   : >"$work/clear"
   line=$(guide_block block:docker-strict | sed -n 's/^+//p')
-  on_both waits_for_offer "$line"
+  on_each waits_for_offer "$line"
   sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
   on_workstation "$(guide_block block:docker-roll-out)"
 }
 
 check_docker_cluster() {
-  on_both type_in 'hushwire doctor'
-  on_both prometheus_reaches_members
-  on_both keeps_ports
+  on_each type_in 'hushwire doctor'
+  on_each prometheus_reaches_members
+  on_each keeps_ports
   test_alert_arrives
 }
 

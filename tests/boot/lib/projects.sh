@@ -8,10 +8,10 @@ readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storag
 # with_live_projects GUIDE: each machine has a Compose project, as the diff of that guide shows it before the change.
 with_live_projects() {
   with_two_machines
-  on_both make_images
-  on_both start_project "$1"
+  on_each make_images
+  on_each start_project "$1"
   cluster_is_live
-  on_both remember_ports
+  on_each remember_ports
 }
 
 start_project() {
@@ -91,7 +91,7 @@ lists_two_members() {
 silences_survive_replacing_all() {
   local number replacements=()
   succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment unsaved alertname=none
-  on_both gets_silence unsaved
+  on_each gets_silence unsaved
   for number in 1 2; do
     use_machine "$number"
     sed -i 's/^    command: --config.file/    labels: [changed]\n&/' "$tree$COMPOSE_FILE"
@@ -99,16 +99,16 @@ silences_survive_replacing_all() {
     replacements+=($!)
   done
   for number in "${replacements[@]}"; do wait "$number"; done
-  on_both counts_members 2
+  on_each counts_members 2
   [[ $(on docker ps --quiet --filter label=changed) ]] || fail 'the container was not replaced'
-  on_both gets_silence unsaved
+  on_each gets_silence unsaved
 }
 
 # with_live_members FUNCTION: that starts a member which gossips in plaintext. Prometheus runs on this host.
 with_live_members() {
   prometheus=192.0.2.1
   with_two_machines
-  on_both "$1"
+  on_each "$1"
   start_prometheus 2
   cluster_is_live
 }

@@ -16,12 +16,12 @@ move_members() {
 # refuses_to_move TEXT: step 3 ends at the first machine with this text, and no member has restarted.
 refuses_to_move() {
   local before
-  before=$(on_both main_pid "$DEBIAN")
+  before=$(on_each main_pid "$DEBIAN")
   type_block block:quick-start-attach
   (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "step 3 does not end at a refusal: $(<"$work/said")"
   said "$1"
-  [[ $(on_both main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
-  on_both succeeds test ! -e "/etc/systemd/hushwire/$DEBIAN.service"
+  [[ $(on_each main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
+  on_each succeeds test ! -e "/etc/systemd/hushwire/$DEBIAN.service"
 }
 
 # A reader types `doctor` at once, and must see no failure.
@@ -51,7 +51,7 @@ restore_members() {
   type_block block:roll-back-members
   (($(grep --count '^restarted' "$work/said") == 2)) || fail "detach: $(<"$work/said")"
   ! grep warning "$work/said" || fail "detach: $(<"$work/said")"
-  on_both counts_members 2
+  on_each counts_members 2
 }
 
 # with_live_services COUNT FLAGS [TRANSPORT]: one function prints a member's flags, and the other starts its proxy.
@@ -59,9 +59,9 @@ restore_members() {
 with_live_services() {
   prometheus=192.0.2.1
   with_machines "$1"
-  on_both install_package
-  on_both "${3:-true}"
-  on_both start_service "$2"
+  on_each install_package
+  on_each "${3:-true}"
+  on_each start_service "$2"
   start_prometheus "$1"
   cluster_is_live
 }

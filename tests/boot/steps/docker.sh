@@ -8,18 +8,18 @@ docker_new_cluster() {
   on_workstation "$(guide_block block:docker-new-keys)"
   on_workstation "$(guide_block block:docker-attach)" >"$work/said"
   shows block:docker-attached
-  on_both type_in "$(guide_block block:docker-first-start)"
+  on_each type_in "$(guide_block block:docker-first-start)"
   use_machine 2 && type_in "$(guide_block block:docker-check)"
   use_machine 1 && type_in "$(guide_block block:docker-check)"
   shows block:docker-checked
-  on_both logs_no_warning
+  on_each logs_no_warning
 
   start_prometheus 2
   start_alerts
-  on_both type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
-  on_both logs_no_warning
-  on_both reboot_member
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
+  on_each logs_no_warning
+  on_each reboot_member
+  on_each type_in "$(guide_block block:docker-check)"
   test_alert_arrives
   nothing_is_lost
 }
@@ -29,12 +29,12 @@ docker_new_cluster() {
 docker_live_cluster() {
   local volume
   with_two_machines
-  on_both make_images
+  on_each make_images
   use_machine 1 && start_container_unit
   use_machine 2 && start_project docker
   selectors[machine1]=alertmanager
   cluster_is_live
-  on_both remember_ports
+  on_each remember_ports
   volume=$(storage_volume)
   attach_live_containers
 
@@ -43,15 +43,15 @@ docker_live_cluster() {
   move_container_unit
   # This stands for the guide's two minutes. A member that started now might not list the killed one, and would then take
   # the same turn to page as machine1.
-  on_both counts_members 2
+  on_each counts_members 2
   use_machine 2 && move_project_as_printed
   add_strict
   check_docker_cluster
 
-  on_both reboot_member
+  on_each reboot_member
   update_container
   [[ $(storage_volume) == "$volume" ]] || fail 'the container has another volume'
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each type_in "$(guide_block block:docker-check)"
   stays_encrypted
 }
 
@@ -60,7 +60,7 @@ compose_live_cluster() {
   local storage=data:/alertmanager
   with_live_projects docker
   attach_live_containers
-  on_both move_project
+  on_each move_project
   add_strict
   check_docker_cluster
   silences_survive_replacing_all 'docker compose up --detach'
@@ -69,18 +69,19 @@ compose_live_cluster() {
   refuses 'First deploy the old file on all machines' hushwire detach docker:monitoring/alertmanager
   no_payload
 
+  expects_plaintext=true
   sed -i '/^strict/d' "$work/hushwire.toml"
   on_workstation "$(guide_block block:docker-roll-out)"
-  on_both restore_project
-  on_both type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
-  on_both counts_members 2
+  on_each restore_project
+  on_each type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
+  on_each counts_members 2
   nothing_is_lost
 }
 
 # The members' flags name each other on a port that is not published. Each has a silence of its own, in an anonymous volume.
 separate_containers() {
   with_docker_hosts
-  on_both start_separate_project
+  on_each start_separate_project
 
   # The reader takes them for a live cluster at first.
   on_workstation "$(guide_block block:docker-live-keys)"
@@ -90,19 +91,19 @@ separate_containers() {
   on_workstation "$(guide_block block:docker-new-keys | sed 's/$/ || true/')"
   grep --quiet '^strict = ' "$work/hushwire.toml" || fail 'the file lacks strict'
   on_workstation "$(guide_block block:docker-separate-attach)"
-  on_both type_in "$(guide_block block:docker-separate-check)"
-  on_both move_separate_project
-  on_both type_in "$(guide_block block:docker-check)"
-  on_both gets_silence of-machine1
-  on_both gets_silence of-machine2
+  on_each type_in "$(guide_block block:docker-separate-check)"
+  on_each move_separate_project
+  on_each type_in "$(guide_block block:docker-check)"
+  on_each gets_silence of-machine1
+  on_each gets_silence of-machine2
   start_prometheus 2
   start_alerts
   nothing_is_lost
 
-  on_both type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:docker-up)"
-  on_both type_in "$(guide_block block:docker-detach)"
-  on_both counts_members 1
-  on_both gets_silence of-machine1
+  on_each type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:docker-up)"
+  on_each type_in "$(guide_block block:docker-detach)"
+  on_each counts_members 1
+  on_each gets_silence of-machine1
 }
 
 # One Alertmanager with the image's flags and an anonymous volume gets a peer, and then a third machine joins.
@@ -124,7 +125,7 @@ growing_cluster() {
 
   use_machine 2
   type_in "$(guide_block block:docker-first-start)"
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each type_in "$(guide_block block:docker-check)"
   gets_silence earlier
 
   add_machine 3
@@ -134,8 +135,8 @@ growing_cluster() {
   type_in "$(guide_block block:docker-first-start)"
   type_in "$(guide_block block:docker-check)"
   gets_silence earlier
-  on_both counts_members 3
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each counts_members 3
+  on_each type_in "$(guide_block block:docker-check)"
 }
 
 # A container and a service share one file.
@@ -143,14 +144,14 @@ container_and_service() {
   with_docker_hosts
   on_workstation "$(guide_block block:docker-live-keys)"
   sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
-  on_both copy_shared_file
+  on_each copy_shared_file
   use_machine 1
   save_compose_file
   type_in 'hushwire attach docker:alertmanager; docker compose up --detach'
   use_machine 2
   type_in "systemctl enable --now hushwire; hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
-  on_both counts_members 2
-  on_both type_in 'hushwire wait --cluster --timeout 90; hushwire doctor'
+  on_each counts_members 2
+  on_each type_in 'hushwire wait --cluster --timeout 90; hushwire doctor'
 }
 
 # For scripts/bench.sh. Both machines have the same file and the same gossip, so their CPU times compare the two recipes.
@@ -159,9 +160,9 @@ idle_cpu_time() {
   container_and_service
   sleep 15
   for _ in {1..5}; do
-    mapfile -t before < <(on_both cpu_microseconds)
+    mapfile -t before < <(on_each cpu_microseconds)
     sleep 30
-    mapfile -t after < <(on_both cpu_microseconds)
+    mapfile -t after < <(on_each cpu_microseconds)
     echo "µs of CPU time in 10 s: container $(((after[0] - before[0]) / 3)), service $(((after[1] - before[1]) / 3))"
   done
 }
@@ -225,7 +226,7 @@ reboot_member() {
   until_true 2 has_members 1 || fail "machine$rebooted has not announced its shutdown"
   use_machine "$rebooted"
   boot
-  on_both counts_members 2
+  on_each counts_members 2
   use_machine "$rebooted"
   on journalctl --boot --unit hushwire --quiet --output cat >"$work/said"
   said 'overlay up'
@@ -241,7 +242,7 @@ storage_volume() {
 
 with_docker_hosts() {
   with_two_machines
-  on_both prepare_docker_host
+  on_each prepare_docker_host
 }
 
 prepare_docker_host() {

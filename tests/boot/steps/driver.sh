@@ -70,29 +70,29 @@ docker_driver() {
 
 driver_switch() {
   with_live_members start_own_project
-  on_both install_package
+  on_each install_package
   on_workstation "$(guide_block block:docker-live-keys)"
-  on_both copy_shared_file
-  on_both type_in "$(guide_block block:driver-enable)"
+  on_each copy_shared_file
+  on_each type_in "$(guide_block block:driver-enable)"
   use_machine 1
   until_true 60 shows_peer_up || fail "the tunnel is not up: $(<"$work/said")"
 
-  on_both prepare_driver_project
+  on_each prepare_driver_project
   stop_members "$(guide_block block:stop-compose-service)"
-  on_both replace_member "$(guide_block block:docker-up)"
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each replace_member "$(guide_block block:docker-up)"
+  on_each type_in "$(guide_block block:docker-check)"
   no_plaintext
   add_strict
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each type_in "$(guide_block block:docker-check)"
   no_plaintext
 
   expects_plaintext=true
   sed -i '/^strict/d' "$work/hushwire.toml"
   on_workstation "$(guide_block block:docker-roll-out)"
   use_machine 2 && stops_with saved "$(guide_block block:stop-compose-service)"
-  on_both deploy_own_project
-  on_both type_in "$(guide_block block:driver-remove | sed s/PROJECT/monitoring/)"
-  on_both counts_members 2
+  on_each deploy_own_project
+  on_each type_in "$(guide_block block:driver-remove | sed s/PROJECT/monitoring/)"
+  on_each counts_members 2
   nothing_is_lost
 }
 

@@ -11,15 +11,15 @@ haproxy_cluster() {
   start_prometheus 2
   start_alerts
   attach_live_containers
-  on_both both_advise 'rolling restart' 'the switch'
-  on_both move_proxied
+  on_each both_advise 'rolling restart' 'the switch'
+  on_each move_proxied
   # The next function empties the capture.
   no_plaintext
   add_strict
   remove_proxies
-  on_both type_in "$(guide_block block:docker-check)"
+  on_each type_in "$(guide_block block:docker-check)"
 
-  on_both shares_new_silence
+  on_each shares_new_silence
   nothing_is_lost
   underlay_was_encrypted
 }
@@ -29,13 +29,13 @@ haproxy_rollback() {
   start_prometheus 2
   start_alerts
   attach_live_containers
-  on_both move_proxied
-  on_both waits_for_offer 'strict = 65534'
-  on_both deploy_proxied '[- ]'
+  on_each move_proxied
+  on_each waits_for_offer 'strict = 65534'
+  on_each deploy_proxied '[- ]'
   use_machine 1 && type_in "$(guide_block block:haproxy-restart)"
-  on_both counts_members 2
-  on_both type_in "$(guide_block block:docker-detach)"
-  on_both shares_new_silence
+  on_each counts_members 2
+  on_each type_in "$(guide_block block:docker-detach)"
+  on_each shares_new_silence
   nothing_is_lost
   underlay_was_encrypted
 }
@@ -58,18 +58,18 @@ container_switch() {
   prometheus=192.0.2.1
   waiting_machine=2 with_proxied_containers 127.0.0.1
   start_prometheus 2
-  on_both counts_members 2
-  on_both shares_new_silence
+  on_each counts_members 2
+  on_each shares_new_silence
   test_alert_arrives
-  on_both install_package
+  on_each install_package
   on_workstation "$(guide_block block:docker-live-keys)"
   on_workstation "$(guide_block block:docker-attach)"
-  on_both both_advise 'the switch' 'rolling restart'
+  on_each both_advise 'the switch' 'rolling restart'
   on_workstation "$(guide_block block:switch-check)"
 
   use_machine 2
   stops_with saved "$(guide_block block:stop-compose-service)"
-  on_both write_proxied_project '[+ ]'
+  on_each write_proxied_project '[+ ]'
   remove_proxies
   sed -i "/^\[filter\]/a $(guide_block block:docker-strict | sed -n 's/^+//p')" "$work/hushwire.toml"
   on_workstation "$(guide_block block:docker-roll-out)"
@@ -83,10 +83,10 @@ container_switch() {
   gets_silence from-machine1
   ! keeps_silence exported || fail 'machine1 has saved after all'
   type_in "$(guide_block block:import-silences)"
-  on_both gets_silence exported
-  on_both type_in "$(guide_block block:docker-check)"
-  on_both until_true 60 is_settled
-  on_both test_alert_arrives
+  on_each gets_silence exported
+  on_each type_in "$(guide_block block:docker-check)"
+  on_each until_true 60 is_settled
+  on_each test_alert_arrives
   # The second member would page after its peer timeout.
   sleep 20
   [[ $(pages) == HushwireTest ]] || fail "paged: $(pages | xargs)"
@@ -152,7 +152,7 @@ stops_unsaved() {
 
 shares_new_silence() {
   add_silence "from-machine$machine"
-  on_both gets_silence "from-machine$machine"
+  on_each gets_silence "from-machine$machine"
 }
 
 # record NAME PID OPTION...: captures whole packets in the network namespace of a process.
@@ -189,15 +189,15 @@ with_proxied_containers() {
   with_two_machines
   record underlay $$ -i "$link" "host ${HOSTS[1]} and host ${HOSTS[2]}"
   openssl req -x509 -newkey ed25519 -nodes -subj /CN=gossip -keyout "$work/key" -out "$work/cert" 2>/dev/null
-  on_both prepare_proxied_container "$1"
+  on_each prepare_proxied_container "$1"
   # Without the container's network, HAProxy would dial its address through the underlay.
-  on_both type_in 'docker compose up --no-start'
-  on_both start_haproxy
+  on_each type_in 'docker compose up --no-start'
+  on_each start_haproxy
   [[ -z ${waiting_machine-} ]] || { use_machine "$waiting_machine" && let_script_wait; }
   # machine1 starts first, so it gets the join. machine2 may get no stream for minutes.
   use_machine 1
   record inside "$leader" -i any host 172.28.0.2 and not port 9093 and not port 9099
-  on_both start_proxied_container
+  on_each start_proxied_container
 }
 
 # prepare_proxied_container ADDRESS: the image has socat, and runs as root. HAProxy finds the container at a fixed address.

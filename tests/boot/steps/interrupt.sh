@@ -8,9 +8,9 @@ readonly AS_JOB=(env --default-signal setsid --wait sh -c 'echo $$ >/run/job; ex
 interrupted_attach() {
   expects_plaintext=true
   with_two_machines
-  on_both install_package
-  on_both start_service default_flags
-  on_both counts_members 2
+  on_each install_package
+  on_each start_service default_flags
+  on_each counts_members 2
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 51820 drop; }'
   start_tunnels
 

@@ -32,11 +32,11 @@ tls_three_steps() {
   with_live_services 2 tls_flags
   start_tunnels
   for name in block:migration-listen block:migration-advertise block:migration-finish; do
-    on_both restart_with "$(guide_block "$name")"
+    on_each restart_with "$(guide_block "$name")"
   done
-  on_both listens_on_overlay
-  for name in block:migration-advertise block:migration-listen; do on_both restart_with "$(guide_block "$name")"; done
-  on_both restart_with "hushwire detach $DEBIAN --restore"
+  on_each listens_on_overlay
+  for name in block:migration-advertise block:migration-listen; do on_each restart_with "$(guide_block "$name")"; done
+  on_each restart_with "hushwire detach $DEBIAN --restore"
   nothing_is_lost
 }
 
@@ -54,13 +54,13 @@ proxied_services() {
   start_tunnels
   move_members
   add_offered_strict
-  on_both stop_proxy
+  on_each stop_proxy
   passes_doctor
   # Until now, the members have redialled their old peer through the proxies, which do not encrypt here.
   : >"$work/clear"
   stays_encrypted
 
-  on_both start_proxy
+  on_each start_proxy
   remove_strict
   restore_members
   type_block block:proxied-service-restart
@@ -76,7 +76,7 @@ compose_migration() {
     for number in 1 2; do
       use_machine "$number"
       migrate_project "$step"
-      on_both counts_members 2
+      on_each counts_members 2
       use_machine "$number"
       type_in "$(guide_block block:migration-wait)"
     done
@@ -106,7 +106,7 @@ switch_and_back() {
   said "${HOSTS[1]}:9093"
   type_block block:switch-stop
   said saved
-  on_both $2
+  on_each $2
   sed -i '/^\[filter\]/a strict = "prometheus"' "$work/hushwire.toml"
   type_block block:quick-start-roll-out
   type_block block:switch-attach
@@ -117,15 +117,15 @@ switch_and_back() {
   type_block block:switch-start
   said 'joined: machine1'
   passes_doctor
-  on_both gets_silence earlier
+  on_each gets_silence earlier
   on_workstation "$(guide_block block:switch-import)"
   no_payload
 
   type_block block:switch-stop
   remove_strict
-  on_both $3
+  on_each $3
   type_block block:switch-back
-  on_both counts_members 2
+  on_each counts_members 2
   nothing_is_lost
 }
 

@@ -28,10 +28,10 @@ rpm_package() {
 upgrade_from_last_release() {
   local package
   with_two_machines
-  on_both succeeds dpkg --install /root/last.deb
+  on_each succeeds dpkg --install /root/last.deb
   on_workstation "$(guide_block block:docker-live-keys)"
   sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
-  on_both install_shared_file
+  on_each install_shared_file
   use_machine 1
   start_docker
   cp "$tree"/{etc/prometheus/alertmanager.yml,usr/share/doc/hushwire/docker/compose.yml} "$tree$PROJECT/"
@@ -42,14 +42,14 @@ upgrade_from_last_release() {
   start_alerts
 
   for package in new last; do
-    on_both changes_version "$package"
+    on_each changes_version "$package"
     # This launcher starts from the files that the other version has written.
     use_machine 1
     type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
     use_machine 2
     type_in "systemctl restart $DEBIAN; hushwire wait --cluster --timeout 90"
-    on_both gets_silence earlier
-    on_both type_in 'hushwire doctor'
+    on_each gets_silence earlier
+    on_each type_in 'hushwire doctor'
   done
   nothing_is_lost
 }
@@ -79,7 +79,7 @@ changes_version() {
 
 # Prints when each Alertmanager has started, and how often it has lost the other. The caller's machine stays in use.
 member_history() (
-  on_both api /metrics | grep -E '^(process_start_time_seconds|alertmanager_cluster_peers_left_total) ' ||
+  on_each api /metrics | grep -E '^(process_start_time_seconds|alertmanager_cluster_peers_left_total) ' ||
     fail 'Alertmanager has no metrics'
 )
 

@@ -7,11 +7,11 @@ readonly QUADLETS=/etc/containers/systemd
 # Docker starts the two containers in any order, so it restarts several times.
 sidecar_new_cluster() {
   with_two_machines
-  on_both prepare_sidecar_host
+  on_each prepare_sidecar_host
   create_sidecar_keys
-  on_both type_in "$(guide_block block:sidecar-up)"
-  on_both install_sidecar_unit
-  on_both type_in "$(guide_block block:sidecar-check)"
+  on_each type_in "$(guide_block block:sidecar-up)"
+  on_each install_sidecar_unit
+  on_each type_in "$(guide_block block:sidecar-check)"
   start_prometheus 2
   start_alerts
 
@@ -27,9 +27,9 @@ sidecar_new_cluster() {
   boot
   sidecar_rejoins
   # The peer lists each predecessor that could not announce its leave, until it has probed them in turn.
-  on_both until_true 600 has_members 2
-  on_both type_in "$(guide_block block:sidecar-check)"
-  on_both gets_silence earlier
+  on_each until_true 600 has_members 2
+  on_each type_in "$(guide_block block:sidecar-check)"
+  on_each gets_silence earlier
 
   # The unit leaves a stopped member alone.
   type_in 'docker compose stop; systemctl reset-failed; systemctl restart docker; ! systemctl start alertmanager-sidecar'
@@ -39,34 +39,34 @@ sidecar_new_cluster() {
 sidecar_third_machine() {
   local before
   with_two_machines
-  on_both prepare_sidecar_host
+  on_each prepare_sidecar_host
   create_sidecar_keys
-  on_both type_in "$(guide_block block:sidecar-up)"
-  on_both counts_members 2
+  on_each type_in "$(guide_block block:sidecar-up)"
+  on_each counts_members 2
   add_silence earlier
-  before=$(on_both inspect_member)
+  before=$(on_each inspect_member)
 
   add_machine 3
   prepare_machine
   prepare_sidecar_host
   on_workstation "$(guide_block block:sidecar-add-machine)"
   sed -i "s/machine3.example.org:/${HOSTS[3]}:/g" "$work/hushwire.toml"
-  on_both replace_host_names
+  on_each replace_host_names
   type_in "$(guide_block block:sidecar-up)"
   gets_silence earlier
-  on_both counts_members 3
-  on_both type_in "$(guide_block block:sidecar-check)"
+  on_each counts_members 3
+  on_each type_in "$(guide_block block:sidecar-check)"
 
   type_in 'docker compose stop alertmanager; docker compose down'
   power_off
   unset 'leaders[3]'
   sed -i '$!N; /^\[\[peer\]\]\nname = "machine3"/Q; P; D' "$work/hushwire.toml"
   on_workstation "$(guide_block block:sidecar-roll-out)"
-  on_both replace_host_names
-  on_both until_true 60 forgets_machine3
-  on_both counts_members 2
-  on_both type_in "$(guide_block block:sidecar-check)"
-  [[ $(on_both inspect_member) == "$before" ]] || fail 'a member was restarted'
+  on_each replace_host_names
+  on_each until_true 60 forgets_machine3
+  on_each counts_members 2
+  on_each type_in "$(guide_block block:sidecar-check)"
+  [[ $(on_each inspect_member) == "$before" ]] || fail 'a member was restarted'
 }
 
 sidecar_switch() {
@@ -74,11 +74,11 @@ sidecar_switch() {
   stop=$(guide_block block:stop-compose-service | sed 's#:/alertmanager#&/data#')
   with_live_projects pod
   shrink_without_package "$stop"
-  on_both prepare_sidecar
+  on_each prepare_sidecar
   stop_remaining_member "$stop"
-  on_both move_to_sidecar
+  on_each move_to_sidecar
   check_sidecars "$(guide_block block:sidecar-check)"
-  on_both keeps_ports
+  on_each keeps_ports
   nothing_is_lost
   silences_survive_replacing_all "$(guide_block block:sidecar-deploy)"
 }
@@ -86,18 +86,18 @@ sidecar_switch() {
 podman_quadlet() {
   engine=podman
   with_two_machines
-  on_both make_images
+  on_each make_images
   killed_quadlet_is_noticed
-  on_both start_quadlets
+  on_each start_quadlets
   cluster_is_live
   shrink_without_package "$(guide_block block:stop-quadlet)"
-  on_both prepare_pod
+  on_each prepare_pod
   stop_remaining_member "$(guide_block block:stop-quadlet)"
-  on_both move_to_pod
+  on_each move_to_pod
   check_sidecars "$(guide_block block:pod-check)"
   nothing_is_lost
 
-  on_both tunnel_outlasts_slow_stop
+  on_each tunnel_outlasts_slow_stop
   pod_survives_restarts
   pod_starts_while_sidecar_hangs
   roll_back_to_quadlets
@@ -106,23 +106,23 @@ podman_quadlet() {
 podman_new_cluster() {
   engine=podman
   with_two_machines
-  on_both prepare_pod_host
+  on_each prepare_pod_host
   create_sidecar_keys
-  on_both type_in "$(guide_block block:quadlet-new)"
-  on_both type_in "$(guide_block block:pod-check)"
-  on_both counts_members 2
+  on_each type_in "$(guide_block block:quadlet-new)"
+  on_each type_in "$(guide_block block:pod-check)"
+  on_each counts_members 2
 }
 
 host_network_switch() {
   with_live_members start_own_project
-  on_both build_hushwire_image
+  on_each build_hushwire_image
   create_sidecar_keys
   check_before_switch
 
-  on_both prepare_host_project
+  on_each prepare_host_project
   stop_members "$(guide_block block:stop-compose-service)"
-  on_both replace_member "$(guide_block block:sidecar-up)"
-  on_both type_in "$(guide_block block:sidecar-check)"
+  on_each replace_member "$(guide_block block:sidecar-up)"
+  on_each type_in "$(guide_block block:sidecar-check)"
   nothing_is_lost
 }
 
@@ -130,14 +130,14 @@ host_network_switch() {
 podman_script_switch() {
   engine=podman
   with_live_members start_own_container
-  on_both build_hushwire_image
+  on_each build_hushwire_image
   create_sidecar_keys
   check_before_switch
 
-  on_both prepare_pod_script
+  on_each prepare_pod_script
   stop_members "$(guide_block block:stop-podman-container)"
-  on_both replace_member "$(guide_block block:pod-copy-storage && guide_block block:pod-replace)"
-  on_both type_in "$(guide_block block:pod-check)"
+  on_each replace_member "$(guide_block block:pod-copy-storage && guide_block block:pod-replace)"
+  on_each type_in "$(guide_block block:pod-check)"
   nothing_is_lost
 
   use_machine 1
@@ -174,7 +174,7 @@ build_hushwire_image() {
 
 create_sidecar_keys() {
   on_workstation "$(engine_block block:sidecar-keys block:pod-keys)"
-  on_both replace_host_names
+  on_each replace_host_names
 }
 
 # engine_block DOCKER PODMAN: prints the one of these blocks that is for the reader's engine.
@@ -198,10 +198,10 @@ roll_back_to_quadlets() {
     use_machine "$number"
     type_in "$(guide_block block:quadlet-remove)"
   done
-  on_both write_quadlet '[- ]'
-  on_both type_in "$(guide_block block:quadlet-restore)"
-  on_both counts_members 2
-  on_both gets_silence earlier
+  on_each write_quadlet '[- ]'
+  on_each type_in "$(guide_block block:quadlet-restore)"
+  on_each counts_members 2
+  on_each gets_silence earlier
 }
 
 prepare_pod_host() {
@@ -213,7 +213,7 @@ prepare_pod_host() {
 
 # shrink_without_package COMMANDS: creates the shared file, tests the tunnel, and stops machine2's member with these commands.
 shrink_without_package() {
-  on_both build_hushwire_image
+  on_each build_hushwire_image
   use_machine 1
   type_in "$(guide_block block:sidecar-top | sed "s/ alertmanager / $(alertmanager_container) /")"
   said '65534 /bin/alertmanager'
@@ -227,7 +227,7 @@ shrink_without_package() {
 check_before_switch() {
   local command
   while read -r command; do
-    on_both type_in "$command"
+    on_each type_in "$command"
   done < <(engine_block block:sidecar-tunnel-test block:pod-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
   type_in "$(guide_block block:list-alertmanagers)"
   said "${HOSTS[1]}:9093"
@@ -260,9 +260,9 @@ move_to_pod() {
 
 # check_sidecars COMMANDS
 check_sidecars() {
-  on_both type_in "$1"
-  on_both prometheus_reaches_members
-  on_both sidecar_is_healthy
+  on_each type_in "$1"
+  on_each prometheus_reaches_members
+  on_each sidecar_is_healthy
   test_alert_arrives
 }
 
@@ -308,7 +308,7 @@ tunnel_outlasts_slow_stop() {
   type_in "kill -STOP $pid; systemctl stop --no-block alertmanager-pod; sleep 12; kill -CONT $pid; systemctl stop alertmanager-pod"
   peer_has_seen_leave
   succeeds systemctl start alertmanager-pod
-  on_both counts_members 2
+  on_each counts_members 2
 }
 
 peer_has_seen_leave() {
@@ -322,12 +322,12 @@ pod_survives_restarts() {
   power_off
   peer_has_seen_leave
   boot
-  on_both counts_members 2
+  on_each counts_members 2
   before=$(pod_process)
   type_in 'systemctl restart hushwire; podman exec hushwire /hushwire wait --peers 1 --timeout 30'
   [[ $(pod_process) == "$before" ]] || fail 'Alertmanager was restarted'
   renewed pod_process on podman kill hushwire alertmanager-app >/dev/null || fail 'Alertmanager does not come back'
-  on_both counts_members 2
+  on_each counts_members 2
 }
 
 pod_starts_while_sidecar_hangs() {

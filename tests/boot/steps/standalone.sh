@@ -6,21 +6,21 @@
 standalone_cluster() {
   prometheus=192.0.2.1
   with_two_machines
-  on_both prepare_standalone_machine
+  on_each prepare_standalone_machine
   on_workstation "$(guide_block block:standalone-keys)"
-  on_both open_terminal root "$(guide_block block:standalone-up)"
-  on_both until_true 60 has_overlay_up
-  on_both open_terminal nobody "$(guide_block block:standalone-exec)"
-  on_both type_in "$(guide_block block:standalone-check)"
+  on_each open_terminal root "$(guide_block block:standalone-up)"
+  on_each until_true 60 has_overlay_up
+  on_each open_terminal nobody "$(guide_block block:standalone-exec)"
+  on_each type_in "$(guide_block block:standalone-check)"
   said 'joined: machine1'
-  on_both type_in 'hushwire doctor'
+  on_each type_in 'hushwire doctor'
   start_prometheus 2
   start_alerts
   nothing_is_lost
 
-  on_both press_ctrl_c nobody
-  on_both press_ctrl_c root
-  on_both type_in "$(guide_block block:standalone-remove)"
+  on_each press_ctrl_c nobody
+  on_each press_ctrl_c root
+  on_each type_in "$(guide_block block:standalone-remove)"
   succeeds nft list tables
   ! grep hushwire "$work/said" || fail 'the firewall table stays'
 }

@@ -32,10 +32,10 @@ rolling_restart() {
 # Debian's package has started each Alertmanager, alone and on all addresses.
 quick_start() {
   with_two_machines
-  on_both install_package
-  on_both add_private_address
-  on_both succeeds systemctl enable --now "$DEBIAN"
-  on_both counts_members 1
+  on_each install_package
+  on_each add_private_address
+  on_each succeeds systemctl enable --now "$DEBIAN"
+  on_each counts_members 1
   on_workstation "$(guide_block block:service-new-keys)"
   password_delay=10 type_block block:quick-start-start
   type_block block:service-new-attach
@@ -81,8 +81,8 @@ three_members() {
 blocked_members() {
   local number
   with_machines 3
-  on_both install_package
-  on_both start_service default_flags
+  on_each install_package
+  on_each start_service default_flags
   start_tunnels
   use_machine 3
   on sh -c "$(guide_block block:add-machine)" >>"$work/hushwire.toml"
@@ -122,14 +122,14 @@ blocked_tunnel() {
 
 blocked_overlay() {
   with_live_services 2 default_flags
-  on_both succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done'
+  on_each succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done'
   repairs_overlay 'ufw --force enable' 'ufw allow in on hush0'
 }
 
 # The package's zone would allow hush0, so the interface is in another one.
 blocked_by_firewalld() {
   with_live_services 2 default_flags
-  on_both succeeds sh -ec 'firewall-offline-cmd --add-port=9093-9094/tcp --add-port=9094/udp --add-port=51820/udp --add-port=51820/tcp
+  on_each succeeds sh -ec 'firewall-offline-cmd --add-port=9093-9094/tcp --add-port=9094/udp --add-port=51820/udp --add-port=51820/tcp
     firewall-offline-cmd --zone=drop --change-interface=hush0'
   repairs_overlay 'systemctl start firewalld' 'firewall-cmd'
 }
@@ -161,9 +161,9 @@ flagless_last() {
 separate_members() {
   expects_plaintext=true
   with_two_machines
-  on_both install_package
-  on_both start_service separate_flags
-  on_both counts_members 1
+  on_each install_package
+  on_each start_service separate_flags
+  on_each counts_members 1
   start_tunnels
   use_machine 1
   refuses '(machine2) is outside the overlay: it runs alone' hushwire doctor
@@ -188,16 +188,16 @@ separate_services() {
   prometheus=192.0.2.1
   with_two_machines
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 9094 drop; }'
-  on_both install_package
-  on_both start_service default_flags
-  on_both add_own_silence
+  on_each install_package
+  on_each start_service default_flags
+  on_each add_own_silence
   on_workstation "$(guide_block block:service-new-keys)"
   type_block block:quick-start-start
   : >"$work/clear"
   type_block block:quick-start-attach
   passes_doctor
-  on_both gets_silence of-machine1
-  on_both gets_silence of-machine2
+  on_each gets_silence of-machine1
+  on_each gets_silence of-machine2
   start_prometheus 2
   start_alerts
   stays_encrypted
@@ -239,14 +239,14 @@ repairs_overlay() {
 
 # is_rolled_back NUMBER: that machine's member passes the first check, and then cannot join: no Alertmanager may dial the overlay.
 is_rolled_back() {
-  on_both succeeds nft 'table inet sandbox { chain out { type filter hook output priority 0;
+  on_each succeeds nft 'table inet sandbox { chain out { type filter hook output priority 0;
     skuid prometheus oifname hush0 tcp flags syn / syn,ack reject with tcp reset; }; }'
   use_machine "$1"
   refuses 'has not joined: it runs alone' hushwire attach "$DEBIAN"
   said 'It was rolled back'
   listens '*:9094'
-  on_both succeeds nft delete table inet sandbox
-  on_both counts_members 2
+  on_each succeeds nft delete table inet sandbox
+  on_each counts_members 2
 }
 
 roll_back() {
@@ -278,5 +278,5 @@ other_port_flags() {
 prints_no_warning() {
   sed '/! it counts .* as failed/d' "$work/transcript" >"$work/printed"
   ! grep -A 3 -E '^ *(✗|!) |[Ww]arning|WARN' "$work/printed" >"$work/said" || fail "a warning: $(<"$work/said")"
-  on_both logs_no_warning
+  on_each logs_no_warning
 }
