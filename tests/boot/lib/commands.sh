@@ -48,6 +48,7 @@ unit() {
   succeeds systemctl daemon-reload
 }
 
+# shellcheck disable=SC2120 # the steps pass the argument
 main_pid() {
   on systemctl show --value --property MainPID "${1:-hushwire}"
 }

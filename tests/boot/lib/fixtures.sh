@@ -46,6 +46,7 @@ with_attached_debian_member() {
 
 # with_explicit_flags [PACKAGE]: Debian's unit is a member through the flags in its file, as version 0.1 set it up.
 # The peer has Alertmanager's default timers.
+# shellcheck disable=SC2120 # the steps pass the argument
 with_explicit_flags() {
   succeeds dpkg --install "/root/${1:-new}.deb"
   configure_both

@@ -17,7 +17,7 @@ move_members() {
 refuses_to_move() {
   local before
   before=$(on_each main_pid "$DEBIAN")
-  type_block block:quick-start-attach
+  type_failing_block block:quick-start-attach
   (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "step 3 does not end at a refusal: $(<"$work/said")"
   said "$1"
   [[ $(on_each main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
@@ -77,6 +77,7 @@ write_flags() {
 }
 
 # peer_flags [PORT]
+# shellcheck disable=SC2120 # the steps pass the argument
 peer_flags() {
   local number
   for number in "${!leaders[@]}"; do

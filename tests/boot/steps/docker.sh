@@ -6,7 +6,7 @@
 docker_new_cluster() {
   with_docker_hosts
   on_workstation "$(guide_block block:docker-new-keys)"
-  on_workstation "$(guide_block block:docker-attach)" >"$work/said"
+  on_workstation "$(guide_block block:docker-attach)"
   shows block:docker-attached
   on_each type_in "$(guide_block block:docker-first-start)"
   use_machine 2 && type_in "$(guide_block block:docker-check)"
@@ -88,7 +88,7 @@ separate_containers() {
   on_workstation "$(guide_block block:docker-attach)"
   refuses 'nothing listens on' hushwire wait --joined --timeout 5
 
-  on_workstation "$(guide_block block:docker-new-keys | sed 's/$/ || true/')"
+  type_failing_block block:docker-new-keys
   grep --quiet '^strict = ' "$work/hushwire.toml" || fail 'the file lacks strict'
   on_workstation "$(guide_block block:docker-separate-attach)"
   on_each type_in "$(guide_block block:docker-separate-check)"

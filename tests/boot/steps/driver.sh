@@ -130,7 +130,7 @@ copy_image_files() {
 }
 
 shows_peer_up() {
-  on_workstation "$(guide_block block:driver-switch-check)" >"$work/said" &&
+  workstation_shell "$(guide_block block:driver-switch-check)" &&
     grep -E '^machine2 .* up$' "$work/said" && grep --fixed-strings "${HOSTS[1]}:9093" "$work/said"
 }
 
