@@ -40,6 +40,7 @@ start_alerts() {
   succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
   on_each gets_silence earlier
   first_alert=$((EPOCHSECONDS + 5))
+  : >"$work/due"
   for file in "${rule_files[@]}"; do
     {
       echo 'groups: [{name: test, rules: ['
@@ -55,17 +56,40 @@ start_alerts() {
   until_true 90 grep --word-regexp fired1 "$work/alerts" || fail 'the cluster does not page'
 }
 
+# quick_restart COMMAND...: runs a function that restarts all members, and waits until they are one cluster again.
+# nothing_is_lost then lets the alerts repeat that were due meanwhile: not paged before the start, and firing by the end.
+quick_restart() {
+  local paged began
+  paged=$(pages)
+  # Alertmanager gossips a page up to 200 ms after sending it.
+  sleep 1
+  began=$SECONDS
+  "$@"
+  on_each counts_members "${#leaders[@]}"
+  alerts_up_to "$(newest_alert)" | comm -23 - <(echo "$paged") >>"$work/due"
+  echo "the quick restart took $((SECONDS - began)) s"
+}
+
 # Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.
 nothing_is_lost() {
-  local last=$(((EPOCHSECONDS - first_alert) / ALERT_INTERVAL)) twice
+  local last twice
+  last=$(newest_alert)
   ((last < MAX_ALERTS)) || fail 'the alerts have ended too early'
   until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
   sleep 75
-  twice=$(pages | uniq --repeated | xargs)
+  twice=$(pages | uniq --repeated | comm -23 - <(sort "$work/due") | xargs)
   [[ -z $twice ]] || fail "paged twice: $twice"
   on_each gets_silence earlier
   check_capture
-  echo "each of $(pages | wc -l) alerts was paged once"
+  echo "$(pages | uniq | wc -l) alerts were paged, $(pages | uniq --repeated | wc -l) of them more than once"
+}
+
+newest_alert() {
+  echo $(((EPOCHSECONDS - first_alert) / ALERT_INTERVAL))
+}
+
+alerts_up_to() {
+  seq --format 'fired%.0f' 0 "$1" | sort
 }
 
 pages() {
@@ -73,7 +97,7 @@ pages() {
 }
 
 unpaged() {
-  seq --format 'fired%.0f' 0 "$1" | sort | comm -23 - <(pages)
+  alerts_up_to "$1" | comm -23 - <(pages)
 }
 
 are_paged() {

@@ -6,9 +6,7 @@
 type_in() {
   local commands
   [[ $1 ]] || fail 'there is nothing to type'
-  commands=$(with_addresses <<<"$1" | sed 's/docker compose \(exec\|run\)/& -T/')
-  [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
-  commands=${commands//docker /$engine }
+  commands=$(for_machine "$1")
   succeeds bash -eo pipefail -c "cd $PROJECT; $commands" </dev/null
   printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$work/said")" | tee --append "$work/transcript"
 }
@@ -36,7 +34,7 @@ workstation_shell() {
     failed() { echo "status $1 from ${*:2}" >>"$work/failures" && return "$1"; }
     ssh() {
       use_machine "${1//[^123]/}"
-      on sh -c "cd /root && $(with_addresses <<<"${*:2}")" || failed $? ssh "$@"
+      on sh -c "cd /root && $(for_machine "${*:2}")" || failed $? ssh "$@"
     }
     scp() {
       sleep "${password_delay:-0}"
@@ -49,6 +47,14 @@ workstation_shell() {
     eval "$1"
     exit 0
   ) 2>&1 | tee --append "$work/transcript" | tee "$work/said"
+}
+
+# for_machine COMMANDS: prints them for the current machine's container engine, and without a terminal.
+for_machine() {
+  local commands
+  commands=$(with_addresses <<<"$1" | sed 's/docker compose \(exec\|run\)/& -T/')
+  [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
+  printf '%s\n' "${commands//docker /$engine }"
 }
 
 # A container does not know the names in its machine's /etc/hosts.
