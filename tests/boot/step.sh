@@ -110,7 +110,7 @@ prepare() {
   # udev gives this device the same mode.
   mknod -m 666 "$work/tun" c 10 200
 
-  # Receives alerts, and writes them to a file.
+  # Receives alerts, and writes them to a file, each with its time and sender.
   perl -MIO::Socket::INET -e '
     my $server = IO::Socket::INET->new(LocalPort => 9099, Listen => 9) or die "$!\n";
     $| = 1;
@@ -118,7 +118,7 @@ prepare() {
       my ($length, $text) = 0;
       while (<$client>) { $length = $1 if /^Content-Length: (\d+)/i; last if /^\r\n/ }
       read $client, $text, $length;
-      print "$text\n";
+      printf "%02d:%02d:%02d %s %s\n", (localtime)[2, 1, 0], $client->peerhost, $text;
       print $client "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     }' >"$work/alerts" &
   cat >"$work/alertmanager.yml" <<END

@@ -78,7 +78,7 @@ nothing_is_lost() {
   until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
   sleep 75
   twice=$(pages | uniq --repeated | comm -23 - <(sort "$work/due") | xargs)
-  [[ -z $twice ]] || fail "paged twice: $twice"
+  [[ -z $twice ]] || fail "paged twice: $twice; the first at $(senders "${twice%% *}")"
   on_each gets_silence earlier
   check_capture
   echo "$(pages | uniq | wc -l) alerts were paged, $(pages | uniq --repeated | wc -l) of them more than once"
@@ -94,6 +94,11 @@ alerts_up_to() {
 
 pages() {
   grep --only-matching '"groupLabels":{"alertname":"[^"]*' "$work/alerts" | cut -d '"' -f 6 | sort
+}
+
+# senders ALERT: prints when, and from which address, it was paged.
+senders() {
+  awk -v name="\"$1\"" 'index($0, name) { printf "%s%s from %s", count++ ? " and " : "", $1, $2 }' "$work/alerts"
 }
 
 unpaged() {
