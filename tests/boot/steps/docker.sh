@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# The README's quick start.
+# The README's quick start, which is the guide's new cluster without a running container.
 docker_new_cluster() {
   with_docker_hosts
   on_workstation "$(guide_block block:docker-new-keys)"
@@ -79,20 +79,27 @@ compose_live_cluster() {
 }
 
 # The members' flags name each other on a port that is not published. Each has a silence of its own, in an anonymous volume.
+# Compose owns machine1's container, and a script machine2's.
 separate_containers() {
+  local options words
   with_docker_hosts
-  on_each start_separate_project
+  use_machine 1 && start_separate_project
+  use_machine 2 && run_container '' "$(separate_container_flags)"
+  on_each add_own_silence
 
   # The reader takes them for a live cluster at first.
-  on_workstation "$(guide_block block:docker-live-keys)"
-  on_workstation "$(guide_block block:docker-attach)"
+  type_block block:docker-live-keys
+  type_block block:docker-attach
   refuses 'nothing listens on' hushwire wait --joined --timeout 5
+  sed -i "/^\[filter\]/a $(guide_block block:docker-strict | sed -n 's/^+//p')" "$work/hushwire.toml"
+  type_block block:docker-roll-out
 
-  type_failing_block block:docker-new-keys
-  grep --quiet '^strict = ' "$work/hushwire.toml" || fail 'the file lacks strict'
-  on_workstation "$(guide_block block:docker-separate-attach)"
-  on_each type_in "$(guide_block block:docker-separate-check)"
-  on_each move_separate_project
+  use_machine 1 && add_launcher_to_project alertmanager
+  use_machine 2
+  type_in "$(guide_block block:docker-before-launcher)"
+  read_printed_options
+  type_in "$(guide_block block:docker-remove-old)"
+  run_container "$options" "$words"
   on_each type_in "$(guide_block block:docker-check)"
   on_each gets_silence of-machine1
   on_each gets_silence of-machine2
@@ -100,43 +107,82 @@ separate_containers() {
   start_alerts
   nothing_is_lost
 
-  on_each type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:docker-up)"
+  use_machine 1 && remove_launcher_from_project
+  use_machine 2
+  options="--volume $(storage_volume):/alertmanager"
+  type_in "$(guide_block block:docker-remove-old)"
+  run_container "$options" "$(separate_container_flags)"
   on_each type_in "$(guide_block block:docker-detach)"
   on_each counts_members 1
   on_each gets_silence of-machine1
 }
 
-# One Alertmanager with the image's flags and an anonymous volume gets a peer, and then a third machine joins.
+# One Alertmanager with the image's flags and an anonymous volume gets a peer, then a third machine joins, and both go again.
 growing_cluster() {
+  local number
   with_docker_hosts
   use_machine 1
   printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: single' \
     '    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
   type_in "$(guide_block block:docker-up)"
-  counts_members 1
-  succeeds amtool --alertmanager.url=http://127.0.0.1:9093 silence add --author boot --comment earlier alertname=none
+  add_own_silence
 
-  on_workstation "$(guide_block block:docker-new-keys)"
-  on_workstation "$(guide_block block:docker-attach-single | sed s/YOUR_CONTAINER/single/)"
-  use_machine 1
-  merge_printed_lines docker:single
-  type_in "$(guide_block block:docker-trial)"
-  gets_silence earlier
-
+  type_block block:docker-new-keys
+  on_workstation "$(machines='machine1' workstation_block block:docker-attach | sed s/docker:alertmanager/docker:single/)"
+  machines='machine2' type_block block:docker-attach
+  add_launcher_to_project single
   use_machine 2
   type_in "$(guide_block block:docker-first-start)"
   on_each type_in "$(guide_block block:docker-check)"
-  gets_silence earlier
+  on_each gets_silence of-machine1
 
   add_machine 3
   prepare_machine
   prepare_docker_host
-  on_workstation "$(guide_block block:docker-add-machine)"
+  type_block block:docker-add-machine
   type_in "$(guide_block block:docker-first-start)"
   type_in "$(guide_block block:docker-check)"
-  gets_silence earlier
+  gets_silence of-machine1
   on_each counts_members 3
   on_each type_in "$(guide_block block:docker-check)"
+
+  for number in 2 3; do use_machine "$number" && type_in 'docker compose stop'; done
+  use_machine 1 && remove_launcher_from_project
+  type_in "$(guide_block block:docker-detach | sed s/docker:alertmanager/docker:single/)"
+  gets_silence of-machine1
+  for number in 2 3; do use_machine "$number" && type_in "$(guide_block block:docker-detach)"; done
+}
+
+# machine1's container was started with --rm, so its volume ends with it, and only the export has its silence.
+removed_volume() {
+  local number options words
+  with_docker_hosts
+  use_machine 1 && run_container --rm "$IMAGE_FLAGS"
+  use_machine 2 && run_container '' "$IMAGE_FLAGS"
+  on_each add_own_silence
+  type_block block:docker-new-keys
+  type_block block:docker-attach
+
+  for number in 1 2; do
+    use_machine "$number"
+    type_in "$(guide_block block:docker-before-launcher)"
+    read_printed_options
+    if ((number == 1)); then
+      type_in 'docker stop -t 30 alertmanager'
+      until_true 60 on sh -c '! docker container inspect alertmanager' || fail 'Docker keeps the container'
+    else
+      type_in "$(guide_block block:docker-remove-old)"
+    fi
+    run_container "$options" "$words"
+  done
+  on_each type_in "$(guide_block block:docker-check)"
+  on_each gets_silence of-machine2
+
+  use_machine 1
+  ! keeps_silence of-machine1 || fail 'the volume has stayed after all'
+  succeeds docker cp /usr/bin/amtool alertmanager:/bin/
+  type_in "$(guide_block block:docker-import)"
+  on_each gets_silence of-machine1
 }
 
 # A container and a service share one file.
@@ -170,15 +216,18 @@ idle_cpu_time() {
 start_separate_project() {
   printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
     '    ports: ["9093:9093"]' '    volumes: ["./alertmanager.yml:/etc/alertmanager/alertmanager.yml"]' \
-    "    command: $IMAGE_FLAGS --cluster.listen-address=:6783 --cluster.peer=${HOSTS[3 - machine]}:6783" >"$tree$COMPOSE_FILE"
+    "    command: $(separate_container_flags)" >"$tree$COMPOSE_FILE"
   type_in "$(guide_block block:docker-up)"
-  add_own_silence
 }
 
-move_separate_project() {
-  merge_printed_lines docker:alertmanager
-  type_in "$(guide_block block:docker-trial)"
-  gets_silence "of-machine$machine"
+separate_container_flags() {
+  echo "$IMAGE_FLAGS --cluster.listen-address=:6783 --cluster.peer=${HOSTS[3 - machine]}:6783"
+}
+
+# run_container OPTIONS WORDS: the reader's script.
+run_container() {
+  type_in "docker run --detach --name alertmanager --publish 9093:9093 \\
+    --volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml $1 prom/alertmanager $2"
 }
 
 # The guide
@@ -205,12 +254,30 @@ merge_printed_lines() {
   sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
 }
 
-move_container_unit() {
-  local options words
+# add_launcher_to_project CONTAINER: step 3 of a new cluster.
+add_launcher_to_project() {
+  type_in "$(guide_block block:docker-before-launcher)"
+  merge_printed_lines "docker:$1"
+  type_in "$(guide_block block:docker-trial)"
+  gets_silence "of-machine$machine"
+}
+
+# The lines for the storage stay.
+remove_launcher_from_project() {
+  type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:docker-up)"
+}
+
+# Sets $options and $words to what `attach` prints for `docker run`: before the image, and after it.
+read_printed_options() {
   type_in 'hushwire attach docker:alertmanager'
-  said 'ends with the container'
   options=$(sed -n '/^Add these options/,/^Replace/s/^    //p' "$work/said")
   words=$(sed -n '/^Replace/,$s/^    //p' "$work/said")
+}
+
+move_container_unit() {
+  local options words
+  read_printed_options
+  said 'ends with the container'
   write_container_unit "$options" "$words"
   deploy_and_join 'systemctl daemon-reload; systemctl restart alertmanager'
 }
