@@ -68,31 +68,33 @@ docker_driver() {
   purge
 }
 
-driver_switch() {
+driver_quick_restart() {
   with_live_members start_own_project
   on_each install_package
-  on_workstation "$(guide_block block:docker-live-keys)"
-  on_each copy_shared_file
+  type_block block:quick-start-init
+  type_block block:driver-copy-file
   on_each type_in "$(guide_block block:driver-enable)"
-  use_machine 1
-  until_true 60 shows_peer_up || fail "the tunnel is not up: $(<"$work/said")"
-
+  on_each waits_for_peer
+  refuses 'interface' hushwire wait --peers 1 --timeout 1
+  on_each type_in "$(guide_block block:export-silences)"
   on_each prepare_driver_project
-  stop_members "$(guide_block block:stop-compose-service)"
-  on_each replace_member "$(guide_block block:docker-up)"
+  quick_restart type_block block:quick-restart-containers
+  : >"$work/clear"
   on_each type_in "$(guide_block block:docker-check)"
   no_plaintext
   add_strict
   on_each type_in "$(guide_block block:docker-check)"
-  no_plaintext
+  nothing_is_lost
 
-  expects_plaintext=true
-  sed -i '/^strict/d' "$work/hushwire.toml"
-  on_workstation "$(guide_block block:docker-roll-out)"
-  use_machine 2 && stops_with saved "$(guide_block block:stop-compose-service)"
-  on_each deploy_own_project
+  add_silence moved
+  on_each gets_silence moved
+  remove_strict
+  on_each type_in 'cp compose.old compose.yml'
+  quick_restart type_block block:quick-restart-containers
+  type_in "$(guide_block block:quick-restart-members)"
+  said "${HOSTS[1]}:9094"
   on_each type_in "$(guide_block block:driver-remove | sed s/PROJECT/monitoring/)"
-  on_each counts_members 2
+  on_each gets_silence moved
   nothing_is_lost
 }
 
@@ -129,11 +131,19 @@ copy_image_files() {
       /usr/share/prometheus /root/image'
 }
 
+waits_for_peer() {
+  until_true 60 shows_peer_up || fail "the tunnel is not up: $(<"$work/said")"
+  cat "$work/said"
+}
+
 shows_peer_up() {
-  workstation_shell "$(guide_block block:driver-switch-check)" &&
-    grep -E '^machine2 .* up$' "$work/said" && grep --fixed-strings "${HOSTS[1]}:9093" "$work/said"
+  type_in "$(guide_block block:driver-tunnels)"
+  grep -E "^machine$((3 - machine)) .* up$" "$work/said"
 }
 
 prepare_driver_project() {
+  type_in 'cp compose.yml compose.old'
   guide_block block:driver-change | own_project | sed '/^  alertmanager:$/a \    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:quick-restart-trial)"
+  said 'alertmanager, version'
 }
