@@ -16,8 +16,6 @@ readonly USAGE='usage: scripts/test.sh [--quick | --gate | --all] [--part PART..
   SUITE    runs only this suite of tests/, or with "lib" the unit tests
   --list   lists the parts'
 
-# Each level includes those before it.
-declare -rA RANK=([quick]=0 [default]=1 [gate]=2 [all]=3)
 # Each part has a function part_NAME, and a place in a lane. Its needs matter only for --part.
 # name                level    needs                     what it does
 readonly PARTS='
@@ -119,18 +117,13 @@ readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compos
 # The lints find all other shell scripts by themselves.
 readonly UNCHECKED_SCRIPTS=(scripts/demo.sh)
 
-readonly LOGS=target/test-logs
-
 # The test packages. They have a directory of their own, whose lock no test waits for.
 readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target/workspace)
-
-# The table of parts, and the parts of --part.
-declare -A level_of needs_of description_of
-names=() chosen=()
 
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
+  . scripts/lib/lanes.sh
   if [[ ${1-} == [a-z]* ]]; then
     need_rust
     one_suite "$@"
@@ -138,75 +131,9 @@ main() {
   fi
   read_table
   choose "$@"
-  machine_at_start=$(machine_cpu)
   check_prerequisites
-  results=$(mktemp -d)
-  ((${#chosen[@]})) || rm -rf "$LOGS"
-  mkdir -p "$LOGS"
-  touch "$results"/{notices,not-run,passed,cpu}
-  # The parts' output is hidden, but the user must see what they install.
-  tail --follow --lines +1 --pid $$ "$results/notices" &
-  notices=$!
-  trap finish EXIT
-
   programs cc:build-essential
-  export NOTICES=$results/notices
-  printf '%-6s %8s %8s %8s  %s\n' '' duration CPU machine part
-  if ((${#chosen[@]})); then run_chosen; else run_stages; fi
-  [[ ! -e $results/failed ]] || exit 1
-  total
-  echo
-  omitted
-  echo
-  echo "All checks passed in $SECONDS s. Their output is in $LOGS."
-  awk '{ sum += $1 } END { print sum " passed, 0 failed" }' "$results/passed"
-}
-
-read_table() {
-  local name rest
-  while read -r name rest; do
-    names+=("$name")
-    read -r "level_of[$name]" "needs_of[$name]" "description_of[$name]" <<<"$rest"
-  done <<<"${PARTS#$'\n'}"
-}
-
-# choose ARGUMENT...: sets $level and $chosen.
-choose() {
-  local name
-  level=default
-  case ${1-} in
-    --help | -h) echo "$USAGE" && exit ;;
-    --list) list && exit ;;
-    --quick | --gate | --all) level=${1#--} && shift ;;
-  esac
-  (($#)) || return 0
-  [[ $1 == --part && $# -gt 1 ]] || refuse "$USAGE"
-  chosen=("${@:2}")
-  for name in "${chosen[@]}"; do
-    [[ $name && ${level_of[$name]-} ]] || refuse "there is no part $name: see scripts/test.sh --list"
-  done
-}
-
-refuse() {
-  echo "$1" >&2
-  exit 2
-}
-
-list() {
-  local name
-  for name in "${names[@]}"; do
-    printf '%-19s %-8s %s\n' "$name" "${level_of[$name]}" "${description_of[$name]}"
-  done
-}
-
-# includes LEVEL: returns true if this run has the parts of that level.
-includes() {
-  ((${RANK[$level]} >= ${RANK[$1]}))
-}
-
-# command_for LEVEL
-command_for() {
-  if [[ $1 == default ]]; then echo scripts/test.sh; else echo "scripts/test.sh --$1"; fi
+  run_parts
 }
 
 check_prerequisites() {
@@ -228,28 +155,6 @@ check_prerequisites() {
   need_commit "${RELEASES[0.3]}" 'the upgrades from earlier releases'
   command -v micromamba >/dev/null || hash actionlint helm oras 2>/dev/null ||
     lacks '--all needs actionlint, helm and oras: install them, or micromamba to fetch them from conda-forge'
-}
-
-run_chosen() {
-  local name
-  for name in "${chosen[@]}"; do
-    run_needs "$name"
-    has_run "$name" || attempt "$name" || true
-  done
-}
-
-# run_needs PART: runs the parts that it needs, once.
-run_needs() {
-  local need
-  for need in ${needs_of[$1]//,/ }; do
-    if [[ $need == - ]] || has_run "$need"; then continue; fi
-    run_needs "$need"
-    attempt "$need" || exit 1
-  done
-}
-
-has_run() {
-  [[ -e $results/$1.time ]]
 }
 
 # Builds need the CPUs, and most tests wait. So each stage has several lanes, which run at the same time.
@@ -359,85 +264,6 @@ lane_notifications() {
   part notifications
 }
 
-# together LANE...: runs functions in parallel. Unlike background jobs, all commands of a pipeline get Ctrl-C.
-together() {
-  (($# == 0)) || { "$1" >&3 | together "${@:2}"; } 3>&1
-}
-
-# Keeps the rest of a lane from delaying the tests of the others.
-use_idle_cpu_only() {
-  chrt --idle --pid 0 "$BASHPID"
-}
-
-# part NAME: runs a part if this level has it. After a failure, the other parts still run.
-part() {
-  ! includes "${level_of[$1]}" || attempt "$1" || true
-}
-
-# input NAME: a part without which the later ones cannot run.
-input() {
-  ! includes "${level_of[$1]}" || attempt "$1" || { touch "$results/stopped" && exit 1; }
-}
-
-# attempt NAME: runs a part, and prints one line about it.
-# A part names what it omits in a line that begins with NOT RUN or NOT CHECKED, which the summary repeats.
-attempt() {
-  local name=$1 log=$LOGS/$1.log start=$SECONDS machine cpu figures count noun=tests verdict=ok TIMEFORMAT='%U %S'
-  [[ ! -e $results/stopped ]] || exit 1
-  machine=$(machine_cpu)
-  { time run_part "$name" </dev/null >"$log" 2>&1 3>&-; } 2>"$results/$name.time" || verdict=FAILED
-  cpu=$(awk 'END { printf "%.0f", $1 + $2 }' "$results/$name.time")
-  echo "$cpu" >>"$results/cpu"
-  figures=$(figures "$verdict" $((SECONDS - start)) "$cpu" $(($(machine_cpu) - machine)))
-  if [[ $verdict != ok ]]; then
-    printf '%s  %s\n%s\n' "$figures" "$name" "$(without_successes "$log")"
-    printf '\n== %s, the last lines\n%s\nFailed: %s; see %s\nTo repeat: %s --part %s\n' "$name" \
-      "$(without_successes "$log" | tail -n 40)" "$name" "$log" "$(command_for "$level")" "$name" >>"$results/failed"
-    return 1
-  fi
-  count=$(without_successes "$log" | awk '/^test result: ok/ { sum += $4 } END { if (sum) print sum }')
-  [[ $count != 1 ]] || noun='test'
-  echo "$figures  $name${count:+: $count $noun}"
-  echo "${count:-0}" >>"$results/passed"
-  sed -n '/^NOT \(RUN\|CHECKED\)/p' "$log" >>"$results/not-run"
-}
-
-# In a subshell, so that a part can exit.
-run_part() {
-  ("part_${1//-/_}")
-}
-
-# Prints the seconds for which the CPUs of this machine have been busy.
-machine_cpu() {
-  awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { printf "%.0f", ($2 + $3 + $4 + $7 + $8) / ticks }' /proc/stat
-}
-
-# figures LABEL DURATION CPU MACHINE
-figures() {
-  printf '%-6s %6d s %6d s %6d s' "$@"
-}
-
-total() {
-  figures total "$SECONDS" "$(awk '{ sum += $1 } END { print sum + 0 }' "$results/cpu")" $(($(machine_cpu) - machine_at_start))
-  echo
-  echo "CPU: the CPU time of a part's processes, without those that outlive their"
-  echo '  parent or end with a PID namespace, as daemons and booted machines do.'
-  echo 'machine: the CPU time of the whole machine meanwhile, with parallel parts.'
-}
-
-# Prints a log without the output and the names of the Rust tests that passed. Each of the two lists has a heading.
-without_successes() {
-  awk '/^successes:$/ { list = (in_output = !in_output) ? "output" : "names" }
-    !list { print } list == "names" && /^$/ { list = "" }' "$1"
-}
-
-# Repeats the failures, because other lanes have printed their output since.
-finish() {
-  kill "$notices" 2>/dev/null || true
-  [[ ! -e $results/failed ]] || { total && cat "$results/failed"; } >&2
-  rm -r "$results"
-}
-
 # Says which tests did not run, and which command runs them.
 omitted() {
   local higher name parts
@@ -459,10 +285,6 @@ omitted() {
   done
   echo 'Omitted, too slow: scripts/release.sh --verify, and the long forms of'
   echo '  scripts/{ansible,bench,boot,fuzz,mistakes,notifications,unstable}.sh'
-}
-
-fold_lines() {
-  fmt --split-only --width 78 | sed '/^\(NOT \|Omitted\)/!s/^/  /'
 }
 
 part_programs() {
@@ -733,11 +555,6 @@ with_tun() {
 # A user namespace gives no access to the device; most systems give it to all users. For root, a missing one is a failure.
 has_tun() {
   ((EUID == 0)) || [[ -r /dev/net/tun && -w /dev/net/tun ]]
-}
-
-# not_run NEED TESTS: names tests that this user or machine cannot run.
-not_run() {
-  echo "NOT RUN, because it needs $1: $2"
 }
 
 # The script exits with 77, and says why, on a machine that cannot run the clusters.
