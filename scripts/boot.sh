@@ -19,14 +19,14 @@ readonly PROGRAMS='ip:iproute2 unshare:util-linux nsenter:util-linux flock:util-
 
 # The table of steps, and the running steps: their names by process id, and their start times.
 declare -A form schedule old_version description running=() started
-names=() chosen=() failed=()
+names=() chosen=() failed=() not_run=()
 
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
+  . scripts/lib/common.sh
   read_table
   choose "$@"
   ((EUID == 0)) || { echo 'only root can boot a system' >&2; exit 1; }
-  . scripts/lib/common.sh
   # shellcheck disable=SC2086
   programs $PROGRAMS
   tree=$(tests/boot/tree.sh "$release")
@@ -76,12 +76,19 @@ choose() {
   if ((${#chosen[@]})); then
     for name in "${chosen[@]}"; do
       can_run "$name" || refuse "$name needs podman 5: scripts/boot.sh trixie $name"
+      has_old_version "$name" || refuse "$name needs git's history: run it in a full clone"
     done
     return
   fi
   for name in "${names[@]}"; do
     [[ " $wanted " == *" ${form[$name]} "* ]] || continue
-    if can_run "$name"; then chosen+=("$name"); else echo "NOT RUN, because $release has no podman 5: $name"; fi
+    if ! can_run "$name"; then
+      not_run+=("$release has no podman 5: $name")
+    elif ! has_old_version "$name"; then
+      not_run+=("it needs git's history: $name")
+    else
+      chosen+=("$name")
+    fi
   done
 }
 
@@ -100,6 +107,11 @@ list() {
 # Quadlet units for pods need podman 5.
 can_run() {
   [[ $1 != podman_* || $release != bookworm ]]
+}
+
+# has_old_version STEP: returns true unless the step needs an earlier release that cannot be built here.
+has_old_version() {
+  [[ ${old_version[$1]} == - ]] || has_history
 }
 
 collect_packages() {
@@ -170,6 +182,7 @@ cpu_seconds() {
 report() {
   local name lines
   echo
+  ((${#not_run[@]} == 0)) || printf 'NOT RUN, because %s\n' "${not_run[@]}"
   if ((${#failed[@]} == 0)); then
     echo "All good: ${#chosen[@]} of ${#chosen[@]} steps passed in $SECONDS s."
     return

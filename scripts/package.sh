@@ -21,7 +21,6 @@ main() {
   . scripts/lib/common.sh
   version=${1:-$VERSION-1}
   need_rust
-  need_commit HEAD 'the time of the files'
   if [[ $kind == deb ]]; then programs dpkg-deb:dpkg; else programs rpmbuild:rpm; fi
   scripts/image.sh >/dev/null
 
@@ -33,8 +32,7 @@ main() {
   DESTDIR=$tree PREFIX=/usr BINARY=$(image_directory)/hushwire scripts/install.sh >/dev/null
   gzip --best --no-name "$tree"/usr/share/man/man?/*
   install -m 644 "$(image_directory)/copyright" "$tree/usr/share/doc/hushwire/"
-  # All files get the time of the last commit, so that two builds are equal.
-  SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+  SOURCE_DATE_EPOCH=$(source_date)
   export SOURCE_DATE_EPOCH
   "$kind"
 }

@@ -26,6 +26,7 @@ main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
   need_rust
+  [[ -z $verify || -e .git ]] || lacks '--verify builds the last commit again, so it needs a git clone'
   programs podman:podman jq:jq
   install_cargo_deny
   # shellcheck disable=SC2086
@@ -34,8 +35,7 @@ main() {
   rm -f target/packages/*{"$ARCH","$(debian_arch)"}* target/packages/*.asc
   scripts/package.sh
   scripts/package.sh --rpm
-  # All files get the time of the last commit.
-  committed=$(git log -1 --format=%ct)
+  committed=$(source_date)
   image
   tarball
   chart

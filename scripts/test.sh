@@ -149,10 +149,9 @@ check_prerequisites() {
   ((EUID != 0)) || [[ -c /dev/net/tun ]] ||
     lacks '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
   includes gate || return 0
-  need_commit "${RELEASES[$LAST_RELEASE]}" 'the upgrades from earlier releases'
+  has_history || echo "without git's history: the tests with earlier releases will not run"
   includes all || return 0
   need_rustup 'the targets of other architectures'
-  need_commit "${RELEASES[0.3]}" 'the upgrades from earlier releases'
   command -v micromamba >/dev/null || hash actionlint helm oras 2>/dev/null ||
     lacks '--all needs actionlint, helm and oras: install them, or micromamba to fetch them from conda-forge'
 }
@@ -264,10 +263,9 @@ lane_notifications() {
   part notifications
 }
 
-# Says which tests did not run, and which command runs them.
+# Says which tests this level omits, and which command runs them.
 omitted() {
   local higher name parts
-  sort --unique "$results/not-run" | fold_lines
   if ((${#chosen[@]})); then
     echo 'Omitted: all other parts'
     return
@@ -395,7 +393,8 @@ part_package() {
 }
 
 part_last_release() {
-  tests/boot/old-package.sh "${RELEASES[$LAST_RELEASE]}"
+  has_history || { not_run "git's history" "the build of version $LAST_RELEASE" && return; }
+  as_root tests/boot/old-package.sh "${RELEASES[$LAST_RELEASE]}"
 }
 
 part_boot_tree() {
@@ -438,6 +437,7 @@ part_publishing() {
 }
 
 part_mistakes() {
+  has_history || { not_run "git's history" scripts/mistakes.sh && return; }
   PACKAGE=$(debian_package) as_root scripts/mistakes.sh 76116,645492,719473,1257515 --actions 4 --no-reduce
 }
 

@@ -90,8 +90,7 @@ copy_tree() {
   mkdir -p "$work"/{tree/target,binaries}
   cp "${HUSHWIRE:-target/image/hushwire}" "$work/binaries/hushwire.$ARCH"
   cp "$(ARCH=$other image_directory)/hushwire" "$work/binaries/hushwire.$other"
-  git ls-files -z --cached --others --exclude-standard |
-    tar --create --null --files-from - --ignore-failed-read | tar --extract --no-same-owner --directory "$work/tree"
+  tar --create --exclude={.git,target,node_modules} . | tar --extract --no-same-owner --directory "$work/tree"
   ln -s "$PWD/target/tools" "$work/tree/target/"
   export GIT_CONFIG_GLOBAL=/dev/null
   git -C "$work/tree" init --quiet --initial-branch main

@@ -61,11 +61,29 @@ need_rustup() {
     lacks "This needs rustup's Rust, for $1: install it from https://rustup.rs, and put ~/.cargo/bin first in PATH"
 }
 
-# need_commit COMMIT PURPOSE exits unless git can read a commit.
-need_commit() {
+# Returns true if git has the earlier releases. A source archive lacks them, as do a shallow clone and an import of the
+# files into another repository. Exits if only some are missing, or if git cannot tell.
+has_history() {
+  local is_shallow release missing=()
+  [[ -e .git ]] || return 1
   programs git:git || exit 1
-  git cat-file -e "$1^{commit}" ||
-    lacks "This needs git's history, for $2: run it in a full clone (git clone, or git fetch --unshallow)"
+  is_shallow=$(git rev-parse --is-shallow-repository) || lacks 'git cannot read this clone'
+  for release in "${!RELEASES[@]}"; do
+    git cat-file -e "${RELEASES[$release]}^{commit}" 2>/dev/null || missing+=("$release (${RELEASES[$release]})")
+  done
+  ((${#missing[@]})) || return 0
+  [[ $is_shallow == false && ${#missing[@]} != "${#RELEASES[@]}" ]] || return 1
+  lacks "This clone lacks the commit of ${missing[*]}: fetch it, or correct RELEASES in scripts/lib/common.sh"
+}
+
+# Prints the time that all packaged files get, so that two builds are equal: that of the last commit. The files of a
+# source archive have that time too.
+source_date() {
+  if [[ -n ${SOURCE_DATE_EPOCH-} ]]; then
+    echo "$SOURCE_DATE_EPOCH"
+  else
+    git --git-dir .git log -1 --no-show-signature --format=%ct 2>/dev/null || stat --format %Y Cargo.toml
+  fi
 }
 
 # rust_targets TARGET... installs the missing standard libraries.

@@ -29,6 +29,7 @@ run_parts() {
   total
   echo
   omitted
+  sort --unique "$results/not-run" | fold_lines
   echo
   echo "All checks passed in $SECONDS s. Their output is in $LOGS."
   awk '{ sum += $1 } END { print sum " passed, 0 failed" }' "$results/passed"

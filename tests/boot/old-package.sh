@@ -8,7 +8,7 @@ set -euo pipefail
 [[ $# == 1 && $1 != -* ]] || { echo 'usage: tests/boot/old-package.sh COMMIT' >&2; exit 2; }
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . scripts/lib/common.sh
-commit=$(git rev-parse --verify --quiet "$1^{commit}") || { echo "this clone has no commit $1" >&2; exit 1; }
+commit=$(git rev-parse --verify --quiet "$1^{commit}") || lacks "This needs the commit $1: run it in a full git clone"
 package=$PWD/target/boot/$commit.deb
 # All commits are built at one path, which is among the compiler's flags, so that they share their dependencies.
 cache=$PWD/target/boot/old
