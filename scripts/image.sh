@@ -40,8 +40,8 @@ main() {
   mkdir -p "$directory"
   staged=$(mktemp -d target/image.XXXXXX)
   trap 'rm -r "$staged"' EXIT
-  cp "$binary" "$staged/hushwire"
-  cp config/docker/Dockerfile "$staged"
+  install -m 755 "$binary" "$staged/hushwire"
+  install -m 644 config/docker/Dockerfile "$staged"
   licences >"$staged/copyright"
   mv "$staged"/* "$directory/"
   echo "$directory/hushwire: $(stat --format %s "$directory/hushwire") bytes"

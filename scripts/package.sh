@@ -24,7 +24,6 @@ main() {
   if [[ $kind == deb ]]; then programs dpkg-deb:dpkg; else programs rpmbuild:rpm; fi
   scripts/image.sh >/dev/null
 
-  umask 022
   work=$(mktemp -d)
   trap 'rm -r "$work"' EXIT
   tree=$work/tree

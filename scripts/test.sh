@@ -388,8 +388,15 @@ part_workflows() {
   conda_program actionlint actionlint && actionlint
 }
 
+# Whatever the umask of the build, all users can read the files and run the binary, and only root can change them.
 part_package() {
-  scripts/package.sh && scripts/package.sh --rpm
+  local deb rpm files
+  umask 077
+  deb=$(scripts/package.sh) && rpm=$(scripts/package.sh --rpm) || return 1
+  files=$(dpkg-deb --contents "$deb" && rpm --query --list --verbose --package "$rpm" && stat --format '%A %n' target/image/*) ||
+    return 1
+  ! grep --invert-match --extended-regexp '^(l|[-d]rwxr-xr-x|-rw-r--r--)' <<<"$files" ||
+    { echo 'the modes of these files depend on the umask' && return 1; }
 }
 
 part_last_release() {

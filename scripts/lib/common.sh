@@ -11,6 +11,9 @@ readonly RUFF=0.17.8 MYPY=2.5.0
 declare -grA RELEASES=([0.1]=ca651cb [0.2]=e3dc3ef [0.3]=2c05149 [0.4]=1a3d5b5 [0.6]=b129cf7 [0.10]=1f51738f)
 readonly LAST_RELEASE=0.10
 
+# Other users run what the scripts build: in a container, on a booted machine, or after an installation.
+umask 022
+
 # On Debian, an ordinary user's PATH lacks the directories of nft and other programs.
 PATH=$PATH:/usr/sbin:/sbin:${CARGO_HOME:-$HOME/.cargo}/bin:$PWD/target/tools/bin
 
