@@ -8,7 +8,7 @@ set -euo pipefail
 
 readonly GOSSIP='disk 7 of db3 is out until Friday 18:00 - a spare is ordered'
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
-  tcpdump:tcpdump curl:curl cc:build-essential prometheus-alertmanager:prometheus-alertmanager'
+  tcpdump:tcpdump curl:curl cc:build-essential'
 
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -54,7 +54,11 @@ check_prerequisites() {
   need_rust
   [[ -c /dev/net/tun ]] || fail '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
   unshare --net --mount true || fail 'cannot create namespaces: start this container with --privileged'
-  programs $PROGRAMS
+  # Only Debian's family has the longer name.
+  alertmanager=alertmanager
+  command -v alertmanager >/dev/null || ! command -v prometheus-alertmanager apt-get >/dev/null ||
+    alertmanager=prometheus-alertmanager
+  programs $PROGRAMS "$alertmanager:prometheus-alertmanager"
 }
 
 # Optimising the program would take longer than the rest of the demo. There are no examples, but with --examples, cargo
@@ -137,13 +141,13 @@ start_tunnels() {
 
 start_alertmanagers() {
   step 'Three stock Alertmanagers'
-  command_line 'hushwire exec -- prometheus-alertmanager --config.file=alertmanager.yml'
+  command_line "hushwire exec -- $alertmanager --config.file=alertmanager.yml"
   local number
   printf 'route: {receiver: nobody}\nreceivers: [{name: nobody}]\n' >"$work/alertmanager.yml"
   for number in 1 2 3; do
     start "alertmanager$number" nsenter --target "${holder[number]}" --net --mount -- \
       "$hushwire" exec --config "$work/machine$number/hushwire.toml" --state-directory /run/state -- \
-      prometheus-alertmanager --config.file="$work/alertmanager.yml" \
+      "$alertmanager" --config.file="$work/alertmanager.yml" \
       --storage.path="$work/data$number" --web.listen-address=127.0.0.1:9093
   done
   for number in 1 2 3; do

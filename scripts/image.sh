@@ -28,11 +28,11 @@ main() {
   cargo_home=${CARGO_HOME:-$HOME/.cargo}
   triple=$ARCH-unknown-linux-musl
   directory=$(image_directory)
+  [[ -z $name ]] || command -v "$engine" >/dev/null || lacks "$engine is missing: install it, or name another with --engine"
   need_rust
   [[ -n ${BINARIES-} ]] || rust_targets "$triple"
   rust_licences=$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html
   [[ -e $rust_licences ]] || lacks "This Rust lacks its licences, $rust_licences: install Rust from https://rustup.rs"
-  programs cc:build-essential musl-gcc:musl-tools
   binary=${BINARIES:+$BINARIES/hushwire.$ARCH}
   [[ -n $binary ]] || compile
 
@@ -53,22 +53,27 @@ main() {
 
 compile() {
   # A build for another architecture does not wait for the lock of the native one.
-  local build=${directory/image/static}
+  local build=${directory/image/static} flags
+  programs cc:build-essential
+  if [[ $ARCH == "$(uname -m)" ]]; then programs musl-gcc:musl-tools; else cross_compiler; fi
   crate cargo-auditable "$AUDITABLE" --debug
-  [[ $ARCH == "$(uname -m)" ]] || cross_compiler
 
-  # Paths in messages do not depend on the directory of the build.
-  RUSTFLAGS="${RUSTFLAGS-} --remap-path-prefix=$cargo_home=/cargo --remap-path-prefix=$PWD=/hushwire" \
+  # Paths in messages do not depend on the directory of the build. RUSTFLAGS could not hold one with a space.
+  read -r -a flags <<<"${RUSTFLAGS-}"
+  flags+=("--remap-path-prefix=$cargo_home=/cargo" "--remap-path-prefix=$PWD=/hushwire")
+  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
     cargo auditable build --release --locked --quiet --target "$triple" --target-dir "$build"
   binary=$build/$triple/release/hushwire
 }
 
-# Debian's compilers for other architectures have glibc's headers. The code in C needs only what musl has too.
+# Compilers for other architectures have glibc's headers. The code in C needs only what musl has too, unless it is
+# fortified, which is Ubuntu's default.
 cross_compiler() {
-  local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_} headers=/usr/$ARCH-linux-gnu/include/stdint.h
+  local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_}
   programs "$compiler:gcc-${ARCH/_/-}-linux-gnu"
-  [[ -e $headers ]] || programs "$headers:libc6-dev-$(debian_arch)-cross"
-  export "CC_$variable=$compiler" "CARGO_TARGET_${variable^^}_LINKER=$compiler"
+  "$compiler" -E - <<<'#include <stdint.h>' &>/dev/null ||
+    install_packages "the C headers for $ARCH" "libc6-dev-$(debian_arch)-cross"
+  export "CC_$variable=$compiler" "CFLAGS_$variable=-U_FORTIFY_SOURCE" "CARGO_TARGET_${variable^^}_LINKER=$compiler"
 }
 
 # Prints the licence of hushwire, then the notices of the crates, of Rust's standard library and of musl. From a crate with a
@@ -84,13 +89,13 @@ licences() {
       files=$(find "$cargo_home"/registry/src/*/"$crate-${version#v}" -maxdepth 1 -type f ! -iname '*apache*' \
         -iregex '.*/\(licen[cs]e\|copying\|copyright\|notice\)[^/]*' | LC_ALL=C sort)
       # Some crates do not contain the text of their licence.
-      xargs cat <<<"${files:-config/licences/$crate}"
+      xargs --delimiter '\n' cat <<<"${files:-config/licences/$crate}"
     done
   printf '\n\n== Rust\n\n'
   sed "s/<[^>]*>//g; s/&#34;/\"/g; s/&#39;/'/g; s/&#60;/</g; s/&#62;/>/g; s/^ *//" \
     "$rust_licences" | cat --squeeze-blank
   printf '\n\n== musl\n\n'
-  cat /usr/share/doc/musl-dev/copyright
+  cat config/licences/musl
 }
 
 main "$@"

@@ -21,7 +21,9 @@ main() {
   . scripts/lib/common.sh
   version=${1:-$VERSION-1}
   need_rust
-  if [[ $kind == deb ]]; then programs dpkg-deb:dpkg; else programs rpmbuild:rpm; fi
+  [[ $kind == rpm ]] || command -v dpkg-deb >/dev/null ||
+    lacks 'A Debian package needs dpkg-deb: install dpkg, or build an RPM with scripts/package.sh --rpm'
+  [[ $kind == deb ]] || programs rpmbuild:rpm
   scripts/image.sh >/dev/null
 
   work=$(mktemp -d)
@@ -61,7 +63,8 @@ Installed-Size: $(find "$tree/usr" -type f -printf '%s\n' | awk '{ bytes += $1 }
 Description: $SUMMARY
  $indented
 END
-  dpkg-deb --build --root-owner-group "$tree" "$package" >/dev/null
+  # Ubuntu's default is zstd, which Debian 11 cannot unpack.
+  dpkg-deb -Z"${DPKG_DEB_COMPRESSOR_TYPE:-xz}" --build --root-owner-group "$tree" "$package" >/dev/null
   echo "$package"
 }
 

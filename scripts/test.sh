@@ -290,7 +290,7 @@ part_programs() {
   ! includes gate || wanted+=" $GATE_PROGRAMS"
   # shellcheck disable=SC2086
   programs $wanted || return 1
-  [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || scripts/lib/apt-install.sh tzdata || return 1
+  [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || install_packages 'the time zones' tzdata || return 1
   ! includes default || { rust_component fmt && rust_component clippy; }
 }
 

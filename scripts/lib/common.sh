@@ -101,16 +101,23 @@ rust_targets() {
   done
 }
 
-# programs PROGRAM:PACKAGE... installs the Debian packages of missing programs (as root).
+# programs PROGRAM:PACKAGE... installs the Debian packages of missing programs.
 programs() {
-  local missing=() pair
+  local pair missing=() packages=()
   for pair; do
-    command -v "${pair%%:*}" >/dev/null || [[ " ${missing[*]} " == *" ${pair##*:} "* ]] || missing+=("${pair##*:}")
+    ! command -v "${pair%%:*}" >/dev/null || continue
+    missing+=("${pair%%:*}")
+    [[ " ${packages[*]} " == *" ${pair##*:} "* ]] || packages+=("${pair##*:}")
   done
-  ((${#missing[@]})) || return 0
+  ((${#missing[@]} == 0)) || install_packages "${missing[*]}" "${packages[@]}"
+}
+
+# install_packages WHAT PACKAGE... installs the Debian packages that have WHAT, or says how to get it and exits.
+install_packages() {
+  local install=(scripts/lib/apt-install.sh "${@:2}")
   command -v apt-get >/dev/null ||
-    lacks "Programs are missing, and this system has no apt-get. Install what Debian calls: ${missing[*]}"
-  scripts/lib/apt-install.sh "${missing[@]}"
+    lacks "Missing: $1. Install that with this system's package manager. On Debian, it is in: ${*:2}"
+  "${install[@]}"
 }
 
 # crate NAME VERSION [OPTION...] installs a program from crates.io to target/tools, once.
@@ -150,7 +157,7 @@ deny() {
 python_tools() {
   if [[ ! -x target/tools/python/bin/pip ]]; then
     notice "installing from PyPI to target/tools: $*"
-    python3 -c 'import ensurepip' 2>/dev/null || scripts/lib/apt-install.sh python3-venv || return 1
+    python3 -c 'import ensurepip' 2>/dev/null || install_packages "Python's venv" python3-venv || return 1
     python3 -m venv target/tools/python || return 1
   fi
   target/tools/python/bin/pip install --quiet --disable-pip-version-check "$@"
