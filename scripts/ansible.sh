@@ -8,6 +8,8 @@
 #
 # Needs root and some minutes. Each Molecule scenario gets its own machines, and two run at a time.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: scripts/ansible.sh [--short | COMMAND...]
   --short  only the lints, and the rolling restart and the switch of a live

@@ -2,9 +2,11 @@
 # Compares `hushwire up` with wireguard-go (from Debian unstable), boringtun-cli and gotatun-cli (from crates.io), HAProxy
 # and a veth pair without a tunnel, in network namespaces. tests/bench/tunnels/measures.rs lists the measurements.
 #
-# It builds and measures the static binary of the packages; HUSHWIRE=FILE measures another one. As root, the script
+# It builds and measures the static binary of the packages; HUSHWIRE=FILE measures another one. The script
 # installs missing Debian packages. The other tunnels go to target/tools, and samples and picture to target/bench.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: scripts/bench.sh [--quick] [--rounds N] [--readme] [--from FILE] [MEASURE...]
        scripts/bench.sh --functions [--quick] [FILTER]

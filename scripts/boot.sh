@@ -4,6 +4,8 @@
 # Each step of tests/boot/steps.txt gets a fresh machine. Needs root and some minutes. The first run takes longer: it
 # downloads a tree of 150 MB for each release, and builds the packages of earlier versions.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: [JOBS=3] scripts/boot.sh [--gate | --short] [RELEASE] [STEP...]
        scripts/boot.sh --list

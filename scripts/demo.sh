@@ -2,9 +2,12 @@
 # Runs three machines with stock Alertmanagers and hushwire on this computer: a silence from the first reaches the
 # others at once, and captures show that it is encrypted on the wire.
 #
-# Needs Debian 12, Rust and root. A machine is a network and a mount namespace. The script writes only to one temporary
-# directory, and removes everything at the end, also after an error.
+# Needs Linux and Rust. It builds as its caller, and uses sudo to install missing packages and to run. A machine is a
+# network and a mount namespace. The run writes only to one temporary directory, and removes everything at the end, also
+# after an error.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly GOSSIP='disk 7 of db3 is out until Friday 18:00 - a spare is ordered'
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
@@ -12,16 +15,27 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
 
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
+  . scripts/lib/common.sh
   colours
+  # This is how the script calls itself through sudo.
+  [[ ${1-} != --run ]] || { run "${@:2}"; return; }
+  (($# == 0)) || { echo 'usage: scripts/demo.sh' >&2; exit 2; }
   picture
-  ((EUID == 0)) || fail 'run this as root: it makes namespaces and a TUN device, and installs packages'
   check_prerequisites
   build
+  local arguments=("${CARGO_TARGET_DIR:-target}/debug/hushwire" "$alertmanager")
+  ((EUID == 0)) || exec sudo env PATH="$PATH" NO_COLOR="${NO_COLOR-}" scripts/demo.sh --run "${arguments[@]}"
+  run "${arguments[@]}"
+}
+
+# run HUSHWIRE ALERTMANAGER: the part that needs root.
+run() {
+  alertmanager=$2
   work=$(mktemp --directory)
   trap clean_up EXIT
   trap 'exit 130' INT TERM
   hushwire=$work/hushwire
-  cp "${CARGO_TARGET_DIR:-target}/debug/hushwire" "$hushwire"
+  install "$1" "$hushwire"
 
   make_machines
   make_configuration
@@ -50,15 +64,21 @@ EOF
 }
 
 check_prerequisites() {
-  . scripts/lib/common.sh
+  local as_root=()
+  echo
   need_rust
   [[ -c /dev/net/tun ]] || fail '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
-  unshare --net --mount true || fail 'cannot create namespaces: start this container with --privileged'
   # Only Debian's family has the longer name.
   alertmanager=alertmanager
   command -v alertmanager >/dev/null || ! command -v prometheus-alertmanager apt-get >/dev/null ||
     alertmanager=prometheus-alertmanager
   programs $PROGRAMS "$alertmanager:prometheus-alertmanager"
+  if ((EUID != 0)); then
+    use_sudo 'run the demo, which creates namespaces and TUN devices' ||
+      lacks 'The demo needs root, for namespaces and TUN devices. Run it in a terminal, as a user who may use sudo, or as root.'
+    as_root=(sudo)
+  fi
+  "${as_root[@]}" unshare --net --mount true || fail 'cannot create namespaces: start this container with --privileged'
 }
 
 # Optimising the program would take longer than the rest of the demo. There are no examples, but with --examples, cargo
@@ -66,7 +86,7 @@ check_prerequisites() {
 build() {
   step 'Building: cargo build'
   local start=$SECONDS
-  cargo build --locked --quiet --bins --examples
+  as_builder cargo build --locked --quiet --bins --examples
   say "after $((SECONDS - start)) s"
 }
 

@@ -5,6 +5,8 @@
 # Two targets run at a time, and each prints one line. Crashes are kept in target/fuzz/findings, and the script prints
 # how to repeat them. Inputs that reach new code are kept in target/fuzz/corpus. SEED=N fixes the seed of the mutations.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: scripts/fuzz.sh [SECONDS [TARGET...] | --build]'
 readonly TARGETS=(datagrams control_socket configuration packets questions offload memberlist dns)

@@ -6,6 +6,8 @@
 # names, and crashes if their version differs.
 # `cargo auditable` adds the list of dependencies to the program.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: [ARCH=aarch64] [BINARIES=DIR] scripts/image.sh [--engine docker|podman] [NAME[:TAG]]
   builds the program and, with NAME, an image by the engine (default: docker)

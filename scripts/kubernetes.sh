@@ -3,6 +3,8 @@
 #
 # By default it starts two clusters of its own. It never uses a default kubeconfig.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE="usage: scripts/kubernetes.sh [--kubeconfig FILE]
   --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east, solo, live and

@@ -5,6 +5,8 @@
 # PACKAGE=FILE tests another Debian package than that of this checkout. The script needs root, and installs missing
 # Debian packages.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 # The release to which the machines roll back. A step of scripts/boot.sh covers the last one.
 readonly PREVIOUS=0.4

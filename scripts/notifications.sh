@@ -5,6 +5,8 @@
 # HUSHWIRE=FILE and ALERTMANAGER=FILE measure other binaries than target/release/hushwire and Debian's Alertmanager. The
 # script needs root, and installs missing Debian packages.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly PROGRAMS=(python3:python3 ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux nft:nftables
   openssl:openssl wg:wireguard-tools wireguard-go:wireguard-go prometheus-alertmanager:prometheus-alertmanager

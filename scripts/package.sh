@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Builds a package with the static program and the files of scripts/install.sh, and prints its path.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: [ARCH=aarch64] [MAINTAINER=...] scripts/package.sh [--rpm] [VERSION]
   --rpm       for Fedora, Red Hat and SUSE instead of Debian

@@ -4,6 +4,8 @@
 #
 # Two builds of one commit by the same tools are equal, byte for byte.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: [ARCH=aarch64] scripts/release.sh [--no-advisories] [--verify] [--image NAME]
   --no-advisories  omits the check for known vulnerabilities, which needs GitHub

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Runs the checks, in parts. By default: format, lints, and the tests that need no container engine and no booted system.
 #
-# As root, the script installs missing Debian packages; programs from crates.io go to target/tools. Tests that need
-# namespaces run in a new network and mount namespace, and without root also in a new user namespace.
+# The script installs missing Debian packages, as root or with sudo; programs from crates.io go to target/tools. Tests that
+# need namespaces run in a new network and mount namespace, and without root also in a new user namespace.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: scripts/test.sh [--quick | --gate | --all] [--part PART...]
        scripts/test.sh SUITE [FILTER...]
@@ -139,11 +141,10 @@ main() {
 check_prerequisites() {
   need_rust
   ! includes default || { cargo fmt --version && cargo clippy --version; } &>/dev/null || need_rustup 'rustfmt and clippy'
+  # Root installs them later, beside the build. There, sudo could not ask for a password.
+  ((EUID == 0)) || ! needs_packages || debian_packages
   # A single part fails by itself if it lacks something.
   ((${#chosen[@]} == 0)) || return 0
-  # Only root can install them later, beside the build.
-  # shellcheck disable=SC2086
-  ((EUID == 0)) || programs $PROGRAMS
   programs ip:iproute2 unshare:util-linux
   in_namespaces true
   ((EUID != 0)) || [[ -c /dev/net/tun ]] ||
@@ -154,6 +155,14 @@ check_prerequisites() {
   need_rustup 'the targets of other architectures'
   command -v micromamba >/dev/null || hash actionlint helm oras 2>/dev/null ||
     lacks '--all needs actionlint, helm and oras: install them, or micromamba to fetch them from conda-forge'
+}
+
+needs_packages() {
+  local name
+  for name in "${chosen[@]}"; do
+    [[ $name,${needs_of[$name]} != *programs* ]] || return 0
+  done
+  ((${#chosen[@]} == 0))
 }
 
 # Builds need the CPUs, and most tests wait. So each stage has several lanes, which run at the same time.
@@ -286,12 +295,18 @@ omitted() {
 }
 
 part_programs() {
+  debian_packages || return 1
+  ! includes default || { rust_component fmt && rust_component clippy; }
+}
+
+debian_packages() {
   local wanted=$PROGRAMS
   ! includes gate || wanted+=" $GATE_PROGRAMS"
+  ! includes all || wanted+=" $MORE_PROGRAMS"
   # shellcheck disable=SC2086
   programs $wanted || return 1
   [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || install_packages 'the time zones' tzdata || return 1
-  ! includes default || { rust_component fmt && rust_component clippy; }
+  ! includes gate || python_venv
 }
 
 # rust_component SUBCOMMAND: installs a missing subcommand of cargo.

@@ -5,6 +5,8 @@
 # With --launcher, it tests only `hushwire exec`, `strict` and the diagnoses that need this Alertmanager, without the
 # timed tests: scripts/test.sh runs those later, when its builds have ended.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 PATH=$PATH:${CARGO_HOME:-$HOME/.cargo}/bin

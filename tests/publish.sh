@@ -4,6 +4,8 @@
 # scripts/publish.sh runs in a committed copy of this tree, so target/packages stays as it is. It gets ready binaries: that
 # of scripts/image.sh, or $HUSHWIRE, and an unoptimised one for the other architecture.
 set -euo pipefail
+# shellcheck source=scripts/lib/owner.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib/owner.sh"
 shopt -s inherit_errexit
 
 readonly USAGE='usage: [HUSHWIRE=STATIC_BINARY] tests/publish.sh [--install | --build]

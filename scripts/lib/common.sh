@@ -56,6 +56,8 @@ need_rust() {
     lacks "The user $(id --user --name) has no Rust: $fix"
   printf '%s\n' "$oldest" "$found" | sort --version-sort --check=quiet ||
     lacks "hushwire needs Rust $oldest or later, and this is $found: $fix"
+  [[ ! -e target || -w target ]] ||
+    lacks "Another user has built here: run \"sudo chown -R $(id --user --name): target\""
 }
 
 # need_rustup PURPOSE exits unless the compiler in PATH is that of rustup, which can add targets and components to it.
@@ -103,13 +105,13 @@ rust_targets() {
 
 # programs PROGRAM:PACKAGE... installs the Debian packages of missing programs.
 programs() {
-  local pair missing=() packages=()
+  local pair missing=() providers=()
   for pair; do
     ! command -v "${pair%%:*}" >/dev/null || continue
     missing+=("${pair%%:*}")
-    [[ " ${packages[*]} " == *" ${pair##*:} "* ]] || packages+=("${pair##*:}")
+    [[ " ${providers[*]} " == *" ${pair##*:} "* ]] || providers+=("${pair##*:}")
   done
-  ((${#missing[@]} == 0)) || install_packages "${missing[*]}" "${packages[@]}"
+  ((${#missing[@]} == 0)) || install_packages "${missing[*]}" "${providers[@]}"
 }
 
 # install_packages WHAT PACKAGE... installs the Debian packages that have WHAT, or says how to get it and exits.
@@ -117,7 +119,30 @@ install_packages() {
   local install=(scripts/lib/apt-install.sh "${@:2}")
   command -v apt-get >/dev/null ||
     lacks "Missing: $1. Install that with this system's package manager. On Debian, it is in: ${*:2}"
+  if ((EUID != 0)); then
+    use_sudo "install ${*:2}" || {
+      printf 'Missing: %s. To install that, run as root:\n' "$1" | fmt --width 78 >&2
+      echo "  ${install[*]}" >&2
+      exit 1
+    }
+    install=(sudo "${install[@]}")
+  fi
   "${install[@]}"
+}
+
+# use_sudo PURPOSE announces sudo, and returns true if it lets this user in. It asks for a password only where one can be typed.
+use_sudo() {
+  command -v sudo >/dev/null || return 1
+  notice "using sudo to $1"
+  if is_in_foreground; then sudo true; else sudo --non-interactive true; fi
+}
+
+# Returns true if this script may read from a terminal. A background job that tried it would be stopped.
+is_in_foreground() {
+  local stat own_group terminal_group
+  stat=$(</proc/$$/stat)
+  read -r _ _ own_group _ _ terminal_group _ <<<"${stat##*) }"
+  [[ -t 0 && $own_group == "$terminal_group" ]]
 }
 
 # crate NAME VERSION [OPTION...] installs a program from crates.io to target/tools, once.
@@ -157,10 +182,14 @@ deny() {
 python_tools() {
   if [[ ! -x target/tools/python/bin/pip ]]; then
     notice "installing from PyPI to target/tools: $*"
-    python3 -c 'import ensurepip' 2>/dev/null || install_packages "Python's venv" python3-venv || return 1
-    python3 -m venv target/tools/python || return 1
+    python_venv && python3 -m venv target/tools/python || return 1
   fi
   target/tools/python/bin/pip install --quiet --disable-pip-version-check "$@"
+}
+
+# Installs Python's module venv, which Debian packages separately.
+python_venv() {
+  python3 -c 'import ensurepip' 2>/dev/null || install_packages "Python's venv" python3-venv
 }
 
 # in_namespaces COMMAND... runs a command in a new network and mount namespace, and without root also in a new user

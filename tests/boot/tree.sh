@@ -12,19 +12,21 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # shellcheck source=/dev/null
 release=${1:-$(. /etc/os-release && echo "$VERSION_CODENAME")}
 cache=$PWD/target/boot/$release
+# The tree's files must belong to root, so they stay out of another user's clone.
+[[ -O . ]] || cache=/var/cache/hushwire-ci/boot/$release
 
 packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,procps,nftables,curl,prometheus-alertmanager
 packages+=,docker.io,docker-compose,ufw,firewalld,rpm
 # Debian 12 has Docker's client in docker.io, and a podman without Quadlet.
 [[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit
 
-mkdir -p target/boot
+mkdir -p target/boot "${cache%/*}"
 {
   flock 9
   programs mmdebstrap:mmdebstrap systemd-nspawn:systemd-container
   if [[ ! -e $cache.tar || $(cat "$cache.packages" 2>/dev/null) != "$packages" ]]; then
     rm -rf --one-file-system "$cache" "$cache.packages"
-    notice "installing to target/boot: a Debian $release for the booted machines"
+    notice "installing to ${cache#"$PWD/"}: a Debian $release for the booted machines"
     # The services stay disabled until a test starts them.
     # shellcheck disable=SC2016 # mmdebstrap passes the tree as $1
     mmdebstrap --quiet --variant=minbase --include="$packages" \
