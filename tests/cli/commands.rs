@@ -673,6 +673,9 @@ fn invalid_configuration_exits_2_with_all_errors() {
 fn check_reports_files_that_the_service_cannot_read() {
     let scratch = Scratch::new();
     let config = write_cluster(&scratch, "[interface]\npreshared_key_file = \"cluster.psk\"\n");
+    let mode = |mode| std::fs::set_permissions(&config, std::fs::Permissions::from_mode(mode));
+    mode(0o644).unwrap();
+    std::fs::set_permissions(scratch.0.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
     let key = scratch.path("cluster.psk");
     assert_code(&hushwire(&["genpsk", "--out", &key]), 0);
     // Replaces `systemctl cat`, which prints a unit with its drop-ins.
@@ -708,7 +711,6 @@ fn check_reports_files_that_the_service_cannot_read() {
     std::fs::write(scratch.path("unit"), format!("{unit}\n[Service]\n{line}\n")).unwrap();
     assert_code(&check(), 0);
 
-    let mode = |mode| std::fs::set_permissions(&config, std::fs::Permissions::from_mode(mode));
     mode(0o600).unwrap();
     let output = check();
     assert_code(&output, 2);

@@ -32,6 +32,12 @@ impl Scratch {
         let around = TempDir::new().unwrap();
         Self(around.path().join("wireguard"), around)
     }
+
+    /// Creates the directory with this mode, regardless of the umask.
+    fn create(&self, mode: u32) {
+        std::fs::create_dir(&self.0).unwrap();
+        std::fs::set_permissions(&self.0, std::fs::Permissions::from_mode(mode)).unwrap();
+    }
 }
 
 /// A thread that serves the socket from a snapshot, and records the changes of each `set`.
@@ -176,8 +182,7 @@ fn socket_is_for_its_owner_and_leaves_no_file() {
 #[test]
 fn directory_with_write_access_for_others_is_refused() {
     let scratch = Scratch::new();
-    std::fs::create_dir(&scratch.0).unwrap();
-    std::fs::set_permissions(&scratch.0, std::fs::Permissions::from_mode(0o770)).unwrap();
+    scratch.create(0o770);
     let error = bind(&scratch).unwrap_err();
     assert!(matches!(error, BindError::OpenDirectory(_)), "{error}");
 }
@@ -189,8 +194,7 @@ fn bind(scratch: &Scratch) -> Result<(SocketFile, UnixListener), BindError> {
 #[test]
 fn stale_socket_is_replaced_and_one_in_use_is_not() {
     let scratch = Scratch::new();
-    std::fs::create_dir(&scratch.0).unwrap();
-    std::fs::set_permissions(&scratch.0, std::fs::Permissions::from_mode(0o700)).unwrap();
+    scratch.create(0o700);
     let path = socket_path(&scratch.0, "test0");
     stop(UnixListener::bind(&path).unwrap());
     let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
@@ -223,7 +227,7 @@ fn one_of_two_processes_that_start_together_gets_the_socket() {
 #[test]
 fn file_of_another_type_is_not_changed() {
     let scratch = Scratch::new();
-    std::fs::create_dir(&scratch.0).unwrap();
+    scratch.create(0o700);
     let path = socket_path(&scratch.0, "test0");
     std::fs::write(&path, "precious").unwrap();
     let error = bind(&scratch).unwrap_err();
@@ -409,7 +413,7 @@ fn client_distinguishes_no_process_from_another_wireguard() {
         path.display()
     );
     assert_eq!(text(), not_running);
-    std::fs::create_dir(&scratch.0).unwrap();
+    scratch.create(0o700);
     let other = UnixListener::bind(&path).unwrap();
     // wireguard-go closes the connection on an unknown request.
     let accepting = std::thread::spawn(move || {
@@ -449,7 +453,7 @@ fn socket_accepts_clients_from_its_first_moment() {
 #[test]
 fn second_reply_without_errno_is_an_error() {
     let scratch = Scratch::new();
-    std::fs::create_dir(&scratch.0).unwrap();
+    scratch.create(0o700);
     let listener = UnixListener::bind(socket_path(&scratch.0, "test0")).unwrap();
     let json = serde_json::to_string(&status()).unwrap();
     let replies = ["", "", "", "errno=0\n"].map(|end| format!("status={json}\n{end}\n"));

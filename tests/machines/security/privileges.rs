@@ -143,7 +143,7 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
     let directory = keys.path().display().to_string();
     let copy = "cd $0; cp -p private.key cluster.psk; mkdir /run/elsewhere; cp private.key /run/elsewhere/copy.key";
     machine.run("sh", &["-ec", copy, &directory]);
-    machine.run("mkdir", &["-p", "/run/systemd/resolve", "/run/wireguard"]);
+    machine.run("mkdir", &["-p", "-m", "755", "/run/systemd/resolve", "/run/wireguard"]);
     // Landlock then allows the control socket, as it does for other users and on older kernels. The worker must refuse.
     machine.run("ln", &["-s", "wireguard", "/run/nscd"]);
     let _servers = ["/run/docker.sock", "/run/systemd/resolve/io.systemd.Resolve"].map(|socket| {
