@@ -649,9 +649,11 @@ part_migrations() {
   with_tun run_tests --test machines -- --test-threads=10 --show-output notified_once
 }
 
-# As a contributor runs it: outside of namespaces.
+# As a contributor runs it: outside of namespaces. The gate needs root, so it runs the same binaries as an ordinary user.
 part_cargo_test() {
-  cargo test --locked --quiet --no-fail-fast -- --test-threads=4 --show-output
+  local runner=()
+  ((EUID != 0)) || ! includes gate || runner=(--config "target.'cfg(unix)'.runner = 'scripts/lib/as-nobody.sh'")
+  cargo test "${runner[@]}" --locked --quiet --no-fail-fast -- --test-threads=4 --show-output
 }
 
 # Runs what plain `cargo test` omits, and no other part has: its ignored tests, and the small suites with `test = false`.
