@@ -1,8 +1,11 @@
-//! Users of versions 0.1 to 0.9 wrote configuration, commands, names of files, chart values and Rust, and those versions
+//! Users of versions 0.1 to 0.10 wrote configuration, commands, names of files, chart values and Rust, and those versions
 //! left files behind. All of it goes on working.
 //!
 //! This folder has them, each with the version that allowed it. `../cli/config_files/` has whole files, and
 //! `../running/status_of_0_1.json` the fields of `hushwire status --json`.
+//!
+//! A format has one fixture, named for the version that introduced it. So a folder holds only the files that differ from
+//! those of the version before, and a release that changes no format adds none.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
@@ -33,6 +36,7 @@ use support::process::need;
 use support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use support::{seconds, wait_for};
 
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises");
 const LINES: &str = include_str!("lines.txt");
 const MANUAL: &str = include_str!("../../config/man/hushwire.toml.5");
 const UPGRADING: &str = include_str!("../../config/upgrading/README.md");
@@ -60,10 +64,10 @@ fn lines_of_earlier_configurations_are_accepted() {
     assert!(lines.len() > 30, "only {} lines found", lines.len());
 }
 
-/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Versions 0.6 to 0.9
+/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Later versions
 /// have the same settings in all three files.
 #[test]
-fn files_of_versions_0_5_to_0_9_are_accepted_without_a_warning() {
+fn files_of_version_0_5_are_accepted_without_a_warning() {
     for (name, text) in [
         ("example.toml", include_str!("files_of_0_5/example.toml")),
         ("init.toml", include_str!("files_of_0_5/init.toml")),
@@ -165,7 +169,7 @@ fn commands_of_earlier_versions_do_the_same() {
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_3_is_read() {
     let machine = Machine::new("machine1");
-    let state = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/state_of_0_3");
+    let state = &format!("{FIXTURES}/state_of_0_3");
     let script = "cd /run; cp -r \"$0\" state; (cat state/*.toml; echo broken) >hushwire.toml
         umask 077; echo \"$1\" >private.key";
     machine.run("sh", &["-ec", script, state, &PrivateKey::from_random([1; 32]).to_base64()]);
@@ -187,43 +191,21 @@ fn state_of_version_0_3_is_read() {
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_4_is_read() {
-    let outages = ["10:42:35", "10:42:54", "10:43:12"];
-    assert_state_is_read("state_of_0_4", "2026-12-26T10:43:00Z", &outages);
+    assert_state_is_read(4);
 }
 
+/// It added the `.verbatim` copy.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_5_is_read() {
-    let outages = ["05:37:24", "05:37:36", "05:37:55"];
-    assert_state_is_read("state_of_0_5", "2026-12-27T05:37:45Z", &outages);
+    assert_state_is_read(5);
 }
 
+/// It added `strict` to the `.member` file. Later versions write the same files.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_6_is_read() {
-    let outages = ["07:20:51", "07:21:03", "07:21:23"];
-    assert_state_is_read("state_of_0_6", "2026-12-28T07:21:13Z", &outages);
-}
-
-#[test]
-#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
-fn state_of_version_0_7_is_read() {
-    let outages = ["10:10:43", "10:10:57", "10:11:18"];
-    assert_state_is_read("state_of_0_7", "2026-12-29T10:11:08Z", &outages);
-}
-
-#[test]
-#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
-fn state_of_version_0_8_is_read() {
-    let outages = ["21:36:30", "21:36:45", "21:37:07"];
-    assert_state_is_read("state_of_0_8", "2026-12-29T21:36:58Z", &outages);
-}
-
-#[test]
-#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
-fn state_of_version_0_9_is_read() {
-    let outages = ["21:33:12", "21:33:27", "21:33:49"];
-    assert_state_is_read("state_of_0_9", "2026-12-30T21:33:40Z", &outages);
+    assert_state_is_read(6);
 }
 
 #[test]
@@ -232,7 +214,7 @@ fn own_namespace_of_version_0_7_is_read() {
     assert_own_namespace_is_read("netns_of_0_7");
 }
 
-/// Versions 0.8 and 0.9 also allow quotes, and a comment after the value.
+/// Version 0.8 also allows quotes, and a comment after the value.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn own_namespace_of_version_0_8_is_read() {
@@ -241,16 +223,17 @@ fn own_namespace_of_version_0_8_is_read() {
 
 /// An earlier version ran with this `hushwire.netns`, and kept its value in the last good configuration.
 fn assert_own_namespace_is_read(folder: &str) {
-    let files = &format!("{}/tests/promises/{folder}", env!("CARGO_MANIFEST_DIR"));
+    let files = &format!("{FIXTURES}/netns_of_0_7");
+    let netns = &format!("{FIXTURES}/{folder}/hushwire.netns");
     let key = PrivateKey::from_random([1; 32]).to_base64();
-    let from_file = "cp \"$0/hushwire.netns\" .; grep -v '^#' \"$0\"/*.verbatim >hushwire.toml";
+    let from_file = "cp \"$2\" .; grep -v '^#' \"$0\"/*.verbatim >hushwire.toml";
     let from_copy =
         "mkdir state; cp \"$0\"/run-* state; (cat state/*.toml; echo broken) >hushwire.toml";
     for setup in [from_file, from_copy] {
         let machine = Machine::new("machine1");
         machine.ip("netns add alertmanager");
         let script = format!("cd /run; {setup}; umask 077; echo \"$1\" >private.key");
-        machine.run("sh", &["-ec", &script, files, &key]);
+        machine.run("sh", &["-ec", &script, files, &key, netns]);
         let _hushwire = machine.start(HUSHWIRE, &["up", "--config", "/run/hushwire.toml"]);
         machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
         let addresses = machine.ip("-netns alertmanager address show hush0");
@@ -258,17 +241,20 @@ fn assert_own_namespace_is_read(folder: &str) {
     }
 }
 
-/// Starts with the files that an earlier version wrote for /run/hushwire.toml, with `strict` for root.
+/// Starts with the files that version 0.`minor` wrote for /run/hushwire.toml, with `strict` for root.
 ///
-/// machine3 was removed, then the link went down, and hushwire was stopped. The `outages` began around the time `at`.
-fn assert_state_is_read(folder: &str, at: &str, outages: &[&str]) {
+/// machine3 was removed, then the link went down, and hushwire was stopped.
+fn assert_state_is_read(minor: u8) {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
     machine.ip("route replace default via 192.0.2.2");
-    let state = &format!("{}/tests/promises/{folder}", env!("CARGO_MANIFEST_DIR"));
-    let script = "cd /run; cp -r \"$0\" state; (cat state/*.toml; echo broken) >hushwire.toml
-        umask 077; echo \"$1\" >private.key";
-    machine.run("sh", &["-ec", script, state, &PrivateKey::from_random([1; 32]).to_base64()]);
+    machine.run("mkdir", &["/run/state"]);
+    for minor in 3..=minor {
+        machine.run("cp", &["-r", &format!("{FIXTURES}/state_of_0_{minor}/."), "/run/state"]);
+    }
+    let script = "cd /run; (cat state/*.toml; echo broken) >hushwire.toml
+        umask 077; echo \"$0\" >private.key";
+    machine.run("sh", &["-ec", script, &PrivateKey::from_random([1; 32]).to_base64()]);
     let send = |to| {
         let socket = machine.udp("0.0.0.0:0").expect("a free port");
         socket.send_to(b"gossip", to).map(drop).map_err(|error| error.kind())
@@ -285,15 +271,16 @@ fn assert_state_is_read(folder: &str, at: &str, outages: &[&str]) {
     machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "60"]);
     assert_eq!(send(stray), Err(ErrorKind::PermissionDenied), "strict is off");
     assert!(send(removed).is_err(), "packets to the removed machine leave unencrypted");
-    let history = ["TZ=UTC", HUSHWIRE, "doctor", "--interface", "hush0", "--at", at];
+    let history =
+        ["TZ=UTC", HUSHWIRE, "doctor", "--interface", "hush0", "--at", "2026-12-26T10:43:00Z"];
     let history = String::from_utf8(machine.attempt("env", &history).stdout).expect("text");
-    for part in ["machine3", "no route", "stopped"].iter().chain(outages) {
+    for part in ["machine3", "no route", "stopped", "10:42:35", "10:42:54", "10:43:12"] {
         assert!(history.contains(part), "no {part} in:\n{history}");
     }
 }
 
 /// Version 0.5 was stopped during an outage, and left this memory file with systemd. Its monotonic clock was set ahead
-/// by 30 years, so the gossip never expires. Versions 0.6 to 0.9 have the same format.
+/// by 30 years, so the gossip never expires. Later versions have the same format.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {
@@ -313,7 +300,7 @@ fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {
     let member = lab.machine(2).udp("10.99.0.2:9094").expect("a free port");
     member.set_nonblocking(true).expect("a socket");
 
-    let parts = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/handover_of_0_5");
+    let parts = &format!("{FIXTURES}/handover_of_0_5");
     let script = "cat \"$0/endpoints\" >/run/stored; truncate --size 512K /run/stored
         cat \"$0/gossip\" >>/run/stored
         LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=endpoints exec \"$@\" 3<>/run/stored";
@@ -330,7 +317,7 @@ fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {
 #[ignore = "needs namespaces: scripts/test.sh runs it"]
 fn site_of_version_0_4_keeps_its_keys() {
     let machine = Machine::new("machine1");
-    let site = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/site_of_0_4");
+    let site = &format!("{FIXTURES}/site_of_0_4");
     let script = "cd /run; cp -r \"$1\"/* .; chmod -R go= west
         \"$0\" init-site west --address 172.29.94.10 west.example.org:31820 west.example.org:31821";
     let blocks = machine.run("sh", &["-ec", script, HUSHWIRE, site]);
