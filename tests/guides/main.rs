@@ -3,6 +3,7 @@
 mod deployment;
 #[path = "../support/guides.rs"]
 mod guides;
+mod installer;
 mod manual;
 mod readme;
 mod shell;

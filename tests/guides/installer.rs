@@ -1,0 +1,156 @@
+//! Checks what `scripts/install.sh` installs and removes, in a temporary directory.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::guides::{ROOT, guides};
+
+/// A directory to install into.
+struct Tree(TempDir);
+
+impl Tree {
+    fn new() -> Self {
+        Self(TempDir::new().unwrap())
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    /// Returns mode and path of everything of this type, as `find -type` names it.
+    fn all(&self, kind: &str) -> Vec<String> {
+        let mut find = Command::new("find");
+        find.arg(self.path()).args(["-mindepth", "1", "-type", kind, "-printf", "%m %P\n"]);
+        let found = String::from_utf8(find.output().unwrap().stdout).unwrap();
+        found.lines().map(str::to_owned).collect()
+    }
+
+    /// Returns the command that installs into this directory.
+    fn installer(&self, prefix: &str, arguments: &[&str]) -> Command {
+        let sources = env!("CARGO_MANIFEST_DIR");
+        let mut command = Command::new(format!("{sources}/scripts/install.sh"));
+        command.args(arguments).current_dir(sources);
+        command.env("DESTDIR", self.path()).env("PREFIX", prefix);
+        command.env("BINARY", env!("CARGO_BIN_EXE_hushwire"));
+        command
+    }
+}
+
+#[track_caller]
+fn run(mut command: Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn installer_removes_the_files_that_it_installed() {
+    for prefix in ["/usr", "/opt/hushwire"] {
+        let tree = Tree::new();
+        // Links as `systemctl enable` makes them, one of them for another program.
+        let wants = tree.path().join("etc/systemd/system/multi-user.target.wants");
+        fs::create_dir_all(&wants).unwrap();
+        for unit in ["hushwire.service", "hushwire@office.service", "other.service"] {
+            std::os::unix::fs::symlink("/nowhere", wants.join(unit)).unwrap();
+        }
+        run(tree.installer(prefix, &[]));
+        let place = tree.path().join(prefix.trim_start_matches('/'));
+        let version = Command::new(place.join("bin/hushwire")).arg("--version").output().unwrap();
+        assert!(version.status.success());
+        run(tree.installer(prefix, &["--remove"]));
+        assert_eq!(tree.all("f"), Vec::<String>::new());
+        let links = tree.all("l");
+        assert!(links.len() == 1 && links[0].ends_with("/other.service"), "{links:?}");
+        let ours: Vec<_> =
+            tree.all("d").into_iter().filter(|name| name.contains("hushwire")).collect();
+        assert_eq!(ours, Vec::<String>::new());
+    }
+}
+
+#[test]
+fn every_page_is_installed_with_working_links() {
+    let tree = Tree::new();
+    run(tree.installer("/usr", &[]));
+    let installed = tree.path().join("usr/share/doc/hushwire");
+    let config = Path::new(ROOT).join("config");
+    // The index of config/ is not installed, and the project's README takes its place.
+    for guide in guides().iter().filter_map(|path| path.strip_prefix(&config).ok()) {
+        let folder = installed.join(guide.parent().unwrap());
+        let page = fs::read_to_string(folder.join("README.md"))
+            .unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+        for link in page.split("](").skip(1).filter(|link| !link.starts_with("https://")) {
+            let file = link.split([')', '#']).next().unwrap();
+            assert!(folder.join(file).exists(), "{}: broken link to {file}", folder.display());
+            assert_ne!(file, "README.md", "{}: the page links to itself", folder.display());
+        }
+    }
+}
+
+#[test]
+fn installed_pages_lack_the_names_of_their_blocks() {
+    let tree = Tree::new();
+    run(tree.installer("/usr", &[]));
+    let mut grep = Command::new("grep");
+    grep.args(["--recursive", "<!--"]).arg(tree.path().join("usr/share/doc"));
+    let found = grep.output().unwrap();
+    assert_eq!(found.status.code(), Some(1), "{}", String::from_utf8_lossy(&found.stdout));
+}
+
+#[test]
+fn units_have_a_template_for_other_configurations() {
+    let tree = Tree::new();
+    run(tree.installer("/opt/hushwire", &[]));
+    for (unit, command) in [("hushwire@", "up"), ("hushwire-firewall@", "firewall")] {
+        let path = tree.path().join(format!("opt/hushwire/lib/systemd/system/{unit}.service"));
+        let text = fs::read_to_string(path).unwrap();
+        let start = format!(
+            "\nExecStart=/opt/hushwire/bin/hushwire {command} --config /etc/hushwire/%i.toml\n"
+        );
+        assert!(text.contains(&start), "{text}");
+        let settings = text.lines().filter(|line| !line.starts_with('#'));
+        for line in settings {
+            let is_default = ["/hushwire.toml", "private.key", "hushwire-firewall.service"];
+            assert!(!is_default.iter().any(|name| line.contains(name)), "{unit}.service: {line}");
+        }
+    }
+}
+
+#[test]
+fn installer_refuses_unknown_arguments() {
+    let tree = Tree::new();
+    for arguments in
+        [&["--remove", "--dry-run"][..], &["--dry-run"], &[""], &["--help", "--remove"]]
+    {
+        let output = tree.installer("/usr", arguments).output().unwrap();
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
+        assert!(output.stderr.starts_with(b"usage: "), "{arguments:?}");
+    }
+    assert_eq!(tree.all("f"), Vec::<String>::new());
+}
+
+#[test]
+fn installer_resolves_relative_paths_from_the_current_directory() {
+    let tree = Tree::new();
+    fs::copy(env!("CARGO_BIN_EXE_hushwire"), tree.path().join("built")).unwrap();
+    let mut command = tree.installer("own", &[]);
+    command.current_dir(tree.path()).env("DESTDIR", "stage").env("BINARY", "built");
+    run(command);
+    let place = tree.path().join("stage").join(tree.path().strip_prefix("/").unwrap()).join("own");
+    assert!(place.join("bin/hushwire").is_file());
+}
+
+#[test]
+fn installed_directories_are_open_to_all_users() {
+    let tree = Tree::new();
+    let installer = tree.installer("/usr/local", &[]);
+    let mut command = Command::new("sh");
+    command.args(["-c", "umask 077; exec \"$0\""]).arg(installer.get_program());
+    command.current_dir(installer.get_current_dir().unwrap());
+    command.envs(installer.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    run(command);
+    let closed: Vec<_> =
+        tree.all("d").into_iter().filter(|found| !found.starts_with("755 ")).collect();
+    assert_eq!(closed, Vec::<String>::new());
+}
