@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::http;
 use super::lab::{Family, Lab, overlay, with_port};
 use super::machine::Machine;
 use super::process::Process;
 use super::tunnel::Tunnel;
-use super::{Scratch, seconds, wait_for};
+use super::{Scratch, http, seconds, wait_for};
 
 /// The smallest configuration that Alertmanager accepts.
 pub(crate) const CONFIGURATION: &str = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n";
@@ -259,4 +258,17 @@ pub(crate) fn members(count: usize, family: Family) -> Vec<String> {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
+}
+
+/// A key in every message that Alertmanager sends over TCP.
+pub(crate) const SIGNATURE: &str = "Algo";
+
+/// Returns the flags for no cluster label, and for one if this Alertmanager knows labels.
+pub(crate) fn labels(machine: &Machine) -> Vec<&'static [&'static str]> {
+    let help = machine.attempt("prometheus-alertmanager", &["--help"]);
+    let help = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).into_owned();
+    let mut labels: Vec<&[&str]> = vec![&[]];
+    // Alertmanager 0.25 has none. `scripts/unstable.sh` runs these tests with a newer one.
+    labels.extend(help.contains("--cluster.label").then_some(&["--cluster.label=prod"][..]));
+    labels
 }

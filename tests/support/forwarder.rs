@@ -15,9 +15,11 @@ use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use super::lab::{Family, Lab};
 use super::machine::Machine;
 use super::message::Message;
 use super::millis;
+use super::tunnel::Identity;
 
 /// Returns the forwarder's address that stands for a machine of the lab (1 or 2).
 pub(crate) fn stand_in(number: usize) -> String {
@@ -204,4 +206,14 @@ fn describe(records: &[Record]) -> String {
 /// Locks a mutex, also after another thread panicked with it: the content is only printed or counted.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// Starts a forwarder on the switch, and returns two identities whose endpoints are its ports.
+pub(crate) fn over_a_forwarder(lab: &Lab) -> (Forwarder, Vec<Identity>) {
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    for (number, identity) in (1..).zip(&mut identities) {
+        identity.endpoint = Some(stand_in(number));
+    }
+    let sides = ["192.0.2.1:52001", "192.0.2.2:52002"];
+    (Forwarder::start(&lab.switch, sides), identities)
 }

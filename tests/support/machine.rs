@@ -187,3 +187,9 @@ fn rebind<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     }
     bind()
 }
+
+/// Adds a rule to the host firewall of a machine, in the table `inet host`.
+pub(crate) fn filter(machine: &Machine, hook: &str, rule: &str) {
+    let chain = format!("chain {hook} {{ type filter hook {hook} priority filter; {rule}; }}");
+    machine.run("nft", &[&format!("table inet host {{ {chain}; }}")]);
+}

@@ -6,6 +6,7 @@
 //! - [`manager`]: a service manager that starts hushwire, receives its messages and keeps its descriptors
 //! - [`wireguard`]: wireguard-go or boringtun-cli in a machine, as a peer of hushwire
 //! - [`alertmanager`]: a stock Alertmanager in a machine, used over its HTTP interface ([`http`])
+//! - [`doctor`]: the findings of `hushwire doctor`, and a healthy cluster
 //! - [`docker`]: Docker in a machine, with images of local files
 //! - [`older`]: a program as on an older kernel
 //! - [`iperf3`]: throughput between two machines; [`pings`]: lost echo requests
@@ -23,6 +24,7 @@ pub(crate) mod alertmanager;
 pub(crate) mod capture;
 pub(crate) mod checksums;
 pub(crate) mod docker;
+pub(crate) mod doctor;
 pub(crate) mod forwarder;
 pub(crate) mod frames;
 pub(crate) mod guides;

@@ -5,6 +5,7 @@
 //! (`PR_SET_PDEATHSIG`, set by `setpriv`).
 
 use std::fs::File;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -225,4 +226,15 @@ impl Drop for Process {
         }
         self.kill();
     }
+}
+
+/// Writes a shell script to a new directory. Returns that, and the argument of `env` that puts it first in the path.
+pub(crate) fn fake_program(name: &str, script: &str) -> (Scratch, String) {
+    let directory = Scratch::new(name);
+    let program = directory.path().join(name);
+    std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("cannot write a file");
+    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755))
+        .expect("it is there");
+    let path = format!("PATH={}:/usr/bin:/bin", directory.path().display());
+    (directory, path)
 }

@@ -69,3 +69,8 @@ fn idle_time() -> Duration {
     let ticks = text.split_whitespace().nth(4).and_then(|word| word.parse::<u64>().ok());
     Duration::from_millis(TICK * ticks.expect("a number of ticks") / processors.max(1) as u64)
 }
+
+pub(crate) fn now() -> u64 {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    now.expect("it is after 1970").as_secs()
+}

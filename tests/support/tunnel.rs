@@ -356,3 +356,36 @@ fn write_secret(directory: &Scratch, name: &str, text: &str) {
     let owner_only = std::fs::Permissions::from_mode(0o600);
     std::fs::set_permissions(&path, owner_only).expect("cannot change a file's mode");
 }
+
+/// Returns once the parent has polled the gossip port, which it does before it corrects the interface.
+pub(crate) fn wait_for_poll(tunnel: &Tunnel<'_>) {
+    // The first correction may belong to a check that had already begun.
+    for _ in 0..2 {
+        tunnel.machine().ip("link set hush0 txqueuelen 4000");
+        wait_for("a correction", seconds(30), || {
+            (!tunnel.machine().ip("link show hush0").contains("qlen 4000")).then_some(())
+        });
+    }
+}
+
+/// Waits as a script does, until the next Alertmanager may restart.
+#[track_caller]
+pub(crate) fn wait_for_cluster(tunnel: &Tunnel<'_>) {
+    let output = tunnel.hushwire("wait", &["--cluster", "--timeout", "120"]);
+    println!("{}", String::from_utf8_lossy(&output.stdout));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.
+pub(crate) fn start_traced<'lab>(
+    machine: &'lab Machine,
+    head: &str,
+    calls: &str,
+) -> (Tunnel<'lab>, impl Fn() -> String) {
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let strace = ["strace", "-D", "-o", "/run/trace", "-e", calls];
+    let file = shared_file(head, &identities);
+    let mut tunnel = Tunnel::start_through(machine, &identities[0], &file, &strace);
+    tunnel.wait_until_attached();
+    (tunnel, || machine.run("cat", &["/run/trace"]))
+}

@@ -182,7 +182,7 @@ fn status_has_no_ipv6_address_where_ipv6_is_disabled() {
 fn changes_of_other_interfaces_do_not_make_the_parent_list_them_all() {
     let machine = crate::support::machine::Machine::new("machine1");
     let head = "[filter]\nallow = [\"icmp\"]\nnetwork = \"10.99.0.0/24\"";
-    let (tunnel, trace) = crate::security::privileges::start_traced(&machine, head, "trace=sendto");
+    let (tunnel, trace) = crate::support::tunnel::start_traced(&machine, head, "trace=sendto");
     let before = trace().len();
     machine.ip("link add near up type veth peer name far");
     machine.ip("address add 10.99.0.200/24 dev near");

@@ -5,19 +5,20 @@
 //! - [`reload`]: `hushwire reload` for every setting of the file
 //! - [`fallback`]: a start with the last configuration that worked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
-//! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container
+//! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container, with a [`fake_docker`]
 //! - [`conflicts`]: other programs have names, ports and addresses of the configuration; [`accidents`]: they change them
 //! - [`rest`]: an idle hushwire sleeps, and events wake it
 //! - [`older`]: older kernels
 
-pub(crate) mod accidents;
-pub(crate) mod conflicts;
-pub(crate) mod container;
-pub(crate) mod fallback;
-pub(crate) mod lifecycle;
-pub(crate) mod netns;
-pub(crate) mod older;
-pub(crate) mod reload;
-pub(crate) mod rest;
-pub(crate) mod service;
-pub(crate) mod sidecar;
+mod accidents;
+mod conflicts;
+mod container;
+pub(crate) mod fake_docker;
+mod fallback;
+mod lifecycle;
+mod netns;
+mod older;
+mod reload;
+mod rest;
+mod service;
+mod sidecar;

@@ -4,7 +4,7 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::daemon::container::{Answer, Docker, HEAD};
+use crate::daemon::fake_docker::{Answer, Docker, HEAD};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;

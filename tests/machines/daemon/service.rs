@@ -150,7 +150,7 @@ fn gossip_of_an_outage_survives_each_interruption_and_is_never_stored_in_plainte
         setup.ping();
         wait_for("an empty file", seconds(30), || (!has_gossip(&setup)).then_some(()));
         // The keepalives of machine1 still arrive, and look like acknowledgements for some seconds.
-        crate::diagnosis::doctor::filter(lab.machine(1), "input", "iifname eth0 drop");
+        crate::support::machine::filter(lab.machine(1), "input", "iifname eth0 drop");
         let gossip = [GOSSIP, &[number]].concat();
         let sent = || setup.status().peers[0].counters.tx_bytes;
         let before = sent();

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::diagnosis::doctor::diagnosed;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::doctor::diagnosed;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::Process;
@@ -173,7 +173,7 @@ fn doctor_names_the_redirect_of_a_service_mesh() {
 #[test]
 fn doctor_takes_source_nat_for_no_stale_name() {
     let lab = Lab::new(2);
-    let hosts = crate::network::names::Hosts::new(lab.machine(1));
+    let hosts = crate::network::hosts::Hosts::new(lab.machine(1));
     hosts.set(&["192.0.2.77"]);
     let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
     // Its datagrams come from another address than its name has, as from a node.

@@ -6,10 +6,9 @@
 use hushwire::tunnel::{PresharedKey, PrivateKey};
 use serde_json::Value;
 
-use crate::diagnosis::doctor::{all_healthy, failures, healthy};
-use crate::diagnosis::history::now;
+use crate::support::doctor::{all_healthy, failures, healthy};
 use crate::support::lab::{Family, Lab};
-use crate::support::stopwatch::Stopwatch;
+use crate::support::stopwatch::{Stopwatch, now};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{random_bytes, seconds, wait_for};
 
@@ -311,7 +310,7 @@ impl Site<'_> {
     }
 
     fn filter(&self, number: usize, hook: &str, rule: &str) {
-        crate::diagnosis::doctor::filter(self.lab.machine(number), hook, rule);
+        crate::support::machine::filter(self.lab.machine(number), hook, rule);
     }
 
     fn remove_rules(&self) {

@@ -2,75 +2,24 @@
 //!
 //! A cause has the name of its paragraph in hushwire(8).
 
-use std::process::Output;
-
 use hushwire::tunnel::{PresharedKey, PrivateKey, Trouble};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::gossip::recovery::over_a_forwarder;
-use crate::network::names::{self, Hosts};
-use crate::rollout::rolling::wait_for_cluster;
+use crate::network::hosts::{self, Hosts};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION};
+use crate::support::doctor::{
+    FAST_RECONNECT, alertmanager, all_healthy, assert_says, diagnosed, failures, healthy,
+};
+use crate::support::forwarder::over_a_forwarder;
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
 use crate::support::older::without;
 use crate::support::process::need;
-use crate::support::stopwatch::Stopwatch;
-use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{
+    GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file, wait_for_cluster,
+};
 use crate::support::{Scratch, guides, millis, random_bytes, seconds, wait_for};
-
-const MANUAL: &str = include_str!("../../../config/man/hushwire.8");
-
-/// Members of the cluster connect again each second, and not each 10 s.
-const FAST_RECONNECT: [&str; 2] =
-    ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
-
-/// Returns the failures that `hushwire doctor` has printed, as "subject: cause". The text fits a terminal.
-#[track_caller]
-pub(crate) fn failures(output: &Output) -> Vec<String> {
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(!text.contains("CVE-"), "a binary cannot know which releases are vulnerable: {text}");
-    let (mut failures, mut subject, mut is_failure) = (Vec::new(), "", false);
-    for line in text.lines() {
-        assert!(line.chars().count() <= 80 || line.contains("/hushwire.toml"), "{text}");
-        if !line.starts_with(' ') && !line.is_empty() {
-            subject = line;
-        } else if line.starts_with("  - ") {
-            failures.push(format!("{subject}: not checked"));
-        } else if let Some(cause) = line.strip_prefix("      see hushwire(8), ") {
-            let cause = cause.trim_matches('"');
-            assert!(MANUAL.contains(&format!("\n.TP\n.B {cause}\n")), "no paragraph for {cause}");
-            failures.extend(is_failure.then(|| format!("{subject}: {cause}")));
-        } else if !line.starts_with("    ") {
-            is_failure = line.starts_with("  ✗ ");
-        }
-    }
-    let code = i32::from(text.contains(" ✗ "));
-    assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
-    failures
-}
-
-/// Panics unless a text has these words, wherever its lines end.
-#[track_caller]
-pub(crate) fn assert_says(text: &str, expected: &str) {
-    assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected), "{text}");
-}
-
-/// Waits until `hushwire doctor` names exactly these causes, and returns its text.
-#[track_caller]
-pub(crate) fn diagnosed(tunnel: &Tunnel<'_>, what: &str, expected: &[&str]) -> String {
-    let watch = Stopwatch::start();
-    loop {
-        let output = tunnel.hushwire("doctor", &[]);
-        let text = String::from_utf8_lossy(&output.stdout);
-        if failures(&output) == expected {
-            println!("== {what}, after {:.1?}\n{text}", watch.elapsed());
-            return text.into_owned();
-        }
-        assert!(!watch.is_over(seconds(30)), "{what}: {text}, expected {expected:?}");
-    }
-}
 
 #[test]
 fn reason_why_hushwire_does_not_start_is_named() {
@@ -126,44 +75,6 @@ fn kernel_without_inet_diag_gets_a_warning() {
     assert_says(&tunnel.said("status"), WARNING);
     assert_says(&tunnel.process().log(), WARNING);
     assert_says(&diagnosed(tunnel, "no inet_diag", &[]), WARNING);
-}
-
-/// Adds a rule to the host firewall of a machine, in the table `inet host`.
-pub(crate) fn filter(machine: &Machine, hook: &str, rule: &str) {
-    let chain = format!("chain {hook} {{ type filter hook {hook} priority filter; {rule}; }}");
-    machine.run("nft", &[&format!("table inet host {{ {chain}; }}")]);
-}
-
-/// Starts Alertmanager beside a tunnel.
-pub(crate) fn alertmanager<'lab>(
-    lab: &'lab Lab,
-    number: usize,
-    flags: &[&str],
-) -> Alertmanager<'lab> {
-    let flags: Vec<_> = FAST_RECONNECT.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
-    Alertmanager::start(lab.machine(number), &flags)
-}
-
-/// Starts hushwire and Alertmanager on machines 1, 2, …, and waits until all are healthy.
-pub(crate) fn healthy<'lab>(
-    lab: &'lab Lab,
-    identities: &[Identity],
-) -> (Vec<Tunnel<'lab>>, Vec<Alertmanager<'lab>>) {
-    let tunnels = Tunnel::start_all(lab, identities);
-    let alertmanagers = (1..).zip(&tunnels).map(|(number, tunnel)| {
-        let flags = tunnel.alertmanager_flags();
-        alertmanager(lab, number, &flags.iter().map(String::as_str).collect::<Vec<_>>())
-    });
-    let alertmanagers = alertmanagers.collect();
-    all_healthy(&tunnels);
-    (tunnels, alertmanagers)
-}
-
-#[track_caller]
-pub(crate) fn all_healthy(tunnels: &[Tunnel<'_>]) {
-    for tunnel in tunnels {
-        diagnosed(tunnel, "healthy", &[]);
-    }
 }
 
 #[test]
@@ -298,7 +209,7 @@ fn second_cluster_on_the_machine_is_no_open_port() {
     let listen = "--cluster.listen-address=192.0.2.1:9094";
     let arguments = files.path().join("arguments");
     std::fs::write(&arguments, listen).expect("cannot write a file");
-    let tls = crate::rollout::migration::tls_flag(&files);
+    let tls = crate::rollout::old_cluster::tls_flag(&files);
     let hidden = format!("@{}", arguments.display());
     for (name, flags) in [(program, &[listen, &tls][..]), ("grafana", &[&hidden])] {
         let script = format!("exec -a {name} {program} \"$@\"");
@@ -492,7 +403,7 @@ fn peer_without_a_known_address_is_named() {
     let lab = Lab::new(2);
     let hosts = Hosts::new(lab.machine(1));
     hosts.set(&["192.0.2.2"]);
-    let mut identities = names::identities();
+    let mut identities = hosts::identities();
     for (number, identity) in (1..).zip(&mut identities) {
         identity.allowed_ips = vec![format!("{}/128", overlay(number, Family::V6))];
     }

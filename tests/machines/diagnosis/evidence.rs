@@ -2,12 +2,10 @@
 
 use hushwire::tunnel::PresharedKey;
 
-use crate::daemon::container::{Answer, Docker};
-use crate::diagnosis::doctor::{
-    alertmanager, all_healthy, assert_says, diagnosed, failures, filter,
-};
+use crate::daemon::fake_docker::{Answer, Docker};
+use crate::support::doctor::{alertmanager, all_healthy, assert_says, diagnosed, failures};
 use crate::support::lab::{Family, Lab};
-use crate::support::machine::Machine;
+use crate::support::machine::{Machine, filter};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, millis, random_bytes, seconds, wait_for};
 
@@ -219,7 +217,7 @@ fn check_warns_of_a_setting_in_only_one_of_two_blocks() {
 fn packet_loss_is_not_blamed_on_a_firewall_or_the_mtu() {
     let lab = Lab::new(2);
     let (tunnels, _alertmanagers) =
-        crate::diagnosis::doctor::healthy(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        crate::support::doctor::healthy(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let loss = "table bridge loss { chain forward { type filter hook forward priority 0; \
                 meta l4proto udp numgen random mod 100 < 30 drop; }; }";
     lab.switch.run("nft", &[loss]);

@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use serde::Deserialize;
 
 use crate::support::lab::{Family, Lab};
+use crate::support::stopwatch::now;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
@@ -47,18 +48,13 @@ impl Report {
 }
 
 /// Returns the exit code and the output of `hushwire doctor --at TIME`.
-pub(crate) fn ask(tunnel: &Tunnel<'_>, at: u64) -> (Option<i32>, String) {
+fn ask(tunnel: &Tunnel<'_>, at: u64) -> (Option<i32>, String) {
     text(tunnel.hushwire("doctor", &["--at", &at.to_string()]))
 }
 
 fn text(Output { status, stdout, stderr }: Output) -> (Option<i32>, String) {
     let text = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
     (status.code(), text.replace("\n    ", " ").replace("\n  ", " "))
-}
-
-pub(crate) fn now() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.expect("it is after 1970").as_secs()
 }
 
 /// Waits for a report that has the logs of all machines, and in which `ongoing` outages have not ended.

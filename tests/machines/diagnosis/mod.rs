@@ -8,12 +8,12 @@
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
 //! - [`queries`]: all machines show the same cluster
 
-pub(crate) mod agreement;
-pub(crate) mod cut;
-pub(crate) mod doctor;
-pub(crate) mod evidence;
-pub(crate) mod history;
-pub(crate) mod metrics;
-pub(crate) mod paging;
-pub(crate) mod queries;
-pub(crate) mod stray;
+mod agreement;
+mod cut;
+mod doctor;
+mod evidence;
+mod history;
+mod metrics;
+mod paging;
+mod queries;
+mod stray;

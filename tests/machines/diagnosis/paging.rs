@@ -3,13 +3,13 @@
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::diagnosis::doctor::{all_healthy, assert_says, diagnosed, filter, healthy};
-use crate::gossip::leave::wait_for_poll;
 use crate::rollout::alerts::{self, Alerts};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::doctor::{all_healthy, assert_says, diagnosed, healthy};
 use crate::support::lab::{Family, Lab};
+use crate::support::machine::filter;
 use crate::support::stopwatch::Stopwatch;
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file, wait_for_poll};
 use crate::support::{Scratch, guides, seconds, wait_for};
 
 /// The routes that kube-prometheus-stack has by default.
@@ -172,7 +172,7 @@ fn password_flag(files: &Scratch) -> String {
 fn strict_is_not_offered_without_a_member_list() {
     let (lab, files) = (Lab::new(2), Scratch::new("web"));
     let tunnels = Tunnel::start_all(&lab, &identities(2));
-    let (password, tls) = (password_flag(&files), crate::rollout::migration::tls_flag(&files));
+    let (password, tls) = (password_flag(&files), crate::rollout::old_cluster::tls_flag(&files));
     let _all = [0, 1].map(|index| start(&tunnels[index], CONFIGURATION, &[&password, &tls]));
     let text = diagnosed(&tunnels[0], "a password and TLS", &["Alertmanager: not checked"]);
     assert_says(&text, "members and version not checked");

@@ -2,11 +2,10 @@
 
 use std::io::{ErrorKind, Read, Write};
 
-use crate::diagnosis::doctor::assert_says;
-use crate::rollout::migration::tls_flag;
-use crate::security::strict::SIGNATURE;
-use crate::support::alertmanager::{Alertmanager, members};
+use crate::rollout::old_cluster::tls_flag;
+use crate::support::alertmanager::{Alertmanager, SIGNATURE, members};
 use crate::support::capture::Capture;
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, http, random_text, seconds, wait_for};
@@ -32,7 +31,7 @@ fn leaks(strict: &str) -> bool {
         text.lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
     };
     assert_eq!(strays(), Some(0));
-    let healthy = crate::diagnosis::doctor::diagnosed(&tunnels[0], "healthy", &[]);
+    let healthy = crate::support::doctor::diagnosed(&tunnels[0], "healthy", &[]);
     assert_eq!(healthy.contains("strict = \"root\""), strict.is_empty(), "{healthy}");
     assert!(!healthy.contains("once all"), "no machine is older: {healthy}");
 

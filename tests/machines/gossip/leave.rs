@@ -7,11 +7,11 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::daemon::container::{Answer, Docker, HEAD};
+use crate::daemon::fake_docker::{Answer, Docker, HEAD};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file, wait_for_poll};
 use crate::support::{http, median_and_worst, millis, seconds, wait_for};
 
 const NO_PROBES: &str = "--cluster.probe-interval=1h";
@@ -46,17 +46,6 @@ fn wait_for_names(lab: &Lab, count: usize) {
         };
         views.iter().all(is_right).then_some(())
     });
-}
-
-/// Returns once the parent has polled the gossip port, which it does before it corrects the interface.
-pub(crate) fn wait_for_poll(tunnel: &Tunnel<'_>) {
-    // The first correction may belong to a check that had already begun.
-    for _ in 0..2 {
-        tunnel.machine().ip("link set hush0 txqueuelen 4000");
-        wait_for("a correction", seconds(30), || {
-            (!tunnel.machine().ip("link show hush0").contains("qlen 4000")).then_some(())
-        });
-    }
 }
 
 #[test]

@@ -6,10 +6,10 @@
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
 //! - [`outage`]: silences made in an outage arrive when it ends
 
-pub(crate) mod cluster;
-pub(crate) mod join;
-pub(crate) mod leave;
-pub(crate) mod outage;
-pub(crate) mod recovery;
-pub(crate) mod removal;
-pub(crate) mod stall;
+mod cluster;
+mod join;
+mod leave;
+mod outage;
+mod recovery;
+mod removal;
+mod stall;

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use crate::gossip::recovery::over_a_forwarder;
 use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::forwarder::over_a_forwarder;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};

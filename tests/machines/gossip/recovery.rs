@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::support::alertmanager::{Alertmanager, members};
-use crate::support::forwarder::{Forwarder, stand_in};
+use crate::support::forwarder::over_a_forwarder;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds};
@@ -76,16 +76,6 @@ fn delayed_repeated_and_reordered_datagrams_lose_no_member() {
         rules.reorder_every = 3;
         Duration::ZERO
     });
-}
-
-/// Starts a forwarder on the switch, and returns two identities whose endpoints are its ports.
-pub(crate) fn over_a_forwarder(lab: &Lab) -> (Forwarder, Vec<Identity>) {
-    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
-    for (number, identity) in (1..).zip(&mut identities) {
-        identity.endpoint = Some(stand_in(number));
-    }
-    let sides = ["192.0.2.1:52001", "192.0.2.2:52002"];
-    (Forwarder::start(&lab.switch, sides), identities)
 }
 
 /// Two Alertmanagers create silences during the `accident` and for 8 s after it, twice the time after which

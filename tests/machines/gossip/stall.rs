@@ -3,9 +3,9 @@
 
 use std::io::{ErrorKind, Read, Write};
 
-use crate::diagnosis::doctor::filter;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab, overlay, underlay, with_port};
+use crate::support::machine::filter;
 use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{random_text, seconds, wait_for};
 

@@ -7,8 +7,8 @@ use std::os::unix::process::ExitStatusExt;
 use fastrand::Rng;
 use nix::sys::signal::Signal;
 
-use crate::diagnosis::doctor::diagnosed;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::doctor::diagnosed;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::{Process, finish};

@@ -4,9 +4,9 @@
 
 use nix::sys::signal::Signal;
 
-use crate::diagnosis::doctor::assert_says;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION};
 use crate::support::capture::Capture;
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};

@@ -4,8 +4,8 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::diagnosis::doctor::{assert_says, diagnosed};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::doctor::{assert_says, diagnosed};
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, random_text, seconds, wait_for};

@@ -2,7 +2,7 @@
 
 use std::thread::sleep;
 
-use crate::network::names::Hosts;
+use crate::network::hosts::Hosts;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab, underlay};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};

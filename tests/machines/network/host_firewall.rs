@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use hushwire::health::status::Refused;
 use hushwire::tunnel::{GossipPort, Trouble};
 
-use crate::diagnosis::doctor::diagnosed;
 use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::doctor::diagnosed;
 use crate::support::lab::{Family, Lab, overlay, with_port};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};

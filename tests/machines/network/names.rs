@@ -3,41 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
-use crate::support::lab::{Family, Lab, underlay};
-use crate::support::machine::Machine;
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, seconds, wait_for};
 use hushwire::tunnel::Trouble;
 
-/// A hosts file that only one machine sees.
-pub(crate) struct Hosts(Scratch);
-
-impl Hosts {
-    pub(crate) fn new(machine: &Machine) -> Self {
-        let hosts = Self(Scratch::new("hosts"));
-        hosts.set(&[]);
-        let file = hosts.0.path().join("hosts").display().to_string();
-        machine.run("mount", &["--bind", &file, "/etc/hosts"]);
-        hosts
-    }
-
-    /// Sets the addresses of `machine2.test`. Writes to the same file, because it is mounted.
-    pub(crate) fn set(&self, addresses: &[&str]) {
-        let lines = addresses.iter().map(|address| format!("{address} machine2.test\n"));
-        let file = self.0.path().join("hosts");
-        fs::write(file, lines.collect::<String>()).expect("cannot write a file");
-    }
-}
-
-/// machine1 knows machine2 by its name. machine2 has no endpoint and cannot initiate.
-pub(crate) fn identities() -> Vec<Identity> {
-    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
-    identities[0].endpoint = None;
-    identities[1].endpoint = Some("machine2.test:51820".to_owned());
-    identities
-}
+use crate::network::hosts::{Hosts, identities};
+use crate::support::lab::{Family, Lab, underlay};
+use crate::support::machine::Machine;
+use crate::support::process::fake_program;
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::{seconds, wait_for};
 
 fn wait_for_session(tunnel: &Tunnel<'_>, address: &str, limit: u64) {
     let (_, time) = wait_for(&format!("a session with {address}"), seconds(limit), || {
@@ -100,16 +74,6 @@ fn name_is_resolved_after_the_hosts_file_was_replaced() {
     others.set(&[&underlay(2, Family::V4)]);
     wait_for_session(&tunnels[0], &underlay(2, Family::V4), 10);
     assert_eq!(tunnels[0].worker(), worker, "sessions with other peers were lost");
-}
-
-/// Writes a shell script to a new directory. Returns that, and the argument of `env` that puts it first in the path.
-pub(crate) fn fake_program(name: &str, script: &str) -> (Scratch, String) {
-    let directory = Scratch::new(name);
-    let program = directory.path().join(name);
-    fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("cannot write a file");
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("it is there");
-    let path = format!("PATH={}:/usr/bin:/bin", directory.path().display());
-    (directory, path)
 }
 
 /// glibc takes this long if two of three name servers are silent for two search domains.

@@ -10,7 +10,7 @@
 
 use std::net::UdpSocket;
 
-use crate::diagnosis::doctor::assert_says;
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use hushwire::tunnel::{Tcp, Trouble};
 use nix::sys::socket::{setsockopt, sockopt::RcvBufForce};
 
-use crate::network::names::{self, Hosts};
+use crate::network::hosts::{self, Hosts};
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab, underlay};
@@ -205,7 +205,7 @@ fn broken_fallback_is_reported_while_udp_works() {
 
 /// Starts two machines, of which only machine2 has endpoints.
 fn start_with_endpoints<'lab>(lab: &'lab Lab, endpoints: &[&str]) -> Vec<Tunnel<'lab>> {
-    let mut identities = names::identities();
+    let mut identities = hosts::identities();
     (identities[1].endpoint, identities[1].extra) = (None, format!("endpoint = {endpoints:?}"));
     Tunnel::start_all(lab, &identities)
 }
@@ -256,7 +256,7 @@ fn name_of_one_transport_is_resolved_again_while_the_other_works() {
 #[test]
 fn tcp_addresses_are_dialed_without_waiting_for_silent_ones() {
     let lab = Lab::new(2);
-    crate::diagnosis::doctor::filter(lab.machine(2), "input", "tcp dport { 441, 442, 443 } drop");
+    crate::support::machine::filter(lab.machine(2), "input", "tcp dport { 441, 442, 443 } drop");
     let endpoints = ["tcp:192.0.2.2:441", "tcp:192.0.2.2:442", "tcp:192.0.2.2:443"];
     let tunnels = start_with_endpoints(&lab, &endpoints);
     wait_for("several attempts at once", seconds(30), || {
@@ -284,7 +284,7 @@ fn full_resend_buffer_arrives_over_a_slow_connection() {
     receiver.set_nonblocking(true).expect("a socket");
     wait_for_transport(&tunnels[0], "machine2", false, false);
     drop_udp(lab.machine(2));
-    crate::diagnosis::doctor::filter(lab.machine(2), "input", "iifname eth0 drop");
+    crate::support::machine::filter(lab.machine(2), "input", "iifname eth0 drop");
     wait_for("machine2 to be down", seconds(30), || {
         (!tunnels[0].peer("machine2").up).then_some(())
     });

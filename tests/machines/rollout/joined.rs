@@ -4,11 +4,11 @@
 
 use nix::sys::signal::Signal;
 
-use crate::diagnosis::doctor::{assert_says, filter};
-use crate::rollout::migration::{behind_forwarders, forwarders, tls_flag};
-use crate::security::strict::labels;
-use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::rollout::old_cluster::{behind_forwarders, forwarders, old_flags, tls_flag};
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, labels, members};
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
+use crate::support::machine::filter;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
 use crate::support::{Scratch, seconds, wait_for};
 
@@ -202,16 +202,6 @@ fn member_with_tls_is_refused_without_a_wait() {
     let output = start_tunnels(&lab, 1)[0].hushwire("wait", &["--joined"]);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.starts_with("hushwire: Alertmanager has --cluster.tls-config"), "{said}");
-}
-
-/// Returns the flags of a member that listens on all addresses. It joins the first two machines.
-pub(super) fn old_flags(number: usize) -> Vec<String> {
-    let peers = (1..=2).filter(|peer| *peer != number);
-    let peers = peers.map(|peer| format!("--cluster.peer=192.0.2.{peer}:9094"));
-    [format!("--cluster.advertise-address=192.0.2.{number}:9094")]
-        .into_iter()
-        .chain(peers)
-        .collect()
 }
 
 /// Starts three members that go on listing one that no longer answers.

@@ -9,66 +9,21 @@
 //! The same goes from machine2 to machine1. socat brings the datagrams to HAProxy. There is no TLS here, which makes
 //! no difference to Alertmanager.
 
-use std::process::Command;
-
-use crate::diagnosis::doctor::failures;
 use crate::rollout::alerts::{Alerts, CONFIGURATION};
-use crate::rollout::rolling::wait_for_cluster;
-use crate::security::strict::SIGNATURE;
-use crate::support::alertmanager::{Alertmanager, members};
+use crate::rollout::old_cluster::{
+    behind_forwarders, forwarders, plaintext, tls_flag, wait_until_ready,
+};
+use crate::support::alertmanager::{Alertmanager, SIGNATURE, members};
 use crate::support::capture::Capture;
+use crate::support::doctor::failures;
 use crate::support::lab::{Family, Lab};
-use crate::support::machine::Machine;
-use crate::support::process::{Process, need, succeed};
-use crate::support::tunnel::{Identity, Tunnel};
-use crate::support::{Scratch, random_text, seconds, wait_for};
+use crate::support::tunnel::{Identity, Tunnel, wait_for_cluster};
+use crate::support::{Scratch, random_text, seconds};
 
 const PAGE: &str = include_str!("../../../config/migration/three-steps/README.md");
 
-/// HAProxy on one machine. It takes datagrams from socat by a UNIX socket, as a stream.
-const HAPROXY: &str = "\
-defaults
-    mode tcp
-    timeout connect 5s
-    timeout client 60s
-    timeout server 60s
-listen to-peer-tcp
-    bind 127.0.0.1:8084
-    server peer PEER:9443
-listen to-peer-udp
-    bind unix@/run/to-peer.sock
-    server peer PEER:9444
-listen from-peer-tcp
-    bind :9443
-    server alertmanager 127.0.0.1:9094
-listen from-peer-udp
-    bind :9444
-    server socat unix@/run/from-peer.sock
-";
-
 /// The options of `hushwire exec` and `hushwire attach` in each step.
 const STEPS: [&[&str]; 3] = [&["--migrate", "listen"], &["--migrate", "advertise"], &[]];
-
-/// Returns the flags of both members of a plaintext cluster. `kind` is `listen` or `advertise`.
-pub(crate) fn plaintext(kind: &str) -> [Vec<String>; 2] {
-    [(1, 2), (2, 1)].map(|(own, peer)| {
-        vec![
-            format!("--cluster.{kind}-address=192.0.2.{own}:9094"),
-            format!("--cluster.peer=192.0.2.{peer}:9094"),
-        ]
-    })
-}
-
-/// Returns the flags of both members of a cluster whose gossip passes [`forwarders`].
-pub(crate) fn behind_forwarders() -> [Vec<String>; 2] {
-    let flags = [
-        "listen-address=127.0.0.1:9094",
-        "advertise-address=127.0.0.1:8084",
-        "peer=127.0.0.1:8084",
-    ];
-    let flags = flags.map(|flag| format!("--cluster.{flag}"));
-    [flags.to_vec(), flags.to_vec()]
-}
 
 #[test]
 fn each_alert_is_notified_once_in_a_move_from_a_cluster_without_a_tunnel() {
@@ -119,43 +74,6 @@ fn gossip_is_encrypted_from_the_step_that_the_page_names() {
     assert!(!captured.datagrams.is_empty(), "the capture sees nothing");
 }
 
-/// Creates a certificate for the gossip of two machines, and returns the flag that uses it.
-pub(crate) fn tls_flag(scratch: &Scratch) -> String {
-    tls_flag_for(scratch, "IP:192.0.2.1,IP:192.0.2.2,IP:10.99.0.1,IP:10.99.0.2")
-}
-
-/// Does the same with these subject alternative names.
-pub(crate) fn tls_flag_for(scratch: &Scratch, names: &str) -> String {
-    let script = "
-        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gossip -keyout key -out cert \
-            -addext subjectAltName=$0
-        files=\"cert_file: $PWD/cert, key_file: $PWD/key\"
-        echo \"{tls_server_config: {$files}, tls_client_config: {$files, ca_file: $PWD/cert}}\" >tls.yml";
-    need("openssl");
-    succeed(Command::new("sh").args(["-ec", script, names]).current_dir(scratch.path()));
-    format!("--cluster.tls-config={}/tls.yml", scratch.path().display())
-}
-
-/// Starts HAProxy and socat on a machine, which is connected to machine `peer`.
-pub(crate) fn forwarders(machine: &Machine, peer: usize) -> (Scratch, [Process; 3]) {
-    let scratch = Scratch::new("haproxy");
-    let file = scratch.path().join("haproxy.cfg");
-    let text = HAPROXY.replace("PEER", &format!("192.0.2.{peer}"));
-    std::fs::write(&file, text).expect("cannot write a file");
-    let from_peer = ["UNIX-LISTEN:/run/from-peer.sock,fork,unlink-early", "UDP4:127.0.0.1:9094"];
-    let to_peer = ["UDP4-RECVFROM:8084,bind=127.0.0.1,fork", "UNIX-CONNECT:/run/to-peer.sock"];
-    let haproxy = ["-db", "-f", &file.display().to_string()];
-    let processes = [
-        machine.start("socat", &from_peer),
-        machine.start("haproxy", &haproxy),
-        machine.start("socat", &to_peer),
-    ];
-    wait_for("HAProxy to listen", seconds(10), || {
-        machine.run("ss", &["-Hltn", "sport = 8084"]).contains(":8084").then_some(())
-    });
-    (scratch, processes)
-}
-
 /// Starts Alertmanagers with their old flags, and restarts one after the other through the launcher for each step.
 fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], forwarders: impl Sized) {
     Alerts::watch(lab, 2, |alerts| {
@@ -189,13 +107,4 @@ fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], forwarders
         drop(forwarders);
         alerts.assert_notified_once();
     });
-}
-
-pub(crate) fn wait_until_ready(alertmanagers: &[Alertmanager<'_>; 2]) {
-    for alertmanager in alertmanagers {
-        wait_for("a cluster of two", seconds(60), || {
-            let (status, members) = alertmanager.cluster();
-            (status == "ready" && members.len() == 2).then_some(())
-        });
-    }
 }

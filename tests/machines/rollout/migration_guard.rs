@@ -2,8 +2,8 @@
 
 use hushwire::health::cluster::GossipPort;
 
-use crate::diagnosis::doctor::assert_says;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, NEXT_STATE_EXCHANGE, members};
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};

@@ -1,4 +1,4 @@
-//! A live cluster moves to hushwire, and restarts.
+//! A live cluster moves to hushwire, and restarts. [`old_cluster`] has its setups before the move.
 //!
 //! - [`joined`]: what `wait --joined`, `doctor` and the log say while it moves by a rolling restart
 //! - [`standing`]: what `check --json` tells automation on the way
@@ -8,9 +8,10 @@
 //! - [`rolling`]: its Alertmanagers restart
 
 pub(crate) mod alerts;
-pub(crate) mod joined;
-pub(crate) mod migration;
-pub(crate) mod migration_guard;
-pub(crate) mod rolling;
-pub(crate) mod standing;
-pub(crate) mod switch;
+mod joined;
+mod migration;
+mod migration_guard;
+pub(crate) mod old_cluster;
+mod rolling;
+mod standing;
+mod switch;

@@ -8,10 +8,12 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 
 use crate::rollout::alerts::{Alerts, CONFIGURATION, EndOnDrop};
-use crate::rollout::migration::tls_flag;
+use crate::rollout::old_cluster::tls_flag;
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::lab::{Family, Lab};
-use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{
+    GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file, wait_for_cluster,
+};
 use crate::support::{Scratch, http, millis, seconds, wait_for};
 
 /// Three Alertmanagers without a disk of their own, as in containers, restart one after the other. All the time, each
@@ -62,14 +64,6 @@ fn assert_has_silence(lab: &Lab, silence: &str) {
         assert!(!answer.is_ok_and(is_missing), "machine{number} lacks the silence");
         sleep(millis(10));
     }
-}
-
-/// Waits as a script does, until the next Alertmanager may restart.
-#[track_caller]
-pub(crate) fn wait_for_cluster(tunnel: &Tunnel<'_>) {
-    let output = tunnel.hushwire("wait", &["--cluster", "--timeout", "120"]);
-    println!("{}", String::from_utf8_lossy(&output.stdout));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Waits until `wait --cluster` fails for exactly this reason.

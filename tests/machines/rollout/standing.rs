@@ -6,8 +6,7 @@ use std::thread::{scope, sleep};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::joined::old_flags;
-use super::migration::tls_flag;
+use crate::rollout::old_cluster::{old_flags, tls_flag};
 use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};

@@ -1,14 +1,13 @@
 //! A live cluster moves to hushwire by the switch of the migration guide, and back again: all members but one
 //! stop, that one restarts, and the others follow. The old transports are those of [`crate::rollout::migration`].
 
-use crate::diagnosis::doctor::failures;
 use crate::rollout::alerts::{Alerts, CONFIGURATION};
-use crate::rollout::migration::{
+use crate::rollout::old_cluster::{
     behind_forwarders, forwarders, plaintext, tls_flag_for, wait_until_ready,
 };
-use crate::security::strict::SIGNATURE;
-use crate::support::alertmanager::{Alertmanager, members};
+use crate::support::alertmanager::{Alertmanager, SIGNATURE, members};
 use crate::support::capture::Capture;
+use crate::support::doctor::failures;
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, PORT, Tunnel, shared_file};
 use crate::support::{Scratch, random_text, seconds, wait_for};

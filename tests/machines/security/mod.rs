@@ -7,17 +7,18 @@
 //! - [`unlisted`]: nor for members that the file here does not have
 //! - [`strict`]: a member outside the overlay gets no plaintext, and no page is blocked
 //! - [`rulesets`]: rules of all firewalls are flushed, saved and loaded
-//! - [`keys`]: keys in memory, in outputs, and their rotation
+//! - [`keys`]: keys in [`memory`], in outputs, and their rotation
 //! - [`privileges`]: capabilities and file access of each process
 
-pub(crate) mod attacker;
-pub(crate) mod attacks;
+mod attacker;
+mod attacks;
 pub(crate) mod attempts;
-pub(crate) mod closed;
+mod closed;
 pub(crate) mod crafted;
-pub(crate) mod keys;
-pub(crate) mod outsider;
-pub(crate) mod privileges;
-pub(crate) mod rulesets;
-pub(crate) mod strict;
-pub(crate) mod unlisted;
+mod keys;
+pub(crate) mod memory;
+mod outsider;
+mod privileges;
+mod rulesets;
+mod strict;
+mod unlisted;

@@ -8,15 +8,15 @@ use hushwire::sys::sandbox::{self, Files, Landlock};
 use landlock::{AccessFs, CompatLevel, Compatible, Ruleset, RulesetAttr};
 use nix::sys::signal::Signal;
 
-use crate::network::names::{self, fake_program};
-use crate::security::keys::places;
+use crate::network::hosts;
+use crate::security::memory::places;
 use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
-use crate::support::process::Process;
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::process::{Process, fake_program};
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file, start_traced};
 use crate::support::{Scratch, older, seconds, wait_for};
-use crate::wireguard::bare::Device;
+use crate::wireguard::device::Device;
 
 // Capabilities of linux/capability.h.
 const NET_BIND_SERVICE: u64 = 1 << 10;
@@ -137,7 +137,7 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
          if socat -u /dev/null UNIX-CONNECT:/run/docker.sock; then read=\"$read docker\"; fi
          echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/systemd/resolve/io.systemd.Resolve",
     );
-    let identities = names::identities();
+    let identities = hosts::identities();
     let file = shared_file("[interface]\npreshared_key_file = \"cluster.psk\"", &identities);
     let keys = Tunnel::write_files(&identities[0], &file);
     let directory = keys.path().display().to_string();
@@ -299,20 +299,6 @@ fn frozen_decoder(command: &Process, format: &str) -> Option<u32> {
         command.signal(Signal::SIGCONT);
     }
     decoder
-}
-
-/// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.
-pub(crate) fn start_traced<'lab>(
-    machine: &'lab Machine,
-    head: &str,
-    calls: &str,
-) -> (Tunnel<'lab>, impl Fn() -> String) {
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let strace = ["strace", "-D", "-o", "/run/trace", "-e", calls];
-    let file = shared_file(head, &identities);
-    let mut tunnel = Tunnel::start_through(machine, &identities[0], &file, &strace);
-    tunnel.wait_until_attached();
-    (tunnel, || machine.run("cat", &["/run/trace"]))
 }
 
 #[test]

@@ -6,17 +6,14 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::thread::sleep;
 
-use crate::rollout::migration::tls_flag;
-use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::rollout::old_cluster::tls_flag;
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, SIGNATURE, labels, members};
 use crate::support::capture::{Capture, Captured};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::Process;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, http, random_text, seconds, wait_for};
-
-/// A key in every message that Alertmanager sends over TCP.
-pub(crate) const SIGNATURE: &str = "Algo";
 
 /// Makes a plaintext member retry each second, so that a short test sees many attempts.
 const EAGER: [&str; 2] = ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
@@ -136,16 +133,6 @@ fn sent_gossip(captured: &Captured) -> usize {
     let is_ours = |packet: &&Vec<u8>| packet.get(12..16) == Some(&[192, 0, 2, 1]);
     let is_gossip = |packet: &&Vec<u8>| packet.windows(4).any(|it| it == SIGNATURE.as_bytes());
     captured.raw().iter().filter(is_ours).filter(is_gossip).count()
-}
-
-/// Returns the flags for no cluster label, and for one if this Alertmanager knows labels.
-pub(crate) fn labels(machine: &Machine) -> Vec<&'static [&'static str]> {
-    let help = machine.attempt("prometheus-alertmanager", &["--help"]);
-    let help = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).into_owned();
-    let mut labels: Vec<&[&str]> = vec![&[]];
-    // Alertmanager 0.25 has none. `scripts/unstable.sh` runs these tests with a newer one.
-    labels.extend(help.contains("--cluster.label").then_some(&["--cluster.label=prod"][..]));
-    labels
 }
 
 /// Starts a plaintext cluster on machines 1 and 2.

@@ -8,7 +8,7 @@ use hushwire::tunnel::PrivateKey;
 use crate::support::lab::Lab;
 use crate::support::machine::Machine;
 use crate::support::{random_bytes, seconds, wait_for};
-use crate::wireguard::bare::{Device, secret, wg_set};
+use crate::wireguard::device::{Device, secret, wg_set};
 
 fn key() -> PrivateKey {
     PrivateKey::from_random(random_bytes())

@@ -8,7 +8,7 @@ use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{random_bytes, seconds, wait_for};
-use crate::wireguard::bare::secret;
+use crate::wireguard::device::secret;
 
 /// Runs `wg set hush0` with these words; returns what it prints on standard error.
 fn set(machine: &Machine, words: &str) -> String {

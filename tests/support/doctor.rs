@@ -1,0 +1,93 @@
+//! Runs `hushwire doctor` and reads its findings, and starts a cluster that it finds healthy.
+
+use std::process::Output;
+
+use super::alertmanager::Alertmanager;
+use super::lab::Lab;
+use super::seconds;
+use super::stopwatch::Stopwatch;
+use super::tunnel::{Identity, Tunnel};
+
+const MANUAL: &str = include_str!("../../config/man/hushwire.8");
+
+/// Members of the cluster connect again each second, and not each 10 s.
+pub(crate) const FAST_RECONNECT: [&str; 2] =
+    ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
+
+/// Returns the failures that `hushwire doctor` has printed, as "subject: cause". The text fits a terminal.
+#[track_caller]
+pub(crate) fn failures(output: &Output) -> Vec<String> {
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(!text.contains("CVE-"), "a binary cannot know which releases are vulnerable: {text}");
+    let (mut failures, mut subject, mut is_failure) = (Vec::new(), "", false);
+    for line in text.lines() {
+        assert!(line.chars().count() <= 80 || line.contains("/hushwire.toml"), "{text}");
+        if !line.starts_with(' ') && !line.is_empty() {
+            subject = line;
+        } else if line.starts_with("  - ") {
+            failures.push(format!("{subject}: not checked"));
+        } else if let Some(cause) = line.strip_prefix("      see hushwire(8), ") {
+            let cause = cause.trim_matches('"');
+            assert!(MANUAL.contains(&format!("\n.TP\n.B {cause}\n")), "no paragraph for {cause}");
+            failures.extend(is_failure.then(|| format!("{subject}: {cause}")));
+        } else if !line.starts_with("    ") {
+            is_failure = line.starts_with("  ✗ ");
+        }
+    }
+    let code = i32::from(text.contains(" ✗ "));
+    assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
+    failures
+}
+
+/// Panics unless a text has these words, wherever its lines end.
+#[track_caller]
+pub(crate) fn assert_says(text: &str, expected: &str) {
+    assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected), "{text}");
+}
+
+/// Waits until `hushwire doctor` names exactly these causes, and returns its text.
+#[track_caller]
+pub(crate) fn diagnosed(tunnel: &Tunnel<'_>, what: &str, expected: &[&str]) -> String {
+    let watch = Stopwatch::start();
+    loop {
+        let output = tunnel.hushwire("doctor", &[]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        if failures(&output) == expected {
+            println!("== {what}, after {:.1?}\n{text}", watch.elapsed());
+            return text.into_owned();
+        }
+        assert!(!watch.is_over(seconds(30)), "{what}: {text}, expected {expected:?}");
+    }
+}
+
+/// Starts Alertmanager beside a tunnel.
+pub(crate) fn alertmanager<'lab>(
+    lab: &'lab Lab,
+    number: usize,
+    flags: &[&str],
+) -> Alertmanager<'lab> {
+    let flags: Vec<_> = FAST_RECONNECT.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
+    Alertmanager::start(lab.machine(number), &flags)
+}
+
+/// Starts hushwire and Alertmanager on machines 1, 2, …, and waits until all are healthy.
+pub(crate) fn healthy<'lab>(
+    lab: &'lab Lab,
+    identities: &[Identity],
+) -> (Vec<Tunnel<'lab>>, Vec<Alertmanager<'lab>>) {
+    let tunnels = Tunnel::start_all(lab, identities);
+    let alertmanagers = (1..).zip(&tunnels).map(|(number, tunnel)| {
+        let flags = tunnel.alertmanager_flags();
+        alertmanager(lab, number, &flags.iter().map(String::as_str).collect::<Vec<_>>())
+    });
+    let alertmanagers = alertmanagers.collect();
+    all_healthy(&tunnels);
+    (tunnels, alertmanagers)
+}
+
+#[track_caller]
+pub(crate) fn all_healthy(tunnels: &[Tunnel<'_>]) {
+    for tunnel in tunnels {
+        diagnosed(tunnel, "healthy", &[]);
+    }
+}
