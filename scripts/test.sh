@@ -109,7 +109,7 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go cc:build-essential
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
   ethtool:ethtool tcpdump:tcpdump systemd-analyze:systemd man:man-db mandoc:mandoc iptables:iptables
-  node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl
+  node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl git:git
   ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace python3:python3'
 # For --gate. Its scripts would install them too, but while tests run.
 readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static'

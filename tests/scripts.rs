@@ -1,0 +1,75 @@
+//! The functions of `scripts/lib/common.sh` on machines without sudo, apt or git's history.
+
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+/// Runs a script in an empty project, as an ordinary user without a terminal. Returns its exit code and its words.
+fn run(script: &str) -> (Option<i32>, String) {
+    let project = TempDir::new().unwrap();
+    let script = format!("exec 2>&1; cp \"$0\"/{{Cargo.toml,scripts/lib/common.sh}} .\n{script}");
+    let output = Command::new("bash")
+        .args(["-euc", &script, env!("CARGO_MANIFEST_DIR")])
+        .envs([("EUID", "1000"), ("GIT_CONFIG_GLOBAL", "/dev/null")])
+        .env_remove("NOTICES")
+        .env_remove("SOURCE_DATE_EPOCH")
+        .current_dir(project.path())
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    (output.status.code(), said.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+/// Asks for a missing program, where these shell functions stand for apt and sudo.
+fn install(functions: &str) -> (Option<i32>, String) {
+    run(&format!(
+        ". ./common.sh; ln -s $(type -P fmt tee) .; PATH=$PWD; {functions}\nprograms nft:nftables"
+    ))
+}
+
+#[test]
+fn missing_program_is_named_without_apt_or_sudo() {
+    let (code, said) = install("");
+    assert!(code == Some(1) && said.starts_with("Missing: nft. Install that with"), "{said}");
+    let (code, said) = install("apt-get() { :; }");
+    assert!(
+        code == Some(1) && said.ends_with("root: scripts/lib/apt-install.sh nftables"),
+        "{said}"
+    );
+}
+
+#[test]
+fn sudo_is_announced_and_asks_for_no_password_without_a_terminal() {
+    let probe = "using sudo to install nftables [--non-interactive true]";
+    let (code, said) = install("apt-get() { :; }; sudo() { echo \"[$*]\"; }");
+    assert_eq!((code, said), (Some(0), format!("{probe} [scripts/lib/apt-install.sh nftables]")));
+    let (code, said) = install("apt-get() { :; }; sudo() { echo \"[$*]\"; false; }");
+    assert!(code == Some(1) && said.starts_with(&format!("{probe} Missing: nft.")), "{said}");
+}
+
+#[test]
+fn source_archive_has_a_date_and_no_history() {
+    let script = ". ./common.sh; touch --date @1700000000 Cargo.toml
+        source_date; SOURCE_DATE_EPOCH=7 source_date; has_history || echo none";
+    assert_eq!(run(script), (Some(0), "1700000000 7 none".to_owned()));
+}
+
+#[test]
+#[ignore = "needs git: scripts/test.sh runs it"]
+fn missing_release_is_an_error_only_in_a_full_clone_that_has_others() {
+    let history = |depth: u8, releases: &str| {
+        run(&format!(
+            "git init --quiet --initial-branch main origin
+            for it in 1 2; do git -C origin -c user.name=a -c user.email=a@example.org commit -qm $it --allow-empty; done
+            git clone --quiet --bare --depth {depth} \"file://$PWD/origin\" .git
+            sed -i 's/ RELEASES=(/ UNUSED=(/' common.sh; . ./common.sh; declare -A RELEASES=({releases})
+            if has_history; then echo yes; else echo no; fi"
+        ))
+    };
+    assert_eq!(history(9, "[0.1]=HEAD~ [0.2]=HEAD"), (Some(0), "yes".to_owned()));
+    assert_eq!(history(1, "[0.1]=HEAD~ [0.2]=HEAD"), (Some(0), "no".to_owned()));
+    assert_eq!(history(9, "[0.1]=1111111 [0.2]=2222222"), (Some(0), "no".to_owned()));
+    let (code, said) = history(9, "[0.1]=1111111 [0.2]=HEAD");
+    assert!(code == Some(1) && said.contains("lacks the commit of 0.1 (1111111)"), "{said}");
+}
