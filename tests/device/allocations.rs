@@ -1,4 +1,6 @@
 //! Packets pass two devices without an allocation, once their buffers have grown.
+//!
+//! These devices have no gossip port. Gossip does allocate, because it is kept for the resend.
 
 use std::time::Duration;
 
@@ -33,7 +35,7 @@ fn carry(wire: &mut Wire, offload: &VnetHeader, packet: &[u8]) -> usize {
 }
 
 #[test]
-fn packet_allocates_nothing() {
+fn packet_other_than_gossip_allocates_nothing() {
     let mut wire = Wire::connected();
     wire.b.device.set_offload(Offload::TcpAndUdp);
     let large = VnetHeader {

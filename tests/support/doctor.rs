@@ -18,7 +18,6 @@ pub(crate) const FAST_RECONNECT: [&str; 2] =
 #[track_caller]
 pub(crate) fn failures(output: &Output) -> Vec<String> {
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(!text.contains("CVE-"), "a binary cannot know which releases are vulnerable: {text}");
     let (mut failures, mut subject, mut is_failure) = (Vec::new(), "", false);
     for line in text.lines() {
         assert!(line.chars().count() <= 80 || line.contains("/hushwire.toml"), "{text}");

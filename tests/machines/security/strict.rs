@@ -358,7 +358,7 @@ fn switch_of_a_live_cluster_prints_no_false_warning() {
     let _second = Alertmanager::start_through(lab.machine(2), &launcher, CONFIGURATION, &flags);
     first.wait_for_members(&members(2, Family::V4), seconds(30));
     for tunnel in &mut tunnels {
-        let is_quiet = || (!tunnel.said("status").contains("warning")).then_some(());
+        let is_quiet = || (!tunnel.said("status").contains("WARNING")).then_some(());
         wait_for("a status without a warning", seconds(20), is_quiet);
         let (doctor, log) = (tunnel.said("doctor"), tunnel.process().log());
         assert!(doctor.contains("has every healthy peer"), "{doctor}");
