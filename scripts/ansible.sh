@@ -61,9 +61,15 @@ main() {
   esac
 }
 
-lint() {
-  (cd config/ansible && ANSIBLE_ROLES_PATH=$PWD/roles ansible-lint --offline --strict --profile production)
-}
+# It checks a copy, because rollback.yml imports a file that the user writes.
+lint() (
+  copy=$(mktemp -d)
+  trap 'rm -r "$copy"' EXIT
+  cp -r config/ansible/. "$copy"
+  cd "$copy"
+  cp molecule/default/tasks/old.yml old-tasks.yml
+  ANSIBLE_ROLES_PATH=$PWD/roles ansible-lint --offline --strict --profile production
+)
 
 # test_scenarios SCENARIO...: prints the output of each when all have ended.
 test_scenarios() {

@@ -1,4 +1,4 @@
-# For members that cannot take the rolling restart of playbook.yml: see switch/README.md.
+# For members that cannot take the rolling restart of playbook.yml: see "Members that cannot roll" in README.md.
 - name: Connect the machines
   hosts: alertmanager
   become: true

@@ -13,7 +13,7 @@
       ansible.builtin.import_tasks: ../shared/tasks/rollback.yml
       vars:
         addresses: ["127.0.0.1:4000", "127.0.0.1:4000"]
-        edit: ["(?=- name: Step 3)", "{{ blocks['block:ansible-rollback-proxies'] }}"]
+        typed: "{{ blocks['block:ansible-rollback-proxies'] }}"
 
     - name: Give the machines a default route, and the members time to redial
       ansible.builtin.shell: ip route add default via 192.0.2.254 && sleep 25

@@ -8,6 +8,5 @@
       ansible.builtin.import_tasks: ../shared/tasks/rollback.yml
       vars:
         addresses: ["192.0.2.1:9094", "192.0.2.2:9094"]
-        edit:
-          - "(?=  serial: 1)"
-          - "  handlers: [{name: Restart Alertmanager, service: {name: prometheus-alertmanager, state: restarted}}]\n"
+        typed: "{{ blocks['block:ansible-rollback-run'] }}"
+        old_handlers: [{name: Restart Alertmanager, service: {name: prometheus-alertmanager, state: restarted}}]

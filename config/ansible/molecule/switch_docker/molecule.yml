@@ -8,9 +8,8 @@ ansible:
   executor:
     args:
       ansible_playbook:
+        - --inventory=${MOLECULE_PROJECT_DIRECTORY}/molecule/shared/inventory/tests.yml
         - --inventory=${MOLECULE_SCENARIO_DIRECTORY}/inventory
-        # These machines have no Prometheus.
-        - --extra-vars=alert_resend_seconds=15
   env:
     ANSIBLE_ROLES_PATH: ${MOLECULE_PROJECT_DIRECTORY}/roles
   playbooks:
@@ -22,3 +21,4 @@ scenario:
     - converge
     - verify
     - idempotence
+    - verify rollback.yml

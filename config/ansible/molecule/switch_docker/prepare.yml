@@ -18,26 +18,7 @@
         mode: "0755"
 
     - name: Run the user's task, as it is before hushwire
-      community.docker.docker_container:
-        name: alertmanager
-        image: prom/alertmanager
-        restart_policy: always
-        env: {SITE: a}
-        entrypoint: [/etc/alertmanager/run.sh]
-        command:
-          - /bin/alertmanager
-          - --config.file=/etc/alertmanager/alertmanager.yml
-          - --storage.path=data
-          - --cluster.advertise-address={{ ansible_host }}:9094
-          - --cluster.peer=192.0.2.1:9094
-          - --cluster.peer=192.0.2.2:9094
-        network_mode: "{{ 'host' if network == 'host' else omit }}"
-        networks: "{{ omit if network == 'host' else bridges }}"
-        ports: "{{ omit if network == 'host' else ['127.0.0.1:9093:9093', '9094:9094', '9094:9094/udp'] }}"
-        volumes:
-          - /etc/alertmanager:/etc/alertmanager:ro
-      vars:
-        bridges: [{name: monitoring, aliases: [pager]}, {name: receivers, ipv4_address: 172.30.0.9}]
+      ansible.builtin.import_tasks: tasks/old.yml
 
     - name: Give the cluster its state
       ansible.builtin.import_tasks: ../shared/tasks/live.yml

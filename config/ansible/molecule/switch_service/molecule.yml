@@ -8,6 +8,7 @@ ansible:
   executor:
     args:
       ansible_playbook:
+        - --inventory=${MOLECULE_PROJECT_DIRECTORY}/molecule/shared/inventory/tests.yml
         - --inventory=${MOLECULE_SCENARIO_DIRECTORY}/inventory
   env:
     ANSIBLE_ROLES_PATH: ${MOLECULE_PROJECT_DIRECTORY}/roles
@@ -20,3 +21,4 @@ scenario:
     - converge
     - verify
     - idempotence
+    - verify rollback.yml

@@ -29,14 +29,14 @@
           /etc/prometheus/tls.yml: |
             tls_server_config: {cert_file: tls.pem, key_file: tls.pem}
             tls_client_config: {ca_file: tls.pem}
-          /etc/default/prometheus-alertmanager: >-
-            ARGS="--cluster.listen-address=192.0.2.{{ hushwire_address[-1] }}:6783 --cluster.peer=192.0.2.2:6783
-            --cluster.peer=192.0.2.3:6783 --cluster.peer-timeout=2s --cluster.tls-config=/etc/prometheus/tls.yml"
           /etc/systemd/system/proxy.service: |
             [Service]
             ExecStart=/usr/bin/python3 -m http.server --directory /srv 9094
             [Install]
             WantedBy=multi-user.target
+
+    - name: Write the cluster flags
+      ansible.builtin.import_tasks: tasks/old.yml
 
     - name: Start both
       ansible.builtin.command: systemctl enable --now prometheus-alertmanager proxy # noqa: command-instead-of-module

@@ -1,5 +1,5 @@
 ---
-# The members listened on one address, so the guide has them listen on all for now.
+# The members listened on one address, and can roll back only if they listen on all.
 - name: Write the cluster flags
   ansible.builtin.copy:
     dest: /etc/default/prometheus-alertmanager

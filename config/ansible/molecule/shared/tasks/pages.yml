@@ -15,10 +15,14 @@
   ansible.builtin.wait_for:
     timeout: "{{ last_page_seconds | default(10) }}"
 
-- name: Each alert was paged once
+- name: Each alert was paged, and only once unless it fired during a quick restart
   ansible.builtin.assert:
-    that: pages | reject('match', 'Only') | sort == (['After', 'Before'] + hostvars['machine1.example.org'].fired.stdout_lines) | sort
-    success_msg: "{{ pages | length }} pages"
+    that:
+      - pages | reject('match', 'Only') | unique | sort == expected
+      - pages | reject('match', 'Only') | reject('in', excused) | sort == expected | reject('in', excused) | list
+    success_msg: "{{ pages | reject('match', 'Only') | list | length }} pages for {{ expected | length }} alerts"
     fail_msg: "Pages: {{ pages }}"
   vars:
     pages: "{{ lookup('file', lookup('env', 'PAGES')).split() }}"
+    expected: "{{ (['After', 'Before'] + hostvars['machine1.example.org'].fired.stdout_lines) | sort }}"
+    excused: "{{ may_repeat | default([]) }}"

@@ -1,35 +1,33 @@
 ---
-# Types the guide's rollback while alerts fire, and tests the result. The user's old tasks are the scenario's tasks/old.yml.
-#   edit       a pattern in the playbook, and its replacement; optional
+# Runs rollback.yml while alerts fire, and tests the result. It takes the variables of run_rollback.yml, and:
 #   addresses  those that the members must advertise afterwards
 - name: Continue the series of fire.yml
-  ansible.builtin.file:
-    path: /run/enough
-    state: absent
+  ansible.builtin.shell: rm /run/enough && cat /run/fired
+  register: fired_before
+  changed_when: true
+  when: inventory_hostname == 'machine1.example.org'
 
 - name: Roll back
-  ansible.builtin.shell:
-    cmd: |
-      set -e
-      mkdir rollback && cd rollback
-      cat >rollback.yml
-      cp {{ playbook_dir }}/tasks/old.yml old-tasks.yml
-      # The tests' inventory has several files.
-      {{ blocks['block:ansible-rollback-run'] | replace('inventory.yml', ansible_inventory_sources | join(' -i ')) }}
-    stdin: "{{ printed | regex_replace(edit[0], edit[1]) if edit is defined else printed }}"
-    chdir: "{{ scratch }}"
-  vars:
-    printed: "{{ blocks['block:ansible-rollback'] }}"
-  delegate_to: localhost
-  register: rollback
-  changed_when: true
+  ansible.builtin.import_tasks: run_rollback.yml
+
+- name: Alerts have fired meanwhile
+  ansible.builtin.command: tail --lines +{{ fired_before.stdout_lines | length + 1 }} /run/fired
+  register: fired_meanwhile
+  changed_when: false
+  failed_when: fired_meanwhile.stdout == ''
   when: inventory_hostname == 'machine1.example.org'
 
 - name: Nothing of hushwire runs, or starts at boot
   ansible.builtin.shell: >-
-    ! pidof hushwire && ! systemctl is-enabled hushwire && test ! -e /etc/hushwire/hushwire.netns &&
-    ! grep HUSHWIRE_EXEC=overlay /proc/$(pidof alertmanager prometheus-alertmanager)/environ
+    ! pidof hushwire && test "$(systemctl is-enabled hushwire)" = disabled &&
+    test ! -e /etc/hushwire/hushwire.netns && test ! -e /var/lib/hushwire-held &&
+    test "$(grep --count HUSHWIRE_EXEC=overlay "/proc/$(pidof alertmanager prometheus-alertmanager)/environ")" = 0
   changed_when: false
+
+- name: Wait for an alert that the restart cannot have repeated
+  ansible.builtin.command: timeout 60 sh -c 'while [ "$(tail -n 1 /run/fired)" = {{ fired_meanwhile.stdout_lines[-1] }} ]; do sleep 1; done'
+  changed_when: false
+  when: inventory_hostname == 'machine1.example.org'
 
 - name: The members are one cluster on their old addresses
   ansible.builtin.uri:
@@ -47,3 +45,5 @@
 
 - name: Count the pages
   ansible.builtin.import_tasks: pages.yml
+  vars:
+    may_repeat: "{{ hostvars['machine1.example.org'].fired_meanwhile.stdout_lines if 'quick_restart' in typed else [] }}"

@@ -4,7 +4,6 @@ alertmanager:
     hushwire_package: "{{ lookup('env', 'HUSHWIRE_PACKAGE') }}"
     hushwire_strict: prometheus
     hushwire_old_transport: [proxy]
-    api: http://localhost:9093/api/v2
   hosts:
     machine1.example.org:
       hushwire_address: 10.99.0.1

@@ -11,3 +11,5 @@ hushwire_unit: prometheus-alertmanager
 hushwire_container: ""
 hushwire_entrypoint: []
 hushwire_old_transport: []
+hushwire_quick_restart: false
+hushwire_behind_proxies: false

@@ -101,3 +101,17 @@ argument_specs:
         type: list
         elements: str
         default: []
+  rollback_begin:
+    short_description: Step 1 of rollback.yml, which turns C(strict) off
+    description:
+      - The later steps take the same variables, and also C(alert_resend_seconds), C(hushwire_alertmanager_url) and
+        C(hushwire_old_transport), whose services they start and enable.
+    options:
+      hushwire_quick_restart:
+        description: Whether each member restarts as soon as the last one answers. It is for members that cannot roll.
+        type: bool
+        default: false
+      hushwire_behind_proxies:
+        description: Whether all members but the last restart once more, so that they forget the overlay addresses.
+        type: bool
+        default: false

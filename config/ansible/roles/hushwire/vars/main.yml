@@ -7,7 +7,7 @@ _hushwire_has_file: "{{ not (ansible_check_mode and _hushwire_copy is changed) }
 # False in check mode for a new machine, which has neither hushwire nor a key.
 _hushwire_is_there: "{{ _hushwire_pubkey.rc == 0 }}"
 
-# For the steps of playbook.yml.
+# For the steps of playbook.yml and rollback.yml.
 _hushwire_can_check: "{{ _hushwire_is_there and _hushwire_version.stdout.split()[1] is version('0.9', '>=') }}"
 _hushwire_has_alertmanager: "{{ hushwire_alertmanager | default(true) | string | lower != 'false' }}"
 _hushwire_has_container: "{{ _hushwire_has_alertmanager and hushwire_container != '' }}"
@@ -18,7 +18,7 @@ _hushwire_reports: "{{ groups[hushwire_group] | map('extract', hostvars) | selec
 _hushwire_peers_outside: "{{ _hushwire_reports | map(attribute='member.peers_outside') | flatten }}"
 _hushwire_order: "{{ _hushwire_plan.starting + _hushwire_plan.running }}"
 
-# The rest is for tasks/switch/. This is the member of this machine, for the module in library/.
+# The rest is for tasks/switch/ and rollback.yml. This is the member of this machine, for the module in library/.
 _hushwire_arguments:
   unit: "{{ hushwire_unit }}"
   container: "{{ hushwire_container }}"

@@ -48,7 +48,7 @@
       {% if failed %}The run has failed on {{ failed | join(', ') }}.
       {% elif strangers %}The cluster has members that are not in this play: {{ strangers | join(', ') }}.
       {% else %}These alerts do not reach {{ _hushwire_best }}, which would remain: {{ lost[:5] | to_json }}.
-      Let each Prometheus send to all members, or use the three-step migration.
+      Let each Prometheus send to all members, or move them with --migrate: see `man hushwire`.
       {% endif %}No Alertmanager was changed.
     quiet: true
   vars:

@@ -1,0 +1,26 @@
+---
+# Step 4 of rollback.yml, for all machines at once.
+
+# `hushwire wait --joined` cannot reach these members.
+- name: Require that the members are one cluster after a quick restart
+  ansible.builtin.uri:
+    url: "{{ _hushwire_api }}/status"
+    use_proxy: false
+    force_basic_auth: true
+  register: _hushwire_status
+  until: _hushwire_status.json.cluster.peers | default([], true) | length == groups.hushwire_members | length
+  retries: 30
+  delay: 2
+  when: hushwire_quick_restart | bool and _hushwire_has_alertmanager and not ansible_check_mode
+
+- name: Detach the container
+  ansible.builtin.command:
+    argv: [hushwire, detach, "{{ _hushwire_target }}"]
+  changed_when: true
+  when: _hushwire_has_container
+
+- name: Stop hushwire, now and at boot
+  ansible.builtin.systemd:
+    name: hushwire
+    state: stopped
+    enabled: false

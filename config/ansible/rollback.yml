@@ -1,0 +1,54 @@
+# Returns the members to the cluster that they had before. It needs your old-tasks.yml: see "Roll back" in README.md.
+- name: Step 1, on all machines, allow gossip outside the tunnel
+  hosts: alertmanager
+  become: true
+  any_errors_fatal: true
+  tasks:
+    # Deletes `strict` from the shared file, and reloads hushwire. Before a quick restart, it exports the silences.
+    - name: Turn strict off
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: rollback_begin
+
+- name: Step 2, on one machine at a time, run Alertmanager as before
+  # Step 1 fills this group, with stopped members first. A failure ends the run before the next machine.
+  hosts: hushwire_members
+  serial: 1
+  become: true
+  gather_facts: false
+  # Put the handlers of your old tasks here.
+  handlers: []
+  tasks:
+    - name: Run your old tasks
+      ansible.builtin.import_tasks: old-tasks.yml
+
+    # Restarts a service with its own cluster flags. The member must pass `hushwire wait --joined`, and Prometheus gets
+    # 130 s (alert_resend_seconds) to resend its alerts. With hushwire_quick_restart, only its API must answer.
+    - name: Restore the member, and wait until the next one may restart
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: rollback_member
+
+- name: Step 3, only behind proxies, let the members forget the overlay
+  hosts: hushwire_members
+  serial: 1
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Restart each member that has met another one on the overlay
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: rollback_forget
+      when: hushwire_behind_proxies | bool and inventory_hostname != groups.hushwire_members[-1]
+
+- name: Step 4, on all machines, stop hushwire
+  hosts: alertmanager
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    # After a quick restart, each member must first list the others. The package and the keys stay.
+    - name: Detach the container, and stop hushwire
+      ansible.builtin.import_role:
+        name: hushwire
+        tasks_from: rollback_end
