@@ -35,3 +35,38 @@
 
     - name: Test the cluster
       ansible.builtin.import_tasks: ../shared/tasks/verify.yml
+
+- name: Mistake the container's machine for one with a service
+  hosts: machine2.example.org
+  gather_facts: false
+  vars:
+    hushwire_container: ""
+  tasks:
+    - name: Freeze hushwire, without the watchdog that would replace it
+      ansible.builtin.shell: |
+        set -e
+        mkdir -p /run/systemd/system/hushwire.service.d
+        printf '[Service]\nWatchdogSec=0\n' >/run/systemd/system/hushwire.service.d/watchdog.conf
+        systemctl daemon-reload
+        systemctl restart hushwire
+        hushwire wait --timeout 60
+        systemctl kill --signal=STOP hushwire
+      changed_when: true
+
+    - name: Observe the machine
+      ansible.builtin.import_role: {name: hushwire, tasks_from: switch/observe}
+
+    - name: Let hushwire continue
+      ansible.builtin.command: systemctl kill --signal=CONT hushwire # noqa: command-instead-of-module
+      changed_when: true
+
+    - name: Its silence did not count as a stopped container
+      ansible.builtin.assert:
+        that: "'hushwire does not answer' in _hushwire_member.obstacle"
+
+    - name: Observe the machine again
+      ansible.builtin.import_role: {name: hushwire, tasks_from: switch/observe}
+
+    - name: The running container keeps its interface
+      ansible.builtin.assert:
+        that: "'still runs' in _hushwire_member.obstacle"

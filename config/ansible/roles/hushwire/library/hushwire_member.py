@@ -273,8 +273,12 @@ class Service(Member):
         return Process(int(self.show("MainPID")))
 
     def obstacle(self) -> str:
-        if self.has_stale_netns() and self.module.run_command(["hushwire", "wait", "--timeout", "1"])[0] == 0:
-            return f"The container in {NETNS} still runs. Set hushwire_container, or remove that container."
+        if self.has_stale_netns() and self.run("systemctl", "is-active", "hushwire", check=False) == "active":
+            status = self.run("hushwire", "status", "--json", check=False)
+            if not status:
+                return f"hushwire does not answer, so the container in {NETNS} may still run. Run `hushwire doctor`."
+            if json.loads(status)["interface"]["attached"]:
+                return f"The container in {NETNS} still runs. Set hushwire_container, or remove that container."
         if self.state(self.process()) != "overlay" and TLS in self.show("ExecStart") + self.show("Environment"):
             return f"Remove {TLS} from the unit {self.name}, and run `systemctl daemon-reload`, but do not restart it."
         return ""

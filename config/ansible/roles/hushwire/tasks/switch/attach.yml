@@ -86,6 +86,8 @@
     is_due: "{{ _hushwire_has_cluster | default(false) and (_hushwire_member.is_present or _hushwire_missing == []) }}"
     # Without hushwire_switch, `attach` moves one member of a live cluster, and `wait --cluster` fails until all have moved.
     was_complete: "{{ _hushwire_cluster.rc | default(1) == 0 and _hushwire_before.state == 'overlay' }}"
+    # The check of the cluster also fails if it only times out, so a member that had peers gets its pause in any case.
+    had_peers: "{{ _hushwire_has_cluster is undefined and _hushwire_before.state == 'overlay' and _hushwire_before.peer_flags != [] }}"
     must_be_complete: "{{ was_complete or (is_due and _hushwire_expects_all and _hushwire_missing == []) }}"
   when: has_started and not ansible_check_mode
   block:
@@ -97,4 +99,4 @@
     - name: Wait only for Prometheus, because the cluster cannot be checked
       ansible.builtin.wait_for:
         timeout: "{{ seconds }}"
-      when: is_due and not must_be_complete
+      when: (is_due or had_peers) and not must_be_complete

@@ -113,7 +113,9 @@
   register: _hushwire_status
   vars:
     stopped: "{{ _hushwire_outside | rejectattr('host', '==', inventory_hostname) | map(attribute='name') | list }}"
-  until: _hushwire_status.json.cluster.peers | default([], true) | selectattr('name', 'in', stopped) | list == []
+  until:
+    - _hushwire_status is not failed
+    - _hushwire_status.json.cluster.peers | default([], true) | selectattr('name', 'in', stopped) | list == []
   retries: 60
   delay: 1
   when: inventory_hostname == _hushwire_best
