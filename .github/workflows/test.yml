@@ -5,6 +5,8 @@ on:
   pull_request:
   push:
     branches: [main]
+  # release.yml publishes only after these jobs.
+  workflow_call:
 
 permissions:
   contents: read
@@ -41,3 +43,19 @@ jobs:
             target/workspace/debug/deps
           key: cargo-${{ runner.arch }}-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock', 'tests/Cargo.*') }}
       - run: scripts/test.sh
+
+  # As a new user builds: with rustup in the home directory, Ubuntu's umask, and no history. Only apt runs through sudo.
+  without-root:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: umask 002 && cargo test --locked
+      - run: umask 002 && scripts/package.sh
+      - name: No file belongs to root
+        run: |
+          files=$(find . ~/.cargo -user root)
+          echo "$files"
+          test -z "$files"
