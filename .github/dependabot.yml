@@ -1,0 +1,30 @@
+# Not yet run on GitHub.
+version: 2
+updates:
+  - package-ecosystem: cargo
+    # The workspace in tests/ depends on the program, so a group updates both lock files in one pull request.
+    directories: [/, /tests]
+    schedule:
+      interval: monthly
+    # Most of the cryptography is in indirect dependencies.
+    allow:
+      - dependency-type: all
+    groups:
+      # The tunnel relies on details of boringtun, so its updates need a review of their own.
+      boringtun:
+        patterns: [boringtun]
+      crates:
+        patterns: ["*"]
+        exclude-patterns: [boringtun]
+    commit-message:
+      prefix: cargo
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: monthly
+    groups:
+      actions:
+        patterns: ["*"]
+    commit-message:
+      prefix: workflows
