@@ -11,7 +11,22 @@ permissions:
   contents: read
 
 jobs:
-  all:
+  long:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # RELEASING.md has the same list.
+        command:
+          - scripts/test.sh --all
+          - scripts/boot.sh
+          - scripts/boot.sh trixie $(scripts/boot.sh --list | grep -o '^podman_[^ ]*')
+          - scripts/ansible.sh
+          - scripts/test.sh --part more-programs && scripts/unstable.sh
+          - scripts/mistakes.sh 1-50
+          - scripts/fuzz.sh
+          - scripts/release.sh --verify
+          - scripts/demo.sh
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The tests boot machines, which need control groups, and start Docker and podman, whose layers cannot be on an overlayfs.
@@ -28,4 +43,4 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v3
-      - run: scripts/test.sh --all
+      - run: ${{ matrix.command }}
