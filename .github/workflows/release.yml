@@ -6,17 +6,22 @@ on:
     tags: ["v[0-9]*"]
 
 permissions:
-  contents: write
+  contents: read
 
 concurrency: release
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
   publish:
+    needs: test
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     environment: release
-    env:
-      REGISTRY: ${{ vars.REGISTRY }}
+    permissions:
+      contents: write
+      packages: write
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,17 +29,34 @@ jobs:
       # The script fetches oras with micromamba.
       - uses: mamba-org/setup-micromamba@v3
       # The script runs as root, because it installs packages. So root needs the login and the key.
-      - name: Log in, and import the signing key
+      - name: Log in
         env:
+          REGISTRY: ${{ vars.REGISTRY }}
           REGISTRY_USER: ${{ vars.REGISTRY_USER }}
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
-          SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
+          GH_TOKEN: ${{ github.token }}
         run: |
+          REGISTRY=${REGISTRY:-ghcr.io/${GITHUB_REPOSITORY_OWNER,,}}
+          # GitHub's token must go to no other registry.
+          if [[ $REGISTRY == ghcr.io/* ]]; then
+            REGISTRY_USER=${REGISTRY_USER:-$GITHUB_ACTOR}
+            REGISTRY_PASSWORD=${REGISTRY_PASSWORD:-$GH_TOKEN}
+          fi
           sudo docker login --username "${REGISTRY_USER:?}" --password-stdin "${REGISTRY%%/*}" <<<"${REGISTRY_PASSWORD:?}"
-          sudo gpg --batch --import <<<"${SIGNING_KEY:?}"
-      - name: Publish
+          echo "REGISTRY=$REGISTRY" >>"$GITHUB_ENV"
+      - name: Import the signing key
         env:
+          SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
           KEY: ${{ vars.SIGNING_KEY_FINGERPRINT }}
+        run: |
+          sudo gpg --batch --import <<<"${SIGNING_KEY:?}"
+          KEY=${KEY:-$(sudo gpg --list-secret-keys --with-colons | awk -F : 'last == "sec" { print $10 } { last = $1 }')}
+          if [[ -z $KEY || $KEY == *$'\n'* ]]; then
+            echo 'SIGNING_KEY must hold a secret key. If it holds several, set SIGNING_KEY_FINGERPRINT.' >&2
+            exit 1
+          fi
+          echo "KEY=$KEY" >>"$GITHUB_ENV"
+      - name: Publish
         run: sudo env PATH="$PATH" RUSTUP_HOME="$HOME/.rustup" scripts/publish.sh --key "$KEY" "$REGISTRY"
       - name: Attach the packages to a GitHub release
         env:
