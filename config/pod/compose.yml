@@ -1,4 +1,4 @@
-# Alertmanager and hushwire on the host network, see host-network/README.md. They share only hushwire's state directory,
+# Alertmanager and hushwire on the host network, see README.md. They share only hushwire's state directory,
 # so they can start, restart and be upgraded in any order. Other containers cannot reach Alertmanager by name here: to keep that, take
 # alertmanager-owns.yml. Put your alertmanager.yml beside this file.
 services:

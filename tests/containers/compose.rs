@@ -12,7 +12,7 @@ const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
 const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
 
 /// The guide's commands that start or upgrade the containers.
-const UP: &str = "block:sidecar-host-network";
+const UP: &str = "block:sidecar-up";
 const RECREATE: &str = "block:sidecar-deploy";
 
 /// machine1 with a key and a configuration, with a Compose file.
@@ -127,7 +127,10 @@ fn host_network_survives_upgrades_and_leaves_only_its_data() {
     assert_eq!(host.pid("alertmanager"), alertmanager);
     assert_has_timers(alertmanager);
 
-    host.follow("block:sidecar-remove-table");
+    let rollback = block("block:sidecar-host-restore");
+    let removal = rollback.split("&&").find(|command| command.contains("firewall --remove"));
+    host.operator.type_in("docker compose stop");
+    host.operator.type_in(removal.expect("the rollback removes the table").trim());
     assert!(!host.tables().contains("hushwire"), "{}", host.tables());
     assert_eq!(rules(), rules_before);
     // Without a peer, the silence can come only from the volume.

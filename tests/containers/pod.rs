@@ -149,11 +149,7 @@ fn silences_survive_the_replacement_of_a_pod_with_an_anonymous_volume() {
     type_in(&old_script);
     add_silence(machine);
 
-    let stop =
-        block("block:stop-podman-container").replace("30 alertmanager", "30 alertmanager-app");
-    for commands in [stop, block("block:pod-copy-storage")] {
-        type_in(&commands.replace("cp alertmanager", "cp alertmanager-app"));
-    }
+    type_in(&block("block:pod-copy-storage"));
     // The second replacement needs no copy.
     for _ in 0..2 {
         podman.run(&["pod", "rm", "--force", "alertmanager"]);

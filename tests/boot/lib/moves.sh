@@ -44,34 +44,8 @@ check_docker_cluster() {
   test_alert_arrives
 }
 
-# stop_remaining_member COMMANDS
-stop_remaining_member() {
-  use_machine 1
-  type_in "$(guide_block block:export-silences)"
-  stops_with saved "$1"
-}
-
 # stops_with VERDICT COMMANDS
 stops_with() {
   type_in "$2"
   [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the stop does not print \"$1\": $(<"$work/said")"
-}
-
-# Once machine1 has restarted, no packet at all may use the gossip port.
-check_moved_member() {
-  ((machine == 2)) || : >"$work/clear"
-  counts_members "$machine"
-}
-
-# stop_members COMMANDS
-stop_members() {
-  use_machine 2
-  stops_with saved "$1"
-  stop_remaining_member "$1"
-}
-
-# replace_member COMMANDS
-replace_member() {
-  type_in "$1"
-  check_moved_member
 }

@@ -49,10 +49,11 @@ workstation_shell() {
   ) 2>&1 | tee --append "$work/transcript" | tee "$work/said"
 }
 
-# for_machine COMMANDS: prints them for the current machine's container engine, and without a terminal.
+# for_machine COMMANDS: prints them for the current machine's container engine. Compose gets -T, unless $has_terminal.
 for_machine() {
   local commands
-  commands=$(with_addresses <<<"$1" | sed 's/docker compose \(exec\|run\)/& -T/')
+  commands=$(with_addresses <<<"$1")
+  "${has_terminal:-false}" || commands=$(sed -E 's/(docker compose (exec|run))( -T)?/\1 -T/' <<<"$commands")
   [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
   printf '%s\n' "${commands//docker /$engine }"
 }

@@ -4,6 +4,51 @@
 
 readonly QUADLETS=/etc/containers/systemd
 
+sidecar_quick_restart() {
+  with_live_members start_own_project
+  prepare_tunnels block:sidecar-top
+  on_each prepare_own_project
+  move_to_sidecars
+  on_each install_sidecar_unit
+  pages_on_overlay
+
+  on_each type_in "$(guide_block block:sidecar-remove-unit)"
+  on_each restore_old_file
+  leave_sidecars
+}
+
+# The projects have other services, and an anonymous volume for the storage.
+sidecar_operations() {
+  with_live_projects pod
+  prepare_tunnels block:sidecar-top
+  on_each prepare_sidecar
+  loop_ends_at_failed_member
+  on_each prepare_sidecar
+  move_to_sidecars
+  check_sidecars
+  on_each keeps_ports
+  imports_silences
+  rotates_key
+  deploys_change
+  pages_on_overlay
+  quick_restart silences_survive_replacing_all "$(guide_block block:sidecar-deploy)"
+
+  on_each restore_old_file
+  leave_sidecars
+}
+
+# Only machine1's old member is on the host network.
+sidecar_host_network() {
+  with_live_members start_mixed_project
+  prepare_tunnels block:sidecar-top
+  on_each prepare_host_project
+  move_to_sidecars
+  pages_on_overlay
+
+  on_each restore_old_file
+  leave_sidecars block:sidecar-host-restore
+}
+
 # Docker starts the two containers in any order, so it restarts several times.
 sidecar_new_cluster() {
   with_two_machines
@@ -49,9 +94,7 @@ sidecar_third_machine() {
   add_machine 3
   prepare_machine
   prepare_sidecar_host
-  on_workstation "$(guide_block block:sidecar-add-machine)"
-  sed -i "s/machine3.example.org:/${HOSTS[3]}:/g" "$work/hushwire.toml"
-  on_each replace_host_names
+  on_workstation "$(guide_block block:sidecar-add-machine | without_dns)"
   type_in "$(guide_block block:sidecar-up)"
   gets_silence earlier
   on_each counts_members 3
@@ -62,87 +105,252 @@ sidecar_third_machine() {
   unset 'leaders[3]'
   sed -i '$!N; /^\[\[peer\]\]\nname = "machine3"/Q; P; D' "$work/hushwire.toml"
   on_workstation "$(guide_block block:sidecar-roll-out)"
-  on_each replace_host_names
   on_each until_true 60 forgets_machine3
   on_each counts_members 2
   on_each type_in "$(guide_block block:sidecar-check)"
   [[ $(on_each inspect_member) == "$before" ]] || fail 'a member was restarted'
 }
 
-sidecar_switch() {
-  local stop
-  stop=$(guide_block block:stop-compose-service | sed 's#:/alertmanager#&/data#')
-  with_live_projects pod
-  shrink_without_package "$stop"
-  on_each prepare_sidecar
-  stop_remaining_member "$stop"
-  on_each move_to_sidecar
-  check_sidecars "$(guide_block block:sidecar-check)"
-  on_each keeps_ports
-  nothing_is_lost
-  silences_survive_replacing_all "$(guide_block block:sidecar-deploy)"
-}
-
 podman_quadlet() {
   engine=podman
   with_two_machines
   on_each make_images
-  killed_quadlet_is_noticed
   on_each start_quadlets
   cluster_is_live
-  shrink_without_package "$(guide_block block:stop-quadlet)"
+  prepare_tunnels block:pod-top
   on_each prepare_pod
-  stop_remaining_member "$(guide_block block:stop-quadlet)"
-  on_each move_to_pod
-  check_sidecars "$(guide_block block:pod-check)"
-  nothing_is_lost
+  move_to_sidecars block:quadlet-restart
+  check_sidecars
+  rotates_key
+  pages_on_overlay
 
-  on_each tunnel_outlasts_slow_stop
-  pod_survives_restarts
-  pod_starts_while_sidecar_hangs
-  roll_back_to_quadlets
+  on_each restore_quadlet
+  leave_sidecars block:quadlet-restore
 }
 
+# machine1 then changes to the unit of a reader who has had a live cluster.
 podman_new_cluster() {
   engine=podman
   with_two_machines
   on_each prepare_pod_host
   create_sidecar_keys
   on_each type_in "$(guide_block block:quadlet-new)"
-  on_each type_in "$(guide_block block:pod-check)"
+  on_each type_in "$(engine_block block:sidecar-check)"
   on_each counts_members 2
-}
 
-host_network_switch() {
-  with_live_members start_own_project
-  on_each build_hushwire_image
-  create_sidecar_keys
-  check_before_switch
-
-  on_each prepare_host_project
-  stop_members "$(guide_block block:stop-compose-service)"
-  on_each replace_member "$(guide_block block:sidecar-up)"
-  on_each type_in "$(guide_block block:sidecar-check)"
-  nothing_is_lost
+  use_machine 1
+  write_quadlet '[+ ]'
+  type_in 'systemctl daemon-reload; systemctl restart alertmanager'
+  on_each counts_members 2
+  on_each tunnel_outlasts_slow_stop
+  pod_survives_restarts
+  pod_starts_while_sidecar_hangs
 }
 
 # The old containers have anonymous volumes.
-podman_script_switch() {
+podman_script() {
   engine=podman
   with_live_members start_own_container
-  on_each build_hushwire_image
-  create_sidecar_keys
-  check_before_switch
-
+  prepare_tunnels block:pod-top
   on_each prepare_pod_script
-  stop_members "$(guide_block block:stop-podman-container)"
-  on_each replace_member "$(guide_block block:pod-copy-storage && guide_block block:pod-replace)"
-  on_each type_in "$(guide_block block:pod-check)"
-  nothing_is_lost
+  move_to_sidecars block:pod-restart
+  imports_silences
+  pages_on_overlay
 
+  on_each write_old_script --volume alertmanager:/alertmanager
+  leave_sidecars block:pod-restore
+}
+
+# The guide
+
+# engine_block NAME: prints a block for the reader's engine. For podman, it applies the guide's table.
+engine_block() {
+  local rules=
+  [[ $engine == docker ]] || rules=$(awk -F '`' '/<!-- row:podman -->/ { print "s/" $2 "/" $4 "/" }' config/pod/README.md)
+  guide_block "$1" | sed "$rules"
+}
+
+create_sidecar_keys() {
+  on_workstation "$(engine_block block:sidecar-keys | without_dns)"
+}
+
+# Gives `init` an address and a name, because only /etc/hosts knows these machines.
+without_dns() {
+  local number rules=
+  for number in "${!HOSTS[@]}"; do rules+="s/init machine$number.example.org/init ${HOSTS[number]} --name machine$number/;"; done
+  sed "$rules"
+}
+
+install_sidecar_unit() {
+  cp config/pod/alertmanager-sidecar.service "$tree$PROJECT/"
+  type_in "$(guide_block block:sidecar-unit)"
+}
+
+# prepare_tunnels BLOCK: steps 1 to 3 for a live cluster. The block shows Alertmanager's process.
+prepare_tunnels() {
+  local command
+  on_each build_hushwire_image
+  type_in "$(guide_block "$1")"
+  said '65534 /bin/alertmanager'
+  create_sidecar_keys
+  while read -r command; do
+    on_each type_in "$command"
+  done < <(engine_block block:sidecar-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
+}
+
+# move_to_sidecars [BLOCK]: steps 5 to 7. After the restart, no packet at all may use the gossip port.
+move_to_sidecars() {
+  export_and_restart "$@"
+  : >"$work/clear"
+  on_each type_in "$(engine_block block:sidecar-check)"
+  on_each gets_silence earlier
+}
+
+# leave_sidecars [BLOCK]: steps 3 to 5 of the rollback, and the count of all pages.
+leave_sidecars() {
+  expects_plaintext=true
+  export_and_restart "$@"
+  on_each type_in "$(guide_block block:quick-restart-members)"
+  said "${HOSTS[1]}:9094"
+  on_each has_no_sidecar
+  nothing_is_lost
+}
+
+# export_and_restart [BLOCK]
+export_and_restart() {
+  on_each type_in "$(guide_block block:export-silences)"
+  quick_restart on_workstation "$(restart_loop "$@")"
+}
+
+# restart_loop [BLOCK]: prints the guide's loop. The block of a variant replaces its first line.
+restart_loop() {
+  {
+    (($# == 0)) || guide_block "$1"
+    guide_block block:sidecar-restart | sed "${1:+1d}"
+  } | sed "s#/srv/monitoring#$PROJECT#"
+}
+
+# Alertmanager refuses a flag on machine1, and the reader rolls back.
+loop_ends_at_failed_member() {
+  local before
+  before=$(use_machine 2 && inspect_member)
   use_machine 1
-  succeeds podman cp /usr/bin/amtool alertmanager-app:/bin/
-  type_in "$(guide_block block:pod-import-silences)"
+  sed -i 's/^    command: --config.file/&-typo/' "$tree$COMPOSE_FILE"
+  quick_restart fail_and_roll_back
+  [[ $(use_machine 2 && inspect_member) == "$before" ]] || fail "machine2's member was restarted"
+}
+
+fail_and_roll_back() {
+  fails_on_workstation "$(restart_loop)"
+  said 'FAILED on machine1'
+  pages_catch_up
+  on_each restore_old_file
+  on_workstation "$(restart_loop)"
+}
+
+# The export gets another silence in place of one that the members have.
+imports_silences() {
+  use_machine 1
+  sed -i 's/"comment":"earlier"/"comment":"imported"/; s/"id":"......../"id":"00000000/' "$tree$PROJECT/silences.json"
+  succeeds "$engine" cp /usr/bin/amtool "$(alertmanager_container):/bin/"
+  type_in "$(engine_block block:sidecar-import)"
+  on_each gets_silence imported
+}
+
+rotates_key() {
+  local old new before
+  before=$(on_each member_name)
+  use_machine 1
+  old=$("$hushwire" pubkey <"$tree/etc/hushwire/private.key")
+  type_in_terminal "$(engine_block block:sidecar-new-key)"
+  new=$("$hushwire" pubkey <"$tree/etc/hushwire/new.key")
+  [[ $(tail -n 1 "$work/said") == "$new"* ]] || fail "the public key is not printed: $(<"$work/said")"
+
+  roll_out_change "s#\"$old\"#[&, \"$new\"]#"
+  use_machine 1
+  type_in "$(guide_block block:sidecar-activate-key)"
+  roll_out_change "s#\"$old\", ##"
+  add_silence rotated
+  on_each gets_silence rotated
+  on_each type_in "$(engine_block block:sidecar-check)"
+  [[ $(on_each member_name) == "$before" ]] || fail 'a member was restarted'
+}
+
+# type_in_terminal COMMANDS: unlike type_in, it adds no -T to them.
+type_in_terminal() {
+  has_terminal=true for_machine "$1" >"$tree/root/typed.sh"
+  type_in "script --quiet --return --command 'sh -e /root/typed.sh' /dev/null"
+}
+
+# roll_out_change SCRIPT: edits the shared file with sed, copies it, and waits until each sidecar has loaded it.
+roll_out_change() {
+  sed -i "$1" "$work/hushwire.toml"
+  type_block block:sidecar-roll-out
+  on_each loads_shared_file
+}
+
+loads_shared_file() {
+  until_true 60 keeps_shared_file || fail "the sidecar on machine$machine does not load the file"
+}
+
+# Compares the keys with those of the last good configuration.
+keeps_shared_file() {
+  local pid
+  pid=$(on "$engine" inspect --format '{{.State.Pid}}' "$(on "$engine" ps --quiet --filter name=hushwire)")
+  on grep ^public_key "/proc/$pid/root/var/lib/hushwire/etc-hushwire-hushwire.toml" | cmp - <(grep ^public_key "$work/hushwire.toml")
+}
+
+# Prometheus depends on Alertmanager, and has a change that is not deployed yet.
+deploys_change() {
+  local name before
+  use_machine 1
+  name=$(member_name) before=$(container_process "$(on docker ps --quiet --filter name=prometheus)")
+  echo 'services: {alertmanager: {labels: [deployed]}, prometheus: {labels: [pending], depends_on: [alertmanager]}}' \
+    >"$tree$PROJECT/compose.override.yml"
+  type_in "$(guide_block block:sidecar-deploy)"
+  [[ $(use_machine 2 && api /api/v2/status) != *"$name"* ]] || fail 'the old member has not announced its leave'
+  [[ $(on docker ps --quiet --filter label=deployed) ]] || fail 'the container was not replaced'
+  on test -e "/proc/$before" || fail 'Prometheus was restarted'
+  rm "$tree$PROJECT/compose.override.yml"
+  type_in "$(guide_block block:sidecar-check)"
+}
+
+# The checks
+
+# The moved members page what was due during their restart, and some newer alerts.
+pages_on_overlay() {
+  sleep $((5 * ALERT_INTERVAL))
+  pages_catch_up
+  no_plaintext
+}
+
+pages_catch_up() {
+  local last
+  last=$(newest_alert)
+  until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
+}
+
+has_no_sidecar() {
+  succeeds sh -ec "$engine ps --all; nft list tables"
+  ! grep hushwire "$work/said" || fail "hushwire stays on machine$machine: $(<"$work/said")"
+}
+
+# Alertmanager takes a new name at each start.
+member_name() {
+  api /api/v2/status | grep --only-matching --perl-regexp '"cluster":\{"name":"\K\w+' || fail "machine$machine has no member"
+}
+
+check_sidecars() {
+  on_each prometheus_reaches_members
+  on_each sidecar_is_healthy
+  test_alert_arrives
+}
+
+# The files keep the image's check, at a longer interval.
+sidecar_is_healthy() {
+  until_true 90 on sh -c "$engine ps --filter name=hushwire | grep -F '(healthy)'" || fail "machine$machine has no healthy sidecar"
+  succeeds "$engine" inspect --format '{{.Config.Healthcheck.Interval}}' "$(on "$engine" ps --quiet --filter name=hushwire)"
+  said 30s
 }
 
 forgets_machine3() {
@@ -157,148 +365,6 @@ sidecar_rejoins() {
 
 lists_machine1() {
   api /api/v2/status | grep --fixed-strings '"address":"10.99.0.1:9094"'
-}
-
-prepare_sidecar_host() {
-  start_docker
-  build_hushwire_image
-  cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
-  cp config/pod/alertmanager-owns.yml "$tree$COMPOSE_FILE"
-}
-
-build_hushwire_image() {
-  install -D -t "$tree/root/context" "$hushwire" config/docker/Dockerfile
-  touch "$tree/root/context/copyright"
-  succeeds env BUILDAH_FORMAT=docker "$engine" build --tag hushwire /root/context
-}
-
-create_sidecar_keys() {
-  on_workstation "$(engine_block block:sidecar-keys block:pod-keys)"
-  on_each replace_host_names
-}
-
-# engine_block DOCKER PODMAN: prints the one of these blocks that is for the reader's engine.
-engine_block() {
-  if [[ $engine == docker ]]; then guide_block "$1"; else guide_block "$2"; fi
-}
-
-replace_host_names() {
-  with_addresses <"$work/hushwire.toml" >"$tree/etc/hushwire/hushwire.toml"
-}
-
-install_sidecar_unit() {
-  cp config/pod/alertmanager-sidecar.service "$tree$PROJECT/"
-  type_in "$(guide_block block:sidecar-unit)"
-}
-
-roll_back_to_quadlets() {
-  local number
-  expects_plaintext=true
-  for number in 2 1; do
-    use_machine "$number"
-    type_in "$(guide_block block:quadlet-remove)"
-  done
-  on_each write_quadlet '[- ]'
-  on_each type_in "$(guide_block block:quadlet-restore)"
-  on_each counts_members 2
-  on_each gets_silence earlier
-}
-
-prepare_pod_host() {
-  start_podman
-  build_hushwire_image
-  install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
-  install -D -m 644 -t "$tree$QUADLETS" config/pod/podman/*.{pod,container}
-}
-
-# shrink_without_package COMMANDS: creates the shared file, tests the tunnel, and stops machine2's member with these commands.
-shrink_without_package() {
-  on_each build_hushwire_image
-  use_machine 1
-  type_in "$(guide_block block:sidecar-top | sed "s/ alertmanager / $(alertmanager_container) /")"
-  said '65534 /bin/alertmanager'
-  create_sidecar_keys
-  check_before_switch
-  use_machine 2
-  stops_with saved "$1"
-}
-
-# Tests the tunnel with a temporary container, and that Prometheus sends to machine1.
-check_before_switch() {
-  local command
-  while read -r command; do
-    on_each type_in "$command"
-  done < <(engine_block block:sidecar-tunnel-test block:pod-tunnel-test | sed ':a; /\\$/{N; s/\\\n//; ba}')
-  type_in "$(guide_block block:list-alertmanagers)"
-  said "${HOSTS[1]}:9093"
-}
-
-prepare_sidecar() {
-  project pod '[+ ]' >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:sidecar-trial)"
-}
-
-move_to_sidecar() {
-  type_in "$(guide_block block:sidecar-up)"
-  check_moved_member
-  install_sidecar_unit
-}
-
-# machine1 changes its own unit, and machine2 takes the shipped one.
-prepare_pod() {
-  type_in "$(guide_block block:pod-trial | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
-  said 'alertmanager, version'
-  cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
-  ((machine == 2)) || write_quadlet '[+ ]'
-  type_in "$(guide_block block:quadlet-check)"
-}
-
-move_to_pod() {
-  type_in "$(guide_block block:quadlet-start)"
-  check_moved_member
-}
-
-# check_sidecars COMMANDS
-check_sidecars() {
-  on_each type_in "$1"
-  on_each prometheus_reaches_members
-  on_each sidecar_is_healthy
-  test_alert_arrives
-}
-
-# The files keep the image's check, at a longer interval.
-sidecar_is_healthy() {
-  until_true 90 on sh -c "$engine ps --filter name=hushwire | grep -F '(healthy)'" || fail "machine$machine has no healthy sidecar"
-  succeeds "$engine" inspect --format '{{.Config.Healthcheck.Interval}}' "$(on "$engine" ps --quiet --filter name=hushwire)"
-  said 30s
-}
-
-# write_quadlet MARKS: writes the lines of the guide's diff with these marks, and the reader's own lines.
-write_quadlet() {
-  install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
-  {
-    guide_block block:quadlet-change | sed -n "s/ + / /; s#FLAGS#$IMAGE_FLAGS $(old_cluster_flags)#; s/^$1//p"
-    printf '%s\n' Restart=always '[Install]' WantedBy=multi-user.target '[Container]' Image=docker.io/prom/alertmanager \
-      Volume=/etc/alertmanager:/etc/alertmanager:ro Volume=alertmanager:/alertmanager
-  } | install -D -m 644 /dev/stdin "$tree$QUADLETS/alertmanager.container"
-}
-
-start_quadlets() {
-  write_quadlet '[- ]'
-  prometheus_files "$tree$PROJECT" "${HOSTS[@]:1:2}"
-  printf '%s\n' '[Container]' Image=neighbour Network=host "Volume=$PROJECT:/monitoring:ro" \
-    'Exec=/bin/prometheus --config.file=/monitoring/prometheus.yml' >"$tree$QUADLETS/prometheus.container"
-  succeeds systemctl daemon-reload
-  succeeds systemctl start alertmanager prometheus
-}
-
-# A shell without `exec` ignores SIGTERM.
-killed_quadlet_is_noticed() {
-  write_quadlet '[- ]'
-  sed -i "/^PublishPort/d; s#^Exec=\(.*\)#Entrypoint=/bin/sh\nExec=-c '/bin/alertmanager \1; true'#" "$tree$QUADLETS/alertmanager.container"
-  type_in 'systemctl daemon-reload; systemctl start alertmanager'
-  stops_with 'NOT SAVED' "$(guide_block block:stop-quadlet)"
-  succeeds systemctl unmask alertmanager
 }
 
 # Alertmanager needs longer to stop than podman allows by default, and than a sidecar lingers by itself.
@@ -340,22 +406,118 @@ pod_process() {
   on podman inspect --format '{{.State.Pid}}' alertmanager-app
 }
 
+# The reader's Compose files
+
+prepare_sidecar_host() {
+  start_docker
+  build_hushwire_image
+  cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
+  cp config/pod/alertmanager-owns.yml "$tree$COMPOSE_FILE"
+}
+
+build_hushwire_image() {
+  install -D -t "$tree/root/context" "$hushwire" config/docker/Dockerfile
+  touch "$tree/root/context/copyright"
+  succeeds env BUILDAH_FORMAT=docker "$engine" build --tag hushwire /root/context
+}
+
+start_mixed_project() {
+  if ((machine == 2)); then start_own_project && return; fi
+  start_docker
+  printf ' %s\n' services: '  alertmanager:' '    network_mode: host' '    volumes:' | own_project | deploy
+}
+
+prepare_sidecar() {
+  project pod '[+ ]' | try_new_file block:sidecar-trial
+}
+
+prepare_own_project() {
+  changed_project alertmanager-owns.yml | sed '/^    ports:$/a \      - 9093:9093' | try_new_file block:sidecar-trial
+}
+
 prepare_host_project() {
-  guide_block block:sidecar-host-change | own_project |
-    sed '/^services:$/r '<(sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' config/pod/compose.yml) >"$tree$COMPOSE_FILE"
-  printf '  %s: {}\n' launcher hushwire >>"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:sidecar-host-trial)"
+  changed_project compose.yml | sed 's/^    ports:$/    network_mode: host/; /51820/d' | try_new_file block:sidecar-host-trial
+}
+
+# changed_project FILE: prints the reader's file with the guide's change, and with two services of this shipped file.
+changed_project() {
+  guide_block block:sidecar-change | sed '/^-/d; /unless you mount a volume/d' | own_project |
+    sed '/^services:$/r '<(sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' "config/pod/$1")
+  printf '  %s: {}\n' launcher hushwire
+}
+
+# try_new_file BLOCK <COMPOSE_FILE
+try_new_file() {
+  cp "$tree$COMPOSE_FILE" "$disk/old.yml"
+  cat >"$tree$COMPOSE_FILE"
+  type_in "$(guide_block "$1")"
   said 'alertmanager, version'
 }
 
-prepare_pod_script() {
-  sed 's#--stop-timeout 30#& --volume /etc/prometheus:/etc/alertmanager:ro#' config/pod/podman/pod.sh >"$tree$PROJECT/pod.sh"
-  type_in "$(guide_block block:pod-trial | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
-  said 'alertmanager, version'
+restore_old_file() {
+  cp "$disk/old.yml" "$tree$COMPOSE_FILE"
+}
+
+# The reader's units and scripts for podman
+
+prepare_pod_host() {
+  start_podman
+  build_hushwire_image
+  install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
+  install -D -m 644 -t "$tree$QUADLETS" config/pod/podman/*.{pod,container}
+}
+
+start_quadlets() {
+  write_quadlet '[- ]'
+  prometheus_files "$tree$PROJECT" "${HOSTS[@]:1:2}"
+  printf '%s\n' '[Container]' Image=neighbour Network=host "Volume=$PROJECT:/monitoring:ro" \
+    'Exec=/bin/prometheus --config.file=/monitoring/prometheus.yml' >"$tree$QUADLETS/prometheus.container"
+  succeeds systemctl daemon-reload
+  succeeds systemctl start alertmanager prometheus
+}
+
+# write_quadlet MARKS: writes the lines of the guide's diff with these marks, and the reader's own lines.
+write_quadlet() {
+  install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
+  {
+    guide_block block:quadlet-change | sed -n "s/ + / /; s#FLAGS#$IMAGE_FLAGS $(old_cluster_flags)#; s/^$1//p"
+    printf '%s\n' Restart=always '[Install]' WantedBy=multi-user.target '[Container]' Image=docker.io/prom/alertmanager \
+      Volume=/etc/alertmanager:/etc/alertmanager:ro Volume=alertmanager:/alertmanager
+  } | install -D -m 644 /dev/stdin "$tree$QUADLETS/alertmanager.container"
+}
+
+# machine1 changes its own unit, and machine2 takes the shipped one.
+prepare_pod() {
+  cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
+  ((machine == 2)) || write_quadlet '[+ ]'
+  type_in "$(guide_block block:quadlet-check)"
+  try_pod_command
+}
+
+restore_quadlet() {
+  write_quadlet '[- ]'
+  rm "$tree$QUADLETS"/{alertmanager.pod,hushwire.container}
 }
 
 start_own_container() {
   start_podman
-  type_in "podman run --detach --name alertmanager --publish 9093:9093 --publish 9094:9094 --publish 9094:9094/udp \
-    --volume /etc/prometheus:/etc/alertmanager:ro prom/alertmanager $IMAGE_FLAGS $(old_cluster_flags)"
+  write_old_script
+  type_in 'sh /root/old.sh'
+}
+
+# write_old_script OPTION...
+# shellcheck disable=SC2120 # on_each passes them
+write_old_script() {
+  echo "podman run --detach --name alertmanager --publish 9093:9093 --publish 9094:9094 --publish 9094:9094/udp $* \
+    --volume /etc/prometheus:/etc/alertmanager:ro prom/alertmanager $IMAGE_FLAGS $(old_cluster_flags)" >"$tree/root/old.sh"
+}
+
+prepare_pod_script() {
+  sed 's#--stop-timeout 30#& --volume /etc/prometheus:/etc/alertmanager:ro#' config/pod/podman/pod.sh >"$tree/root/pod.sh"
+  try_pod_command
+}
+
+try_pod_command() {
+  type_in "$(guide_block block:pod-trial | sed "s#IMAGE#prom/alertmanager#; s#FLAGS#$IMAGE_FLAGS#")"
+  said 'alertmanager, version'
 }
