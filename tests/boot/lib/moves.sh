@@ -44,8 +44,8 @@ check_docker_cluster() {
   test_alert_arrives
 }
 
-# stops_with VERDICT COMMANDS
-stops_with() {
-  type_in "$2"
-  [[ $(tail -n 1 "$work/said") == "$1" ]] || fail "the stop does not print \"$1\": $(<"$work/said")"
+# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints into the reader's file.
+merge_printed_lines() {
+  type_in "hushwire attach $1"
+  sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
 }

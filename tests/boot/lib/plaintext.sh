@@ -2,6 +2,9 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
+# What a stream of memberlist begins with, and what a silence or an entry of the notification log contains.
+readonly READABLE_GOSSIP=$'\xa4Algo|alertname'
+
 # Allows only what the step has said that it expects.
 check_capture() {
   if "$expects_plaintext"; then return; fi
@@ -27,4 +30,40 @@ no_payload() {
 # capture_port PORT: adds another port to the capture of plaintext.
 capture_port() {
   tcpdump -n -l --immediate-mode -i "$link" port "$1" >>"$work/clear" 2>/dev/null &
+}
+
+no_overlay_address() {
+  ! grep ' 10\.99\.' "$work/clear" >"$work/said" || fail "outside the tunnel: $(head -n 5 "$work/said")"
+}
+
+# record NAME PID OPTION...: captures whole packets in the network namespace of a process.
+record() {
+  nsenter --target "$2" --net tcpdump -n -U -w - "${@:3}" >"$work/$1.pcap" 2>"$work/$1.log" &
+  until_true 60 grep 'listening on' "$work/$1.log" || fail "tcpdump does not start: $(<"$work/$1.log")"
+}
+
+record_underlay() {
+  record underlay $$ -i "$link" "host ${HOSTS[1]} and host ${HOSTS[2]}"
+}
+
+# underlay_was_encrypted PORT...: the two machines have used the tunnel and these TLS ports, and nothing else.
+underlay_was_encrypted() {
+  local filter other allowed='port 51820'
+  for filter in "${@/#/tcp port }" "$allowed"; do
+    [[ $(underlay_packets "$filter") ]] || fail "the capture has nothing on $filter"
+    allowed+=" or $filter"
+  done
+  other=$(underlay_packets "(tcp or udp) and not ($allowed)")
+  [[ -z $other ]] || fail "beside TLS and hushwire: $other"
+  ! has_readable_gossip underlay || fail 'the underlay has carried readable gossip'
+  no_overlay_address
+}
+
+has_readable_gossip() {
+  LC_ALL=C grep --quiet --text --extended-regexp "$READABLE_GOSSIP" "$work/$1.pcap"
+}
+
+underlay_packets() {
+  # The capture is still running, and may end within a packet.
+  tcpdump -n -c 5 -r - "$1" <"$work/underlay.pcap" 2>/dev/null || true
 }

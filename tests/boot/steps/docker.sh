@@ -248,12 +248,6 @@ move_project_as_printed() {
   deploy_and_join "$(guide_block block:docker-up)"
 }
 
-# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints into the reader's file.
-merge_printed_lines() {
-  type_in "hushwire attach $1"
-  sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
-}
-
 # add_launcher_to_project CONTAINER: step 3 of a new cluster.
 add_launcher_to_project() {
   type_in "$(guide_block block:docker-before-launcher)"

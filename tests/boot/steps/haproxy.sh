@@ -1,10 +1,10 @@
-# Steps that type the migration guide for containers whose gossip passes socat, and HAProxy with mutual TLS.
+# Steps that type the migration guide for members whose gossip passes socat, and HAProxy with mutual TLS.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 readonly START_SCRIPT=/etc/alertmanager/start.sh PROXY_SOCKETS=/var/lib/haproxy/gossip PROXY_CONFIG=/etc/haproxy/haproxy.cfg
-# What a stream of memberlist begins with, and what a silence or an entry of the notification log contains.
-readonly READABLE_GOSSIP=$'\xa4Algo|alertname'
+# The port on which HAProxy accepts the other machine's streams.
+proxy_port=9443
 
 haproxy_cluster() {
   with_proxied_containers 0.0.0.0
@@ -21,7 +21,7 @@ haproxy_cluster() {
 
   on_each shares_new_silence
   nothing_is_lost
-  underlay_was_encrypted
+  plaintext_stayed_inside
 }
 
 haproxy_rollback() {
@@ -37,60 +37,55 @@ haproxy_rollback() {
   on_each type_in "$(guide_block block:docker-detach)"
   on_each shares_new_silence
   nothing_is_lost
-  underlay_was_encrypted
+  plaintext_stayed_inside
 }
 
-# The files of an earlier, clean stop exist, and the script's exit status is 0.
-unsaved_stop() {
-  with_machines 1
-  prepare_proxied_container 0.0.0.0
-  let_script_wait
-  start_proxied_container
-  stops_with saved "$(guide_block block:stop-compose-service)"
-
-  guide_block block:haproxy-old-script >"$tree$START_SCRIPT"
-  start_proxied_container
-  stops_unsaved
-}
-
-# Only machine2's script waits, so the switch must recover from machine1's stop.
-container_switch() {
-  prometheus=192.0.2.1
-  waiting_machine=2 with_proxied_containers 127.0.0.1
+# Services, whose HAProxy must give up port 9094, and take it back.
+proxy_on_gossip_port() {
+  proxy_port=9094
+  with_two_machines
+  record_underlay
+  create_proxy_certificate
+  use_machine 1 && record inside "$leader" -i lo port 9095
+  on_each start_proxied_service
   start_prometheus 2
-  on_each counts_members 2
+  start_alerts
+  start_tunnels
+  refuses_to_move 'It gossips through a proxy'
+  there_and_back block:quick-restart-proxies prepare_proxied_service restore_proxied_service
   on_each shares_new_silence
-  test_alert_arrives
-  on_each install_package
-  on_workstation "$(guide_block block:docker-live-keys)"
-  on_workstation "$(guide_block block:docker-attach)"
-  on_each both_advise 'the switch' 'rolling restart'
-  on_workstation "$(guide_block block:switch-check)"
+  nothing_is_lost
+  plaintext_stayed_inside
+}
 
-  use_machine 2
-  stops_with saved "$(guide_block block:stop-compose-service)"
-  on_each write_proxied_project '[+ ]'
-  remove_proxies
-  sed -i "/^\[filter\]/a $(guide_block block:docker-strict | sed -n 's/^+//p')" "$work/hushwire.toml"
-  on_workstation "$(guide_block block:docker-roll-out)"
-  use_machine 1
-  add_silence exported
-  type_in "$(guide_block block:export-silences)"
-  stops_unsaved
+# Only the guide's fix for the script keeps the state.
+loopback_containers() {
+  script_waits=true with_proxied_containers 127.0.0.1
+  proxied_containers_move_and_return
+  detach_proxied_containers
+}
 
-  use_machine 2 && type_in "$(guide_block block:docker-up)"
-  use_machine 1 && type_in "$(guide_block block:docker-deploy)"
-  gets_silence from-machine1
-  ! keeps_silence exported || fail 'machine1 has saved after all'
-  type_in "$(guide_block block:import-silences)"
-  on_each gets_silence exported
-  on_each type_in "$(guide_block block:docker-check)"
-  on_each until_true 60 is_settled
-  on_each test_alert_arrives
-  # The second member would page after its peer timeout.
-  sleep 20
-  [[ $(pages) == HushwireTest ]] || fail "paged: $(pages | xargs)"
-  underlay_was_encrypted
+# Old and moved members meet through the tunnel here, so machine1's must forget the overlay after the rollback.
+containers_beside_proxy() {
+  proxy_port=9094
+  script_waits=true with_proxied_containers 0.0.0.0
+  proxied_containers_move_and_return
+  use_machine 1 && quick_restart type_in "$(guide_block block:haproxy-restart)"
+  detach_proxied_containers
+}
+
+# No script waits for its Alertmanager.
+unsaved_stop() {
+  with_proxied_containers 127.0.0.1
+  on_each counts_members 2
+  add_silence earlier
+  on_each gets_silence earlier
+  attach_proxied_containers
+  on_each succeeds hushwire wait --peers 1
+  prepare_members change_proxied_project
+  on_each freeze_member
+  type_block block:quick-restart-containers
+  import_restores_silence block:import-silences
 }
 
 # The guide
@@ -121,7 +116,7 @@ write_proxied_project() {
   guide_block block:haproxy-change | sed -n "s/^$1//p" >"$tree$COMPOSE_FILE"
 }
 
-# machine1's HAProxy also serves Alertmanager's web interface, and must go on doing so.
+# machine1's HAProxy must go on serving Alertmanager's web interface.
 remove_proxies() {
   use_machine 1
   sed -i '/^listen gossip/,/^$/d' "$tree$PROXY_CONFIG"
@@ -134,7 +129,7 @@ remove_proxies() {
 }
 
 lacks_gossip_proxy() {
-  ! has_listener 9443 && ! has_listener 9444
+  ! has_listener "$proxy_port" && ! has_listener 9444
 }
 
 let_script_wait() {
@@ -142,10 +137,49 @@ let_script_wait() {
 }
 
 # A frozen Alertmanager always loses the race with its script.
-stops_unsaved() {
+freeze_member() {
   succeeds kill -STOP "$(on docker top alertmanager -eo pid,comm | awk '$2 == "alertmanager" {print $1}')"
-  stops_with 'NOT SAVED' "$(guide_block block:stop-compose-service)"
-  [[ $(on docker inspect --format '{{.State.ExitCode}}' alertmanager) == 0 ]] || fail 'the script has not exited with 0'
+}
+
+attach_proxied_containers() {
+  on_each install_package
+  type_block block:quick-start-init
+  type_block block:docker-attach
+}
+
+proxied_containers_move_and_return() {
+  start_prometheus 2
+  start_alerts
+  attach_proxied_containers
+  on_each both_advise 'quick restart' 'rolling restart'
+  there_and_back block:quick-restart-containers change_proxied_project restore_proxied_project
+}
+
+change_proxied_project() {
+  cp "$tree$COMPOSE_FILE" "$disk/compose.yml"
+  write_proxied_project '[+ ]'
+}
+
+restore_proxied_project() {
+  cp "$disk/compose.yml" "$tree$COMPOSE_FILE"
+}
+
+detach_proxied_containers() {
+  on_each type_in "$(guide_block block:docker-detach)"
+  on_each shares_new_silence
+  nothing_is_lost
+  plaintext_stayed_inside
+}
+
+prepare_proxied_service() {
+  attach_without_restart
+  sed -i.old '/^listen gossip/,/^$/d' "$tree$PROXY_CONFIG"
+}
+
+restore_proxied_service() {
+  succeeds curl --silent --show-error --fail 127.0.0.1:8080/-/ready
+  mv "$tree$PROXY_CONFIG"{.old,}
+  detach_without_restart
 }
 
 # The checks
@@ -155,45 +189,24 @@ shares_new_silence() {
   on_each gets_silence "from-machine$machine"
 }
 
-# record NAME PID OPTION...: captures whole packets in the network namespace of a process.
-record() {
-  nsenter --target "$2" --net tcpdump -n -U -w - "${@:3}" >"$work/$1.pcap" 2>"$work/$1.log" &
-  until_true 60 grep 'listening on' "$work/$1.log" || fail "tcpdump does not start: $(<"$work/$1.log")"
-}
-
-underlay_was_encrypted() {
-  local port other
+plaintext_stayed_inside() {
   has_readable_gossip inside || fail 'the search does not find the plaintext inside a machine'
-  for port in 9443 9444 51820; do
-    [[ $(underlay_packets "port $port") ]] || fail "the capture has nothing on port $port"
-  done
-  other=$(underlay_packets '(tcp or udp) and not port (9443 or 9444 or 51820)')
-  [[ -z $other ]] || fail "beside HAProxy and hushwire: $other"
-  ! has_readable_gossip underlay || fail 'the underlay has carried readable gossip'
-}
-
-has_readable_gossip() {
-  LC_ALL=C grep --quiet --text --extended-regexp "$READABLE_GOSSIP" "$work/$1.pcap"
-}
-
-underlay_packets() {
-  # The capture is still running, and may end within a packet.
-  tcpdump -n -c 5 -r - "$1" <"$work/underlay.pcap" 2>/dev/null || true
+  underlay_was_encrypted "$proxy_port" 9444
 }
 
 # The reader's machines
 
-# with_proxied_containers ADDRESS: the members listen there. The script on $waiting_machine waits for its children.
+# with_proxied_containers ADDRESS: the members listen there. With $script_waits, each script waits for its children.
 with_proxied_containers() {
   selectors=([machine1]=alertmanager [machine2]=alertmanager)
   with_two_machines
-  record underlay $$ -i "$link" "host ${HOSTS[1]} and host ${HOSTS[2]}"
-  openssl req -x509 -newkey ed25519 -nodes -subj /CN=gossip -keyout "$work/key" -out "$work/cert" 2>/dev/null
+  record_underlay
+  create_proxy_certificate
   on_each prepare_proxied_container "$1"
   # Without the container's network, HAProxy would dial its address through the underlay.
   on_each type_in 'docker compose up --no-start'
-  on_each start_haproxy
-  [[ -z ${waiting_machine-} ]] || { use_machine "$waiting_machine" && let_script_wait; }
+  on_each start_haproxy 172.28.0.2 9094
+  [[ -z ${script_waits-} ]] || on_each let_script_wait
   # machine1 starts first, so it gets the join. machine2 may get no stream for minutes.
   use_machine 1
   record inside "$leader" -i any host 172.28.0.2 and not port 9093 and not port 9099
@@ -227,6 +240,23 @@ start_proxied_container() {
   until_true 60 api /-/ready || fail "Alertmanager does not start: $(on docker logs --tail 5 alertmanager 2>&1)"
 }
 
+start_proxied_service() {
+  install_package
+  copy_program socat
+  start_haproxy 127.0.0.1 9095
+  succeeds systemd-run sh -c "$(guide_block block:haproxy-old-script | sed -n "s#/run/gossip#$PROXY_SOCKETS#; s/9094/9095/; /^socat/p") wait"
+  start_service proxied_service_flags
+}
+
+proxied_service_flags() {
+  echo --cluster.listen-address=127.0.0.1:9095 --cluster.advertise-address=127.0.0.1:8084 --cluster.peer=127.0.0.1:8084
+}
+
+create_proxy_certificate() {
+  openssl req -x509 -newkey ed25519 -nodes -subj /CN=gossip -keyout "$work/key" -out "$work/cert" 2>/dev/null
+}
+
+# start_haproxy ADDRESS PORT: the member gossips there.
 start_haproxy() {
   local peer=${HOSTS[3 - machine]} tls='ssl crt /etc/haproxy/gossip.pem ca-file /etc/haproxy/gossip.pem verify required'
   copy_program haproxy
@@ -245,22 +275,24 @@ defaults
 
 listen gossip-to-peer-tcp
   bind $PROXY_SOCKETS/to-peer-tcp
-  server peer $peer:9443 $tls
+  server peer $peer:$proxy_port $tls
 
 listen gossip-to-peer-udp
   bind $PROXY_SOCKETS/to-peer-udp
   server peer $peer:9444 $tls
 
 listen gossip-from-peer-tcp
-  bind :9443 $tls
-  server alertmanager 172.28.0.2:9094
+  bind :$proxy_port $tls
+  server alertmanager $1:$2
 
 listen gossip-from-peer-udp
   bind :9444 $tls
   server socat $PROXY_SOCKETS/from-peer-udp
 
+listen web
+  bind :8080
+  server alertmanager $1:9093
 END
-  ((machine == 2)) || printf '%s\n' 'listen web' '  bind :8080' '  server alertmanager 172.28.0.2:9093' >>"$tree$PROXY_CONFIG"
   succeeds systemctl enable --now haproxy
 }
 

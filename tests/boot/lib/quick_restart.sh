@@ -1,0 +1,66 @@
+# The steps of the migration guide's quick restart, and of its rollback.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+# Step 2.
+check_tunnels() {
+  type_in "$(guide_block block:quick-restart-tunnels)"
+  ! grep '^ *✗' "$work/said" || fail "status names a failure: $(<"$work/said")"
+}
+
+# prepare_members COMMAND...: steps 3 and 4, or step 2 of the rollback. The function must restart no member.
+prepare_members() {
+  local before
+  before=$(on_each member_start)
+  on_each type_in "$(guide_block block:export-silences)"
+  on_each "$@"
+  [[ $(on_each member_start) == "$before" ]] || fail 'a member has restarted out of turn'
+}
+
+member_start() {
+  api /api/v2/status | grep --only-matching '"uptime":"[^"]*' || fail "machine$machine's member does not answer"
+}
+
+attach_without_restart() {
+  type_in "$(guide_block block:quick-restart-attach)"
+}
+
+detach_without_restart() {
+  type_in "$(guide_block block:quick-restart-detach)"
+}
+
+# Steps 6 and 7. From here on, no payload may use the gossip port.
+finish_quick_restart() {
+  no_overlay_address
+  : >"$work/clear"
+  on_each type_in "$(guide_block block:docker-check)"
+  add_offered_strict
+}
+
+# there_and_back LOOP PREPARE RESTORE: types all from step 2 on, with that block as the loop. One function prepares a
+# member for the move, and the other for the rollback.
+there_and_back() {
+  on_each check_tunnels
+  prepare_members "$2"
+  quick_restart type_block "$1"
+  finish_quick_restart
+  stays_encrypted
+
+  remove_strict
+  prepare_members "$3"
+  quick_restart type_block "$1"
+  on_each lists_old_members
+}
+
+lists_old_members() {
+  type_in "$(guide_block block:quick-restart-members)"
+  (($(grep --count --invert-match '"10\.99\.' "$work/said") == ${#leaders[@]})) || fail "the members are: $(<"$work/said")"
+}
+
+# import_restores_silence BLOCK: no member has saved the silence, and that block brings it back on all.
+import_restores_silence() {
+  on_each type_in "$(guide_block block:docker-check)"
+  ! keeps_silence earlier || fail 'a member has saved after all'
+  type_in "$(guide_block "$1")"
+  on_each gets_silence earlier
+}
