@@ -614,7 +614,7 @@ FIRST_ACTIONS = [
 
 # fmt: off
 ACTIONS = [
-    # Procedures of the manual.
+    # Procedures of the manual, and the order of switch.yml.
     Action("roll out", lambda _, hosts: on_each(hosts, roll_out), everywhere=Part.FILES),
     Action("roll back and forth", roll_back, everywhere=SETUP, weight=3, needs_old_cluster=True),
     Action("switch back and forth", switch_back, everywhere=SETUP),
