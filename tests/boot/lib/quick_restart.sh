@@ -5,6 +5,7 @@
 # Step 2.
 check_tunnels() {
   type_in "$(guide_block block:quick-restart-tunnels)"
+  shows block:quick-restart-reached
   ! grep '^ *✗' "$work/said" || fail "status names a failure: $(<"$work/said")"
 }
 

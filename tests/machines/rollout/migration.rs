@@ -1,4 +1,4 @@
-//! An existing cluster moves to hushwire in the three steps of `config/migration/three-steps/README.md`. Alerts fire all the time,
+//! An existing cluster moves to hushwire in the three steps of `--migrate`. Alerts fire all the time,
 //! and each is notified once.
 //!
 //! ```text
@@ -20,7 +20,7 @@ use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{Identity, Tunnel, wait_for_cluster};
 use crate::support::{Scratch, random_text, seconds};
 
-const PAGE: &str = include_str!("../../../config/migration/three-steps/README.md");
+const PAGE: &str = include_str!("../../../config/migration/README.md");
 
 /// The options of `hushwire exec` and `hushwire attach` in each step.
 const STEPS: [&[&str]; 3] = [&["--migrate", "listen"], &["--migrate", "advertise"], &[]];
