@@ -2,11 +2,12 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# Step 2.
+# Step 2. The tunnel does not reach a member on one address yet, as the guide says.
 check_tunnels() {
   type_in "$(guide_block block:quick-restart-tunnels)"
   shows block:quick-restart-reached
-  ! grep '^ *✗' "$work/said" || fail "status names a failure: $(<"$work/said")"
+  ! grep '^ *✗' "$work/said" | grep --invert-match 'no Alertmanager listens on the gossip port' ||
+    fail "status names a failure: $(<"$work/said")"
 }
 
 # prepare_members COMMAND...: steps 3 and 4, or step 2 of the rollback. The function must restart no member.
