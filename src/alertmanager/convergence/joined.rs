@@ -12,6 +12,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::witnesses::{Reporters, not_reported, sign_of_life};
 use super::{TLS_REFUSAL, connectivity, describe, not_loaded};
 use crate::alertmanager::census::{self, Answer, Identity};
 use crate::alertmanager::flags::Flags;
@@ -20,7 +21,7 @@ use crate::alertmanager::memberlist::{Alive, Error, Member};
 use crate::alertmanager::observe::api::Api;
 use crate::alertmanager::observe::observed::Observed;
 use crate::config::model::Config;
-use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::control::uapi::{ClientError, fetch_cluster, fetch_label};
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::state::DaemonState;
 use crate::health::status::{MIGRATION_PAGE, PeerStatus};
@@ -71,6 +72,9 @@ pub(crate) struct JoinCheck {
     /// The members that have answered only outside the overlay. They count as live while they are listed, or one stall
     /// among many polls would pass the check.
     out_of_reach: Alive,
+    reporters: Reporters,
+    /// The cut that the last poll has found. It fails one more, because a live member can be a suspect for a moment.
+    last_cut: Option<String>,
     allows_shared_turn: bool,
     allows_blocked_member: bool,
 }
@@ -81,6 +85,16 @@ struct Machines {
     /// This machine comes first.
     reachable: Vec<Member>,
     absent: Vec<String>,
+    /// Those of the absent ones from which nothing has arrived.
+    unheard: Vec<Unheard>,
+}
+
+/// A machine that is either off, or cut off from this one.
+struct Unheard {
+    member: Member,
+    public_key: String,
+    /// The state of its tunnel, in words.
+    state: String,
 }
 
 /// A member that has answered on the overlay.
@@ -147,9 +161,14 @@ impl JoinCheck {
         let label = self.label.clone().or_else(|| observed.label());
         let label = label.or_else(|| fetch_label(interface));
 
-        // A daemon that cannot query the other machines leaves the decision to the members' responses.
-        let reports = fetch_cluster(interface).unwrap_or_default();
-        let Machines { reachable, mut absent } = sort_machines(own, config, status, &reports)?;
+        let reports = match fetch_cluster(interface) {
+            Ok(reports) => reports,
+            // An earlier version cannot query the other machines, and leaves the decision to the members' responses.
+            Err(ClientError::NotHushwire(_)) => Cluster::default(),
+            Err(error) => return Err(NotJoined::Yet(vec![error.to_string()])),
+        };
+        let Machines { reachable, mut absent, unheard } =
+            sort_machines(own, config, status, &reports, &mut self.reporters)?;
 
         let timeout = left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
         let answers = census::take(&reachable, label.as_deref().unwrap_or_default(), timeout);
@@ -205,6 +224,15 @@ impl JoinCheck {
             return Err(NotJoined::Yet(missing));
         }
 
+        let is_other = |it: &&Machine| it.public_key != status.interface.public_key;
+        let witnesses = Vec::from_iter(reports.machines.iter().filter(is_other));
+        let earlier = self.last_cut.take().filter(|_| !unheard.is_empty());
+        self.last_cut =
+            unheard.iter().find_map(|it| it.describe_cut(&witnesses, &responders, config));
+        if let Some(cut) = self.last_cut.clone().or(earlier) {
+            return Err(NotJoined::Yet(vec![cut, ASK_DOCTOR.to_owned()]));
+        }
+
         // Only on the overlay: elsewhere, Alertmanager 0.25 can list a dead member forever.
         let has_moved = |it: &Responder| config.is_in_overlay(it.identity.0.ip());
         if !self.allows_shared_turn
@@ -226,6 +254,35 @@ impl JoinCheck {
             others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
             outside: outside.map(|it| it.machine.clone()).collect(),
             absent,
+        })
+    }
+}
+
+impl Unheard {
+    /// Returns the failure if another machine, or its member, has a sign of life from this one.
+    fn describe_cut(
+        &self,
+        witnesses: &[&Machine],
+        responders: &[Responder],
+        config: &Config,
+    ) -> Option<String> {
+        // An address outside the overlay does not tell its machine.
+        let mut candidates = unanswered(responders);
+        candidates.retain(|(at, _)| *at == self.member.address || !config.is_in_overlay(at.ip()));
+        let listers = responders
+            .iter()
+            .skip(1)
+            .filter(|it| candidates.iter().any(|one| it.listed.contains(one)));
+        let listers = Vec::from_iter(listers.map(|it| it.machine.as_str()));
+
+        let view_of = |name: &str| {
+            let report = witnesses.iter().find(|it| it.label() == name)?.report.as_ref()?;
+            report.peers.iter().find(|peer| peer.public_key == self.public_key)
+        };
+        let mut names = witnesses.iter().map(|it| it.label()).chain(listers.iter().copied());
+        names.find_map(|name| {
+            let sign = sign_of_life(view_of(name), listers.contains(&name))?;
+            Some(format!("{}, but {name} {sign}", self.state))
         })
     }
 }
@@ -294,21 +351,22 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
 
 /// Sorts the machines by the state of their tunnels.
 ///
-/// A machine that no other one reaches may be switched off, and counts as absent. Any other broken tunnel is a failure.
+/// A machine from which nothing has arrived may be off, and counts as absent. Any other broken tunnel is a failure.
 fn sort_machines(
     own: Member,
     config: &Config,
     status: &DaemonState,
     reports: &Cluster,
+    reporters: &mut Reporters,
 ) -> Result<Machines, NotJoined> {
     let report_of = |key: &str| reports.machines.iter().find(|it| it.public_key == key);
     let mut machines = Machines { reachable: vec![own], ..Machines::default() };
     let mut running: Vec<&Machine> = Vec::from_iter(report_of(&status.interface.public_key));
-    let mut missing = Vec::new();
+    let (mut missing, mut awaited) = (Vec::new(), Vec::new());
 
     for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
         let Some(ip) = config.address_of(peer) else { continue };
-        let name = peer.label();
+        let (name, address) = (peer.label(), (ip, config.gossip_port()).into());
         let is_same = |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
         let Some(tunnel) = status.peers.iter().find(is_same) else {
             missing.push(not_loaded(&name));
@@ -321,16 +379,27 @@ fn sort_machines(
             // The interface of a stopped container is gone.
             machines.absent.push(format!("the overlay interface is not up on {name}"));
         } else if tunnel.up {
-            machines.reachable.push(Member { name, address: (ip, config.gossip_port()).into() });
+            if reporters.awaits(&tunnel.public_key, report.is_some()) {
+                awaited.push(not_reported(&name));
+            }
+            machines.reachable.push(Member { name, address });
             running.extend(machine);
         } else if report.is_some() || tunnel.is_connecting(status.time) {
             missing.push(format!("{name} is {}", status.describe(tunnel)));
         } else {
-            machines.absent.push(format!("the tunnel to {name} is {}", status.describe(tunnel)));
+            let state = format!("the tunnel to {name} is {}", status.describe(tunnel));
+            machines.absent.push(state.clone());
+            let public_key = tunnel.public_key.clone();
+            machines.unheard.push(Unheard { member: Member { name, address }, public_key, state });
         }
     }
 
-    missing.extend(connectivity::pairs(&running).broken);
+    let pairs = connectivity::pairs(&running);
+    missing.extend(pairs.broken);
+    let needs_reports = !pairs.unknown.is_empty() || !machines.unheard.is_empty();
+    if needs_reports && !awaited.is_empty() {
+        missing.extend(machines.unheard.iter().map(|it| it.state.clone()).chain(awaited));
+    }
     if missing.is_empty() {
         return Ok(machines);
     }

@@ -8,6 +8,7 @@ pub(crate) mod connectivity;
 pub(crate) mod joined;
 mod replication;
 mod warmup;
+mod witnesses;
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use replication::Replication;
 use warmup::{Api, Local, Timers, Warmup};
+use witnesses::{Reporters, not_reported};
 
 use super::flags::{Flags, START_DELAY};
 use super::memberlist::{self, Alive, Error, Member};
@@ -72,12 +74,19 @@ pub(crate) struct Convergence {
     label: Option<String>,
     replication: Replication,
     warmup: Warmup,
+    reporters: Reporters,
 }
 
 impl Convergence {
     /// `resend` is how long each member must have run, so that Prometheus has resent its alerts.
     pub(crate) fn new(config: Config, label: Option<String>, resend: Duration) -> Self {
-        Self { config, label, replication: Replication::default(), warmup: Warmup::new(resend) }
+        Self {
+            config,
+            label,
+            replication: Replication::default(),
+            warmup: Warmup::new(resend),
+            reporters: Reporters::default(),
+        }
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -227,7 +236,7 @@ impl Convergence {
     }
 
     /// Queries the machines of these members for the state of their tunnels.
-    fn pairs(&self, members: &[Member], interface: &str) -> connectivity::Pairs {
+    fn pairs(&mut self, members: &[Member], interface: &str) -> connectivity::Pairs {
         let is_member = |machine: &&Machine| {
             let Ok(key) = machine.public_key.parse() else { return false };
             let ip = match self.config.peers.iter().find(|peer| peer.has_key(&key)) {
@@ -238,20 +247,29 @@ impl Convergence {
             members.iter().any(|member| Some(member.address.ip()) == ip)
         };
 
-        let query = || match fetch_cluster(interface) {
-            Ok(cluster) => {
-                connectivity::pairs(&Vec::from_iter(cluster.machines.iter().filter(is_member)))
+        let cluster = match fetch_cluster(interface) {
+            Ok(cluster) => cluster,
+            // An earlier version refuses the request. A slow or restarting daemon will answer it.
+            Err(ClientError::NotHushwire(_)) => {
+                return connectivity::Pairs {
+                    broken: vec![],
+                    unknown: vec!["the peers".to_owned()],
+                };
             }
-            // Unlike an earlier version that refuses the request, a slow daemon will answer it.
-            Err(error @ ClientError::Silent(..)) => {
-                connectivity::Pairs { broken: vec![error.to_string()], unknown: vec![] }
+            Err(error) => {
+                return connectivity::Pairs { broken: vec![error.to_string()], unknown: vec![] };
             }
-            Err(_) => connectivity::Pairs { broken: vec![], unknown: vec!["the peers".to_owned()] },
         };
 
-        let pairs = query();
-        // A report can be lost or late.
-        if pairs.unknown.is_empty() { pairs } else { query() }
+        let machines = Vec::from_iter(cluster.machines.iter().filter(is_member));
+        let mut pairs = connectivity::pairs(&machines);
+        for machine in machines {
+            let is_awaited = self.reporters.awaits(&machine.public_key, machine.report.is_some());
+            if is_awaited && !pairs.unknown.is_empty() {
+                pairs.broken.push(not_reported(machine.label()));
+            }
+        }
+        pairs
     }
 }
 

@@ -9,8 +9,9 @@ use crate::support::alertmanager::{Alertmanager, CONFIGURATION, labels, members}
 use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::filter;
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
+use crate::wireguard::wg_quick;
 
 #[test]
 fn doctor_sends_proxied_members_on_all_addresses_to_the_rolling_restart() {
@@ -105,6 +106,43 @@ fn live_member_that_the_tunnel_does_not_reach_fails_the_check() {
     joined(&tunnels[0]);
     tunnels[1].terminate();
     wait_for_refusal(&tunnels[0], "does not answer on the overlay; the tunnel to machine2 is down");
+}
+
+/// The third machine has another WireGuard, which has the same effect as the loss of every report.
+#[test]
+fn blocked_tunnel_fails_the_check_although_no_report_arrives() {
+    let lab = Lab::new(3);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let file = shared_file(GOSSIP_ONLY, &identities);
+    let mut tunnels =
+        [1, 2].map(|number| Tunnel::start(lab.machine(number), &identities[number - 1], &file));
+    tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
+    let _interface = wg_quick::up(lab.machine(3), &identities);
+    let mut members = [1, 2, 3].map(|number| {
+        let listen = format!("--cluster.listen-address=10.99.0.{number}:9094");
+        let peers = (1..number).map(|peer| format!("--cluster.peer=10.99.0.{peer}:9094"));
+        // These are the launcher's timers for probes.
+        let timers =
+            ["--cluster.probe-interval=6s", "--cluster.probe-timeout=2s"].map(String::from);
+        Alertmanager::start(
+            lab.machine(number),
+            &Vec::from_iter(peers.chain([listen]).chain(timers)),
+        )
+    });
+    assert_says(&joined(&tunnels[0]), "joined: machine2 and machine3");
+
+    filter(lab.machine(1), "input", "ip saddr 192.0.2.2 drop");
+    filter(lab.machine(2), "input", "ip saddr 192.0.2.1 drop");
+    wait_for("the check to name the cut", seconds(120), || {
+        let output = tunnels[0].hushwire("wait", &["--joined", "--timeout", "20"]);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let said = String::from_utf8_lossy(&output.stderr);
+        said.contains("but machine3 still lists its member as alive").then_some(())
+    });
+
+    tunnels[1].kill();
+    members[1].process().kill();
+    assert_says(&joined(&tunnels[0]), "no member: the tunnel to machine2 is down");
 }
 
 #[test]

@@ -13,7 +13,8 @@ use crate::support::machine::Machine;
 use crate::support::pings::Pings;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::wireguard::{End, PeerOptions, Program, WireGuard};
-use crate::support::{Scratch, guides, millis, random_bytes, seconds, wait_for};
+use crate::support::{millis, random_bytes, seconds, wait_for};
+use crate::wireguard::wg_quick;
 
 #[test]
 fn hushwire_initiates_to_wireguard_go() {
@@ -65,33 +66,11 @@ fn machine_with_the_file_of_the_page_and_no_hushwire_is_a_peer() {
     let mut tunnels = [start(1), start(2)];
     tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
 
-    let mut text = guides::block("block:wg-quick-peer");
-    for (number, identity) in (1..).zip(&identities) {
-        let private_key = identity.private_key.to_base64();
-        text = text
-            .replace(&format!("PUBLIC_KEY_OF_MACHINE{number}"), &identity.public_key())
-            .replace(&format!("PRIVATE_KEY_OF_MACHINE{number}"), &private_key)
-            .replace(&format!("machine{number}.example.org"), &underlay(number, Family::V4));
-    }
     let machine = lab.machine(3);
-    let files = Scratch::new("wg-quick");
-    let path = files.path().join("gossip.conf");
-    std::fs::write(&path, text).expect("cannot write a file");
-    machine.run("wg-quick", &["up", &path.display().to_string()]);
-    // wireguard-go runs in the background, and ends with its interface.
-    let _interface = Deleted(machine);
+    let _interface = wg_quick::up(machine, &identities);
     for number in [1, 2] {
         lab.machine(number).wait_for_echo(&overlay(3, Family::V4));
         machine.wait_for_echo(&overlay(number, Family::V4));
-    }
-}
-
-/// Deletes the interface `gossip` at the end.
-struct Deleted<'lab>(&'lab Machine);
-
-impl Drop for Deleted<'_> {
-    fn drop(&mut self) {
-        self.0.attempt("ip", &["link", "delete", "gossip"]);
     }
 }
 

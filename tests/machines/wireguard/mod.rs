@@ -1,6 +1,6 @@
 //! hushwire as a WireGuard device: other implementations, their tools, and the packet path.
 //!
-//! - [`interop`]: wireguard-go and boringtun-cli as peers
+//! - [`interop`]: wireguard-go and boringtun-cli as peers, also through [`wg_quick`]
 //! - [`bare`]: a [`device`] under `wg`, `wg-quick` and `ip`; [`bare_settings`]: settings by `wg`
 //! - [`wg_set`]: changes by `wg set`, which hold until a reload
 //! - [`start`]: both ends start and send at the same moment
@@ -16,4 +16,5 @@ mod offload;
 pub(crate) mod pair;
 mod start;
 pub(crate) mod traffic;
+pub(crate) mod wg_quick;
 mod wg_set;

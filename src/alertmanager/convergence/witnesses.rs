@@ -1,0 +1,77 @@
+//! Decides what the other machines prove about a tunnel that this one cannot see.
+//!
+//! A report can be lost or late, and one such poll among many must not pass a check. Another WireGuard, or a very distant
+//! machine, never reports in time. Only then does the list of its Alertmanager decide.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::health::cluster::{PeerReport, is_connecting};
+
+/// The requests after which a machine that has never reported counts as unable to.
+const MAX_REQUESTS: u32 = 3;
+/// The seconds for which a tunnel must be down to outweigh a member list. A stall or a restart is shorter.
+const OFF_THRESHOLD: f64 = 10.0;
+
+/// Remembers across polls which machines send reports, by their public keys.
+#[derive(Default)]
+pub(super) struct Reporters {
+    known: BTreeSet<String>,
+    unanswered: BTreeMap<String, u32>,
+}
+
+impl Reporters {
+    /// Records the outcome of a request. Returns true if the report is missing, and a later request may get it.
+    pub(super) fn awaits(&mut self, key: &str, has_reported: bool) -> bool {
+        if has_reported {
+            self.known.insert(key.to_owned());
+            return false;
+        }
+        let requests = self.unanswered.entry(key.to_owned()).or_default();
+        *requests += 1;
+        self.known.contains(key) || *requests < MAX_REQUESTS
+    }
+}
+
+pub(super) fn not_reported(machine: &str) -> String {
+    format!("{machine} has not reported the state of its tunnels")
+}
+
+/// Returns why a machine may be running, as the end of a sentence about a witness.
+///
+/// `view` is the witness's tunnel to that machine. `is_listed` is true if its Alertmanager lists that member as alive.
+pub(super) fn sign_of_life(view: Option<&PeerReport>, is_listed: bool) -> Option<&'static str> {
+    match view {
+        Some(view) if view.down_for.is_none() => Some("reaches it"),
+        Some(view) if is_connecting(view.down_for, view.trouble) => Some("is connecting to it"),
+        Some(view) if view.down_for >= Some(OFF_THRESHOLD) => None,
+        _ => is_listed.then_some("still lists its member as alive"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tunnel::Trouble;
+
+    #[test]
+    fn only_a_machine_that_has_never_reported_is_given_up() {
+        let mut reporters = Reporters::default();
+        assert!(!reporters.awaits("lossy", true));
+        assert_eq!([(); 4].map(|()| reporters.awaits("lossy", false)), [true; 4]);
+        assert_eq!([(); 4].map(|()| reporters.awaits("mute", false)), [true, true, false, false]);
+    }
+
+    #[test]
+    fn member_list_decides_unless_the_tunnel_is_up_or_has_long_been_down() {
+        let judge = |view: Option<PeerReport>| {
+            [false, true].map(|is_listed| sign_of_life(view.as_ref(), is_listed).is_some())
+        };
+        let view =
+            |down_for, trouble| Some(PeerReport { public_key: String::new(), down_for, trouble });
+        assert_eq!(judge(view(None, None)), [true, true]);
+        assert_eq!(judge(view(Some(1.0), None)), [true, true]);
+        assert_eq!(judge(view(Some(4.0), Some(Trouble::Silent))), [false, true]);
+        assert_eq!(judge(None), [false, true]);
+        assert_eq!(judge(view(Some(12.0), Some(Trouble::Silent))), [false, false]);
+    }
+}
