@@ -25,6 +25,14 @@ pub(crate) struct Answer {
     pub(crate) identity: Option<Identity>,
 }
 
+/// The other machines whose member has not moved to the overlay.
+#[derive(Default)]
+pub(crate) struct PeersOutside {
+    pub(crate) names: Vec<String>,
+    /// The members that have accepted a connection, and not said whether they have moved.
+    pub(crate) silent: Vec<Member>,
+}
+
 /// Queries the members concurrently, from the network namespace of the calling thread.
 pub(crate) fn take(
     members: &[Member],
@@ -47,15 +55,21 @@ pub(crate) fn other_members(config: &Config) -> Vec<Member> {
     config.peers.iter().filter(|peer| config.gossips_with(peer)).filter_map(member).collect()
 }
 
-/// Returns the machines whose member answers on the overlay, and has not moved there.
-pub(crate) fn peers_outside(config: &Config, label: &str) -> Vec<String> {
+/// Finds the machines whose member answers on the overlay, and has not moved there.
+pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
     let peers = other_members(config);
     let answers = take(&peers, label, QUERY_TIMEOUT);
-    let outside = peers.into_iter().zip(answers).filter_map(|(peer, answer)| {
-        let (advertised, _) = answer.ok()?.identity?;
-        (!config.is_in_overlay(advertised.ip())).then_some(peer.name)
-    });
-    outside.collect()
+    let mut outside = PeersOutside::default();
+    for (peer, answer) in peers.into_iter().zip(answers) {
+        match answer.map(|it| it.identity) {
+            Ok(Some((advertised, _))) if !config.is_in_overlay(advertised.ip()) => {
+                outside.names.push(peer.name)
+            }
+            Ok(None) | Err(Error::Timeout(_) | Error::Truncated(_)) => outside.silent.push(peer),
+            _ => {}
+        }
+    }
+    outside
 }
 
 /// Returns the entry of a member list that belongs to the member at an address.

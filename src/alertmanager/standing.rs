@@ -3,6 +3,7 @@
 //! Automation turns `strict` on by this answer, which needs no running hushwire. A wrong one would cut a live cluster, so
 //! whatever cannot be observed is an error.
 
+use std::io::ErrorKind;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use super::launch_mode::LaunchMode;
 use super::live_cluster::{self, Exception, LiveCluster};
 use super::observe::discover::Process;
 use super::observe::observed::Observed;
-use super::systemd::{Service, record};
+use super::systemd::{Service, is_booted, record};
 use super::{census, strict};
 use crate::config::Netns;
 use crate::config::model::Config;
@@ -112,11 +113,22 @@ impl Standing {
         let alone = Self { state: State::Alone, process: Some(process), ..Self::default() };
         let Some(gossip) = observed.gossip else { return Ok(alone) };
         if Some(gossip) == config.own_address().map(|ip| (ip, config.gossip_port()).into()) {
-            let peers = process.in_its_netns(|| census::peers_outside(config, &flags.label()));
+            let label = flags.label();
+            let query = || (census::peers_outside(config, &label), observed.members(&label));
+            let (peers, listed) = process.in_its_netns(query).ok_or_else(silent)?;
+            let has_moved = |address| listed.iter().flatten().any(|(at, _)| *at == address);
+            if let Some(peer) =
+                peers.silent.iter().find(|it| !flags.has_tls() && !has_moved(it.address))
+            {
+                return Err(Unclear::Yet(format!(
+                    "the Alertmanager on {} does not answer, and may be outside the overlay; repair or stop it",
+                    peer.name
+                )));
+            }
             return Ok(Self {
                 state: State::Overlay,
                 exception: flags.has_tls().then_some(Exception::Tls),
-                peers_outside: peers.ok_or_else(silent)?,
+                peers_outside: peers.names,
                 ..alone
             });
         }
@@ -160,8 +172,12 @@ impl Target<'_> {
         let (name, process, is_started, is_attached) = match self {
             Self::Any => return only_alertmanager(),
             Self::Unit(name) => {
-                // A new machine has no such service yet.
-                let service = Service::load(name).ok();
+                let service = match Service::load(name) {
+                    Ok(service) => Some(service),
+                    // A new machine has no such service yet.
+                    Err(error) if error.kind() == ErrorKind::NotFound || !is_booted() => None,
+                    Err(error) => return Err(Unclear::Yet(error.to_string())),
+                };
                 let service = service.as_ref();
                 (
                     (*name).to_owned(),

@@ -61,8 +61,11 @@ impl Service {
             {
                 Ok(service)
             }
-            "masked" => Err(io::Error::other(format!("{name} is masked"))),
-            _ => Err(io::Error::other(format!("systemd has no service {name:?}"))),
+            "masked" => Err(io::Error::new(io::ErrorKind::NotFound, format!("{name} is masked"))),
+            _ => Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("systemd has no service {name:?}"),
+            )),
         }
     }
 

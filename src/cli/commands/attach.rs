@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::daemon::Daemon;
 use super::interrupt::{Guard, guarded};
 use super::{
     Environment, Failure, attach_container, enable_command, print_outcome, read_or_last_known_good,
-    remark, rolling, running_with,
+    remark, rolling,
 };
 use crate::alertmanager::convergence::joined::Joined;
 use crate::alertmanager::flags::Migration;
@@ -178,7 +179,16 @@ fn move_unit(
         published: running.and_then(|status| member_address(status, config)),
     };
 
-    let is_applied = attach::is_applied(service, Some(mode(running_with(path).as_deref())));
+    let find_daemon = || match Daemon::of(config).state() {
+        Err(error) if !arguments.force => {
+            Err(Failure::failed(format_args!("{error}\nNothing was changed.")))
+        }
+        found => Ok(found),
+    };
+
+    let mut found = find_daemon()?;
+    let status = found.as_ref().ok().and_then(Option::as_deref);
+    let is_applied = attach::is_applied(service, Some(mode(status)));
     let is_moving = match arguments.migrate {
         _ if arguments.force => false,
         Some(_) => refuse_blocked_migration(service, config).map(|()| false)?,
@@ -186,17 +196,21 @@ fn move_unit(
     };
 
     // The tunnel may have started meanwhile.
-    let running = running_with(path);
-    match &running {
-        None => remark(format_args!(
+    if found.is_ok() {
+        found = find_daemon()?;
+    }
+    match &found {
+        Err(error) => warn(Some(error.to_string())),
+        Ok(None) => remark(format_args!(
             "hushwire: the tunnel is not running, so there is no cluster until `{}`",
             enable_command(path)
         )),
-        Some(status) if !is_applied && !is_moving && arguments.migrate.is_none() => {
+        Ok(Some(status)) if !is_applied && !is_moving && arguments.migrate.is_none() => {
             warn(rolling::merge_warning(service, config, status));
         }
-        Some(_) => {}
+        Ok(Some(_)) => {}
     }
+    let running = found.unwrap_or_default();
 
     // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
     let restart = if arguments.unit.no_restart {
@@ -375,12 +389,14 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
     Ok(())
 }
 
-/// Returns true if a service's member lists another one, or is split from one that answers through the tunnel.
+/// Returns true if a service's member lists another one, or may be split from one that answers through the tunnel.
 fn has_cluster(service: &Service) -> bool {
     let path = config_of(service.name());
     let config = config::read(&path).and_then(|text| parser::parse_for_all(&text, &path));
     rolling::has_other_members(service)
-        || config.is_ok_and(|config| rolling::answering_member(service.name(), &config).is_some())
+        || config.is_ok_and(|config| {
+            !matches!(rolling::answering_member(service.name(), &config), Ok(None))
+        })
 }
 
 fn config_of(unit: &str) -> PathBuf {

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use clap::Args;
 
-use super::{Environment, Failure, check_report, remark, running_with};
+use super::daemon::Daemon;
+use super::{Environment, Failure, check_report, remark};
 use crate::alertmanager::{live_cluster, strict};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::{Config, Keys};
@@ -46,7 +47,7 @@ Example, before a restart:
 
 Exit codes:
   0  the configuration has no errors
-  1  with --json: the state of this machine's Alertmanager is unclear
+  1  with --json: the state of hushwire or Alertmanager here is unclear
   2  the configuration has errors"
 )]
 pub(crate) struct CheckArgs {
@@ -98,14 +99,25 @@ pub(super) fn check_file(
         false => "valid, but gossip may fail with it",
     };
 
-    let running = running_with(place);
-    for warning in host_warnings(&config, place, running.as_ref()).into_iter().chain(risks) {
+    let running = Daemon { path: place, ..Daemon::of(&config) }.poll();
+    let warnings = match &running {
+        Ok(running) => host_warnings(&config, place, running.as_ref()),
+        // Its own interface and ports would look like conflicts. The file is valid, and a restart may be next.
+        Err(error) => {
+            let unchecked = format!("conflicts with this machine were not checked: {error}");
+            [Some(unchecked), strict::scope_warning(&config), live_cluster::warning(&config)]
+                .into_iter()
+                .flatten()
+                .collect()
+        }
+    };
+    for warning in warnings.into_iter().chain(risks) {
         warn(&warning);
     }
 
     let mut text = format!("{}: {verdict}\n", config.path.display());
     text += &summary(&config, &keys);
-    if let Some(running) = running
+    if let Ok(Some(running)) = running
         && let Some(drift) = Drift::detect(&running, environment.state_directory.as_deref())
     {
         text += &row("not loaded", drift.warning());

@@ -7,7 +7,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::attach_container::PREFIX;
-use super::{Environment, Failure, running_with};
+use super::daemon::{Daemon, has_old_key};
+use super::{Environment, Failure};
 use crate::alertmanager::live_cluster::Exception;
 use crate::alertmanager::standing::{Standing, Target};
 use crate::config::model::{Config, Keys};
@@ -32,6 +33,8 @@ pub(super) fn report(
         return Err(Failure::failed("--json needs root, to see every Alertmanager"));
     }
     let config = &Config { path: place.to_owned(), ..config.clone() };
+    // It comes first, because no peer answers through a tunnel that stalls.
+    let daemon = daemon(config, keys, environment)?;
     let standing = Standing::observe(&target(member, config)?, config).map_err(|cause| {
         Failure::failed(format_args!("the state of this machine's member is unclear: {cause}"))
     })?;
@@ -40,7 +43,7 @@ pub(super) fn report(
     let uid = process.and_then(|it| it.uid());
     let unit = shell::quote(member.unwrap_or("UNIT"));
     Ok(json!({
-        "daemon": daemon(place, keys, environment),
+        "daemon": daemon,
         "strict": {
             "configured": config.is_strict(),
             "in_force": is_strict_in_force(config, environment),
@@ -71,13 +74,31 @@ fn target<'a>(member: Option<&'a str>, config: &Config) -> Result<Target<'a>, Fa
 }
 
 /// Returns whether hushwire runs, and with the installed version, file and keys.
-fn daemon(place: &Path, keys: &Keys, environment: &Environment) -> &'static str {
-    let Some(running) = running_with(place) else { return "stopped" };
+///
+/// Automation loads no file into a "stopped" one, so that answer must be certain.
+fn daemon(
+    config: &Config,
+    keys: &Keys,
+    environment: &Environment,
+) -> Result<&'static str, Failure> {
+    let unit = Unit::find(&config.path);
+    let is_in = |states: &[&str]| {
+        unit.as_ref().is_some_and(|unit| states.contains(&unit.active_state().as_str()))
+    };
+    let running = Daemon::of(config)
+        .state_while(|| is_in(&["activating", "active", "reloading", "deactivating"]))
+        .map_err(|error| {
+            Failure::failed(format_args!("the state of hushwire is unclear: {error}"))
+        })?;
+    let Some(running) = running else {
+        // A service that keeps failing reads the file at each attempt. One without its socket needs a restart.
+        return Ok(if is_in(&["active", "reloading"]) { "outdated" } else { "stopped" });
+    };
+
     let is_current = running.version == env!("CARGO_PKG_VERSION")
-        && running.interface.public_key == keys.private.public_key().to_string()
-        && !Unit::find(place).is_some_and(|unit| unit.has_new_key(running.pid))
+        && !has_old_key(&running, &keys.private.public_key(), unit.as_ref())
         && Drift::detect(&running, environment.state_directory.as_deref()).is_none();
-    if is_current { "current" } else { "outdated" }
+    Ok(if is_current { "current" } else { "outdated" })
 }
 
 /// Returns true if hushwire last ran with `strict`. The firewall alone does not show that while a container is stopped.

@@ -9,6 +9,7 @@ mod attach_container;
 pub(crate) mod check;
 mod check_report;
 pub(crate) mod container;
+mod daemon;
 mod decode;
 mod device;
 pub(crate) mod doctor;
@@ -36,9 +37,8 @@ use tracing::Level;
 
 use crate::cli::{DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
-use crate::control::uapi::{self, ClientError, fetch_state};
+use crate::control::uapi::ClientError;
 use crate::doctor::Pod;
-use crate::health::state::DaemonState;
 use crate::process::unit::{self, Unit};
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::sys::journal;
@@ -276,15 +276,6 @@ fn read_or_last_known_good<T>(
         last_known_good.usable_path().display()
     ));
     Ok(config)
-}
-
-/// Returns the status of the hushwire that runs with a configuration file.
-fn running_with(path: &Path) -> Option<DaemonState> {
-    // A socket may be stale, or belong to another WireGuard or another user.
-    let mut all = uapi::interfaces().filter_map(|name| fetch_state(&name).ok());
-    all.find(|status| {
-        status.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, path))
-    })
 }
 
 /// Returns true if both paths refer to the same file.

@@ -10,13 +10,15 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{Environment, Failure, check, is_same_file, remark, running_with, unanswered};
+use super::daemon::Daemon;
+use super::{Environment, Failure, check, interface_name, is_same_file, remark, unanswered};
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
 use crate::config::model::Keys;
 use crate::config::{loader, parser};
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
+use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::process::unit::{Unit, hooks};
 use crate::text::shell;
@@ -50,8 +52,11 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.running.file.path();
+    // The errors of the file are reported below.
+    let interface = interface_name(&arguments.running).unwrap_or_default();
+    let running = Daemon { path, interface: &interface }.state();
     let renewed = Unit::find(path)
-        .filter(|unit| running_with(path).is_some_and(|running| unit.has_new_key(running.pid)));
+        .filter(|unit| matches!(&running, Ok(Some(running)) if unit.has_new_key(running.pid)));
     let loaded = match &renewed {
         // Without the environment, which can name a directory with old copies of the keys.
         Some(_) => check::load(path, &Environment::default()),
@@ -59,13 +64,14 @@ pub(super) fn run(
     };
     if loaded.is_err()
         && has_errors_for_all(path)
-        && let Some(running) = running_with(path)
+        && let Ok(Some(running)) = &running
     {
         // The running hushwire refuses the file as well, and shows that in its status and its metrics.
         // Its response adds nothing to the errors that are returned below.
         let _ = request_reload(&running.interface.name);
     }
     let (config, keys) = loaded?;
+    let running = running.map_err(Failure::failed)?;
 
     if let Some(unit) = renewed {
         writeln!(out, "{}.service restarts with the new key", unit.name)?;
@@ -75,7 +81,7 @@ pub(super) fn run(
     }
 
     // The file may have a new name for the interface.
-    let before = running_interface(&arguments.running, &config.interface.name);
+    let before = running_interface(&arguments.running, &config.interface.name, running);
     let status = fetch_patiently(&before).map_err(|error| unanswered(error, &arguments.running))?;
     let present = status.configuration.map(|configuration| configuration.path);
     if let Some(present) = present.filter(|present| !is_same_file(present, path)) {
@@ -139,14 +145,17 @@ fn fetch_patiently(interface: &str) -> Result<Status, ClientError> {
 
 /// Returns the interface of the running hushwire: from the arguments, else from the configuration.
 ///
-/// If no hushwire has that interface, looks for one that runs with this configuration file.
-fn running_interface(arguments: &Running, configured: &str) -> String {
+/// If no hushwire has that interface, takes that of the one that is `running` with this configuration file.
+fn running_interface(
+    arguments: &Running,
+    configured: &str,
+    running: Option<DaemonState>,
+) -> String {
     let given = arguments.interface.as_deref();
     if given.is_some() || fetch_status(configured).is_ok() {
         return given.unwrap_or(configured).to_owned();
     }
 
-    let running = running_with(arguments.file.path());
     running.map_or_else(|| configured.to_owned(), |running| running.status.interface.name)
 }
 

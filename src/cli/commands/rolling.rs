@@ -6,7 +6,8 @@ use std::io;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::{Failure, enable_command, remark, running_with};
+use super::daemon::Daemon;
+use super::{Failure, enable_command, remark};
 use crate::alertmanager::census::{self, other_members};
 use crate::alertmanager::convergence::joined::{
     JoinCheck, Joined, NotJoined, Splits, find_splits, own_member,
@@ -18,6 +19,7 @@ use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::systemd::Service;
 use crate::config::model::Config;
+use crate::control::uapi::ClientError;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::text::{self, shell};
@@ -119,19 +121,29 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
 /// Returns where to look for the reason why a member runs alone, by whether any other one answers now.
 fn explain_isolation(name: &str, for_all: &Config) -> String {
     match answering_member(name, for_all) {
-        Some(peer) => {
+        Err(error) => format!("and {error}"),
+        Ok(Some(peer)) => {
             format!("although {peer} answers through the tunnel. Check {ISOLATION_CAUSES}")
         }
-        None => "and no other member has answered through the tunnel just now. Repeat this when \
+        Ok(None) => {
+            "and no other member has answered through the tunnel just now. Repeat this when \
                  another one runs, and `hushwire status` shows its tunnel as up"
-            .to_owned(),
+                .to_owned()
+        }
     }
 }
 
 /// Returns the name of another machine whose member answers through the tunnel, with the label of this service.
-pub(super) fn answering_member(name: &str, for_all: &Config) -> Option<String> {
-    let status = running_with(&for_all.path)?;
-    let peers = other_members(&for_all.for_addresses(&status.interface.address));
+pub(super) fn answering_member(
+    name: &str,
+    for_all: &Config,
+) -> Result<Option<String>, ClientError> {
+    let status = Daemon::of(for_all).poll()?;
+    Ok(status.and_then(|it| first_to_answer(name, &for_all.for_addresses(&it.interface.address))))
+}
+
+fn first_to_answer(name: &str, config: &Config) -> Option<String> {
+    let peers = other_members(config);
     let process = Service::load(name).ok()?.alertmanager()?;
     let label = process.flags().label();
     let lists =
@@ -141,17 +153,21 @@ pub(super) fn answering_member(name: &str, for_all: &Config) -> Option<String> {
 
 /// Waits until an attached member is in one cluster with all others that answer on the overlay.
 pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), String> {
-    let splits = || {
-        let config = for_all.for_addresses(&running_with(&for_all.path)?.interface.address);
+    let splits = |status: DaemonState| {
+        let config = for_all.for_addresses(&status.interface.address);
         let process = Service::load(name).ok()?.alertmanager()?;
         let mut members = other_members(&config);
         members.insert(0, own_member(&config)?);
         process.in_its_netns(|| find_splits(&members, &process.flags().label()))
     };
 
-    let mut most_running = 0;
+    let (mut most_running, mut is_silent) = (0, false);
     let checked = retry(JOIN_TIMEOUT, |left| {
-        let Splits { mut causes, running } = splits().unwrap_or_default();
+        let status = Daemon::of(for_all).poll();
+        is_silent = status.is_err();
+        let status = status.map_err(|error| NotJoined::Yet(vec![error.to_string()]))?;
+
+        let Splits { mut causes, running } = status.and_then(splits).unwrap_or_default();
         most_running = most_running.max(running);
         // A split does not end because one side restarts.
         if running < most_running && !left.is_zero() {
@@ -160,6 +176,9 @@ pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Str
         if causes.is_empty() { Ok(()) } else { Err(NotJoined::Yet(causes)) }
     });
     checked.map_err(|cause| {
+        if is_silent {
+            return format!("{name} is on the overlay, but its cluster cannot be checked: {cause}");
+        }
         format!(
             "{name} is on the overlay, but its cluster is split: {cause}\n\
              Run `hushwire doctor` on each machine. For a member that runs alone, check {ISOLATION_CAUSES}."
@@ -172,7 +191,9 @@ fn check_with_running(
     for_all: &Config,
     left: Duration,
 ) -> Result<Joined, NotJoined> {
-    let Some(status) = running_with(&for_all.path) else {
+    let status =
+        Daemon::of(for_all).poll().map_err(|error| NotJoined::Yet(vec![error.to_string()]))?;
+    let Some(status) = status else {
         let text = format!("the tunnel is not running: run `{}`", enable_command(&for_all.path));
         return Err(NotJoined::Yet(vec![text]));
     };
@@ -192,7 +213,7 @@ pub(super) fn merge_warning(
 
     let label = service.cluster_label();
     let netns = OverlayNetns::of(status, Some(&config));
-    let outside = netns.inside(|| census::peers_outside(&config, &label)).ok()?;
+    let outside = netns.inside(|| census::peers_outside(&config, &label)).ok()?.names;
 
     (!outside.is_empty()).then(|| {
         format!(

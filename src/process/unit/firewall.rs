@@ -85,5 +85,9 @@ fn is_managed(interface: &str) -> bool {
 
 /// Returns true if a hushwire runs for this interface, and not another WireGuard, which has no firewall.
 fn is_running(interface: &str) -> bool {
-    uapi::fetch_status(interface).is_ok_and(|status| status.configuration.is_some())
+    match uapi::fetch_status(interface) {
+        Ok(status) => status.configuration.is_some(),
+        // A slow hushwire still relies on its table.
+        Err(error) => matches!(error, uapi::ClientError::Silent(..)),
+    }
 }

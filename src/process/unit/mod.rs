@@ -81,9 +81,15 @@ impl Unit {
         let is_disabled =
             |unit| ["disabled", "enabled-runtime"].contains(&state(unit, "UnitFileState").trim());
 
-        state(&self.name, "ActiveState").trim() == "active"
+        self.active_state() == "active"
             && is_disabled(&self.name)
             && (self.name != "hushwire" || is_disabled("hushwire-docker.socket"))
+    }
+
+    /// Returns its `ActiveState`, such as `activating`; empty if systemd does not run.
+    pub(crate) fn active_state(&self) -> String {
+        let state = systemctl(&["show", "--value", "--property", "ActiveState", "--", &self.name]);
+        state.unwrap_or_default().trim().to_owned()
     }
 
     /// Returns the user who must be able to read the files.

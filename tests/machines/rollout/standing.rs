@@ -19,7 +19,7 @@ fn state_follows_a_member_from_its_first_start_to_the_overlay() {
     assert_eq!(state(), "none");
     let mut first = Alertmanager::start(lab.machine(1), &old_flags(1)[..1]);
     assert_eq!(state(), "alone");
-    let _second = Alertmanager::start(lab.machine(2), &old_flags(2));
+    let mut second = Alertmanager::start(lab.machine(2), &old_flags(2));
     wait_for("a live cluster", seconds(60), || (state() == "outside").then_some(()));
 
     let tunnels = Tunnel::start_all(&lab, &identities());
@@ -32,6 +32,15 @@ fn state_follows_a_member_from_its_first_start_to_the_overlay() {
     });
     assert_eq!(member(1)["state"], "outside");
     assert_eq!(member(1)["exception"], Value::Null);
+
+    // A member that stalls for longer than one request is still outside.
+    second.process().signal(Signal::SIGSTOP);
+    scope(|scope| {
+        let check = scope.spawn(|| member(0));
+        sleep(seconds(5));
+        second.process().signal(Signal::SIGCONT);
+        assert_eq!(check.join().expect("no panic")["peers_outside"], json!(["machine2"]));
+    });
 }
 
 #[test]
@@ -107,6 +116,52 @@ fn strict_is_in_force_from_the_reload_on_and_stays_after_a_stop() {
     assert_eq!(summary(&tunnel), json!(["current", true, true, false]));
     tunnel.terminate();
     assert_eq!(summary(&tunnel), json!(["stopped", true, true, false]));
+}
+
+#[test]
+fn silent_hushwire_is_never_taken_for_a_stopped_one() {
+    let lab = Lab::new(2);
+    let tunnel = Tunnel::start_all(&lab, &identities()).remove(0);
+    let outcome = |command, arguments: &[&str]| {
+        let output = tunnel.hushwire(command, arguments);
+        (
+            output.status.code(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
+    };
+
+    tunnel.signal_both(Signal::SIGSTOP);
+    let (code, said) = outcome("check", &["--json"]);
+    assert!(
+        code == Some(1) && said.starts_with("hushwire: the state of hushwire is unclear"),
+        "{said}"
+    );
+    let (code, said) = outcome("firewall", &["--remove"]);
+    assert!(code == Some(1) && said.contains("belongs to a running hushwire"), "{said}");
+
+    scope(|scope| {
+        let patient = scope.spawn(|| report(&tunnel));
+        // This one gives up first, and must not keep a script from restarting hushwire.
+        let (code, said) = outcome("check", &[]);
+        tunnel.signal_both(Signal::SIGCONT);
+        assert!(
+            code == Some(0) && said.contains("not checked") && !said.contains("in use"),
+            "{said}"
+        );
+        assert_eq!(patient.join().expect("no panic")["daemon"], "current");
+    });
+}
+
+#[test]
+fn silence_of_another_wireguard_is_no_error() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let other = machine.start("wireguard-go", &["--foreground", "wg0"]);
+    wait_for("its socket", seconds(30), || {
+        machine.attempt("wg", &["show", "wg0"]).status.success().then_some(())
+    });
+    other.signal(Signal::SIGSTOP);
+    assert_eq!(parse(&check_without_tunnel(&lab, &[]))["daemon"], "stopped");
 }
 
 fn identities() -> Vec<Identity> {

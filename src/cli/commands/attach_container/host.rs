@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::super::running_with;
+use super::super::daemon::Daemon;
 use crate::alertmanager::container::LAUNCHER;
 use crate::config::Netns;
 use crate::config::model::Config;
@@ -48,7 +48,7 @@ impl Host {
         // The files count too, because hushwire may be down.
         let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let unfinished = self.leaving();
-        let running = running_with(&self.config.path).and_then(|it| it.status.interface.netns);
+        let running = self.status().and_then(|it| it.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
         let result = self.change(|transaction| {
@@ -61,8 +61,7 @@ impl Host {
             transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
             let has_new_files = self.declare(transaction, netns)?;
 
-            let is_current =
-                running_with(&self.config.path).is_some_and(|it| has_loaded(&it, wanted));
+            let is_current = self.status().is_some_and(|it| has_loaded(&it, wanted));
             if may_restart {
                 if has_new_files || !is_current {
                     transaction.restart().map_err(|error| self.with_log(&error))?;
@@ -142,6 +141,11 @@ impl Host {
         Netns::read_beside(&self.config.path, &self.config.docker_socket)
     }
 
+    /// Returns the state of hushwire if it answers. A silent one is restarted like a stopped one, and must answer then.
+    fn status(&self) -> Option<DaemonState> {
+        Daemon::of(&self.config).poll().ok()?
+    }
+
     /// Runs `steps`, and undoes them if they fail.
     fn change<T>(
         &self,
@@ -200,7 +204,7 @@ impl Host {
     fn verify(&self, netns: Option<&Netns>) -> io::Result<()> {
         let mut problem = String::new();
         for _ in 0..MAX_POLLS {
-            let Some(status) = running_with(&self.config.path) else {
+            let Some(status) = self.status() else {
                 problem = "hushwire does not answer".to_owned();
                 sleep(POLL_INTERVAL);
                 continue;

@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::daemon::Daemon;
 use super::interrupt::Guard;
-use super::{Environment, Failure, print_outcome, running_with};
+use super::{Environment, Failure, print_outcome};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::flags::{LISTEN, Migration};
@@ -20,13 +21,14 @@ use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, LiveCluster};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::observed::Observed;
-use crate::alertmanager::systemd;
+use crate::alertmanager::{memberlist, systemd};
 use crate::cli::DEFAULT_CONFIG;
 use crate::config::model::Config;
 use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
 use crate::config::{Netns, loader, parser};
 use crate::container::engine::{self, Docker};
 use crate::doctor::OverlayNetns;
+use crate::health::status::Status;
 use crate::health::warning::{DOCKER_GUIDE, SIDECAR_ADVICE};
 use crate::overlay;
 use crate::process::unit::{Unit, sandbox};
@@ -244,7 +246,8 @@ fn refuse_harm(
     };
     let running = running.map(|it| format!(". {it}")).unwrap_or_default();
 
-    let member = Member::find(&host.config).filter(|it| it.needs_overlay || it.has_overlay_address);
+    let member = Member::find(&host.config)?
+        .filter(|it| it.needs_overlay || it.has_overlay_address || it.is_silent);
     if let Some(member) = member.filter(|it| !gets_interface(&it.process)) {
         let other = match found {
             Some(container) => format!("container {}", container.details.name()),
@@ -316,12 +319,14 @@ fn rootless_note() -> String {
 
 /// Fails if the member depends on the interface, or on the firewall table.
 fn refuse_stranding(config: &Config) -> Result<(), Failure> {
-    let Some(member) = Member::find(config) else { return Ok(()) };
+    let Some(member) = Member::find(config)? else { return Ok(()) };
     let harm = if member.needs_overlay {
         "is in a cluster that gossips over the overlay, and would page on its own without it"
     } else if member.has_overlay_address && member.process.other_container().is_some() {
         // It is alone for now, but keeps dialling its peers, which would then take the default route.
         "runs on the overlay, and would dial its peers in plaintext without it"
+    } else if member.is_silent {
+        "does not answer, so its cluster may still gossip over the overlay"
     } else {
         return Ok(());
     };
@@ -351,37 +356,51 @@ struct Member {
     needs_overlay: bool,
     /// True if it was started with that address. Otherwise, it only listens on all addresses.
     has_overlay_address: bool,
+    /// True if it accepts a connection, and does not list its members.
+    is_silent: bool,
 }
 
 impl Member {
     /// Finds one that was started with that address, or that answers there and is in a cluster.
-    fn find(config: &Config) -> Option<Self> {
+    fn find(config: &Config) -> Result<Option<Self>, Failure> {
+        let running = Daemon::of(config).state().map_err(refusal)?;
+        Ok(Self::beside(running.as_deref(), config))
+    }
+
+    fn beside(running: Option<&Status>, config: &Config) -> Option<Self> {
         let own = SocketAddr::new(config.own_address()?, config.gossip_port());
         let observe = || {
             let observed = Observed::at(&[own.ip()], own.port());
-            let members =
-                observed.members(&observed.label().unwrap_or_default()).unwrap_or_default();
+            let members = observed.members(&observed.label().unwrap_or_default());
+            let is_silent = matches!(members, Err(memberlist::Error::Timeout(_)));
+            let members = members.unwrap_or_default();
             let has_moved = members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
             let has_overlay_address = observed.gossip == Some(own);
-            let is_member = has_overlay_address || members.len() > 1;
+            let is_member = has_overlay_address || members.len() > 1 || is_silent;
             let process = observed.process.filter(|_| is_member)?;
             Some(Self {
                 process,
                 needs_overlay: members.len() > 1 && has_moved,
                 has_overlay_address,
+                is_silent,
             })
         };
 
-        match running_with(&config.path) {
+        match running {
             Some(status) if status.interface.attached => {
-                OverlayNetns::of(&status, Some(config)).inside(observe).ok()?
+                OverlayNetns::of(status, Some(config)).inside(observe).ok()?
             }
             Some(_) => None,
             // It gets its interface back when hushwire starts.
             None => {
                 let is_waiting = |it: &Process| it.flags().value(LISTEN) == Some(own.to_string());
                 let process = live_cluster::processes().into_iter().find(is_waiting)?;
-                Some(Self { process, needs_overlay: false, has_overlay_address: true })
+                Some(Self {
+                    process,
+                    needs_overlay: false,
+                    has_overlay_address: true,
+                    is_silent: false,
+                })
             }
         }
     }

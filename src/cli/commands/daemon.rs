@@ -1,0 +1,96 @@
+//! Finds the hushwire that runs with a configuration file.
+//!
+//! Silence on the control socket of that file's interface is an error, and never means that hushwire is stopped. Any other
+//! socket may be stale, or belong to another WireGuard or another user, so its errors do not count.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::is_same_file;
+use crate::config;
+use crate::config::model::Config;
+use crate::control::uapi::{self, ClientError, fetch_state};
+use crate::health::state::DaemonState;
+use crate::process::LastKnownGood;
+use crate::process::unit::Unit;
+use crate::tunnel::PublicKey;
+
+/// How long a slow hushwire gets to answer. After this time, systemd's watchdog restarts it.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The hushwire of a configuration file, which need not be running.
+#[derive(Clone, Copy)]
+pub(super) struct Daemon<'a> {
+    pub(super) path: &'a Path,
+    pub(super) interface: &'a str,
+}
+
+impl<'a> Daemon<'a> {
+    pub(super) fn of(config: &'a Config) -> Self {
+        Self { path: &config.path, interface: &config.interface.name }
+    }
+
+    /// Returns its state, or `None` if it is stopped. Waits for a slow one.
+    pub(super) fn state(self) -> Result<Option<DaemonState>, ClientError> {
+        self.state_while(|| false)
+    }
+
+    /// Like [`Self::state`], but also waits for a missing one while it `is_expected`.
+    #[expect(clippy::disallowed_methods, reason = "it measures its own timeout")]
+    pub(super) fn state_while(
+        self,
+        is_expected: impl Fn() -> bool,
+    ) -> Result<Option<DaemonState>, ClientError> {
+        let started = Instant::now();
+        let mut was_silent = false;
+        loop {
+            let polled = self.poll();
+            let is_late = started.elapsed() >= ANSWER_TIMEOUT;
+            match polled {
+                Err(ClientError::Silent(socket, _)) if is_late => {
+                    return Err(ClientError::Silent(socket, ANSWER_TIMEOUT));
+                }
+                Err(ClientError::Silent(..)) => was_silent = true,
+                // A silent one that has gone is probably being restarted.
+                Ok(None) if !is_late && (was_silent || is_expected()) => {}
+                settled => return settled,
+            }
+            sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Asks once, for a caller that retries by itself or can do without the answer.
+    pub(super) fn poll(self) -> Result<Option<DaemonState>, ClientError> {
+        // The file may have a new name for the interface.
+        let former = config::interface_name(LastKnownGood::of(self.path, None).path()).ok();
+        let is_own = |name: &String| name == self.interface || Some(name) == former.as_ref();
+        let (own, others): (BTreeSet<_>, BTreeSet<_>) = uapi::interfaces().partition(is_own);
+
+        let mut outcome = Ok(None);
+        for name in own.iter().chain(&others) {
+            match fetch_state(name) {
+                Ok(state) if self.is(&state) => return Ok(Some(state)),
+                Err(error @ ClientError::Silent(..)) if is_own(name) => outcome = Err(error),
+                _ => {}
+            }
+        }
+        outcome
+    }
+
+    fn is(self, state: &DaemonState) -> bool {
+        state.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, self.path))
+    }
+}
+
+/// Returns true if a running hushwire has other keys than the installed ones.
+pub(super) fn has_old_key(
+    running: &DaemonState,
+    installed: &PublicKey,
+    unit: Option<&Unit>,
+) -> bool {
+    running.interface.public_key != installed.to_string()
+        || unit.is_some_and(|unit| unit.has_new_key(running.pid))
+}
