@@ -24,6 +24,7 @@ use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
 use crate::config::{self, parser};
+use crate::doctor::drift::Drift;
 use crate::health::status::Status;
 use crate::overlay;
 use crate::process::unit::Unit;
@@ -40,7 +41,8 @@ use crate::text::{shell, wrap};
 ///
 /// For docker:NAME, this installs the launcher, and enables and restarts hushwire,
 /// which then puts its interface into that container at each start. It changes no
-/// container, and prints what to add to the file that creates it.
+/// container, and prints what to add to the file that creates it. Repeat it to load
+/// a corrected configuration.
 ///
 /// After Ctrl-C, it finishes or rolls back what it has begun, and says which.
 #[derive(Debug, Args)]
@@ -211,6 +213,7 @@ fn move_unit(
         Ok(Some(_)) => {}
     }
     let running = found.unwrap_or_default();
+    warn(running.as_ref().and_then(|status| Drift::detect(status, None)).map(|it| it.warning()));
 
     // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
     let restart = if arguments.unit.no_restart {

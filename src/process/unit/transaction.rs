@@ -25,6 +25,7 @@ pub(crate) struct Transaction<'a> {
     /// The former contents of the changed files, in the order of the changes.
     saved: Vec<(PathBuf, Saved)>,
     has_restarted: bool,
+    has_reloaded: bool,
     has_changed_enablement: bool,
 }
 
@@ -48,6 +49,7 @@ impl<'a> Transaction<'a> {
             had_firewall: overlay::has_firewall(interface).unwrap_or(true),
             saved: Vec::new(),
             has_restarted: false,
+            has_reloaded: false,
             has_changed_enablement: false,
         })
     }
@@ -65,7 +67,11 @@ impl<'a> Transaction<'a> {
         !["inactive", "failed"].contains(&self.state.as_str())
     }
 
-    /// Returns true if nothing has been changed.
+    pub(crate) fn has_reloaded(&self) -> bool {
+        self.has_reloaded
+    }
+
+    /// Returns true if a rollback would have nothing to undo.
     pub(crate) fn is_empty(&self) -> bool {
         self.saved.is_empty() && !self.has_restarted && !self.has_changed_enablement
     }
@@ -115,6 +121,13 @@ impl<'a> Transaction<'a> {
         self.has_restarted = true;
         systemctl(&["daemon-reload"])?;
         systemctl(&["restart", self.unit]).map(drop)
+    }
+
+    /// Makes the service load the operator's file. A refusal changes nothing, and a rollback does not undo a success.
+    pub(crate) fn reload(&mut self) -> io::Result<()> {
+        systemctl(&["reload", self.unit])?;
+        self.has_reloaded = true;
+        Ok(())
     }
 
     pub(crate) fn stop(&mut self) -> io::Result<()> {

@@ -56,6 +56,49 @@ container_attach() {
   attach_on_host_network
 }
 
+# The reader corrects a misspelled endpoint, and repeats the command.
+repeated_attach() {
+  local file=$tree/etc/hushwire/hushwire.toml attach=(hushwire attach docker:alertmanager)
+  with_project_directory
+  cp "$file" "$work/corrected.toml"
+  sed -i 's/192\.0\.2\.1:/typo.invalid:/g' "$file"
+  succeeds "${attach[@]}"
+  deploy <config/docker/compose.yml
+  succeeds hushwire status
+  said typo.invalid
+
+  cp "$work/corrected.toml" "$file"
+  keeps_service succeeds "${attach[@]}" --json
+  said '"changed": true'
+  succeeds hushwire status
+  ! grep typo.invalid "$work/said" || fail 'hushwire keeps the old file'
+  is_whole_within 60
+  keeps_service succeeds "${attach[@]}" --json
+  said '"changed": false'
+
+  # A file that cannot work on this machine leaves the tunnel as it is.
+  on perl -MIO::Socket::INET -e '$_ = IO::Socket::INET->new(LocalPort => 51999, Proto => "udp"); sleep' &
+  until_true 30 on sh -c 'ss -Hlun sport = 51999 | grep -q .' || fail 'the port stays free'
+  sed -i 's/192\.0\.2\.2:51820/192.0.2.2:51999/g' "$file"
+  printf '[interface]\nlisten_port = 51999\n' >>"$file"
+  keeps_service succeeds "${attach[@]}" --no-restart
+  said 'reload'
+  keeps_service refuses 51999 "${attach[@]}"
+  cp "$work/corrected.toml" "$file"
+  succeeds "${attach[@]}"
+  succeeds hushwire doctor
+
+  # Without the watchdog, a frozen hushwire stays silent.
+  printf '[Service]\nWatchdogSec=0\n' >"$tree$DROP_INS/no-watchdog.conf"
+  succeeds systemctl daemon-reload
+  restart hushwire
+  succeeds systemctl kill --signal=STOP hushwire
+  keeps_service refuses 'did not answer' hushwire detach docker:alertmanager
+  keeps_service refuses 'did not answer' hushwire attach prometheus-alertmanager
+  succeeds systemctl kill --signal=CONT hushwire
+  is_whole_within 60
+}
+
 # Root reaches Docker through these paths, and the service does not.
 refuses_rootless_sockets() {
   local directory file=$tree/etc/hushwire/hushwire.toml

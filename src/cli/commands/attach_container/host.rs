@@ -6,17 +6,19 @@ use std::thread::sleep;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::super::daemon::Daemon;
+use super::super::daemon::{Daemon, has_old_key};
 use crate::alertmanager::container::LAUNCHER;
 use crate::config::Netns;
 use crate::config::model::Config;
 use crate::container::engine::{self, Absent};
+use crate::doctor::drift::Drift;
 use crate::health::state::DaemonState;
 use crate::overlay::{self, NetnsTarget};
 use crate::process::unit::Unit;
 use crate::process::unit::transaction::{Transaction, state_file};
 use crate::sys::command;
 use crate::sys::namespace::Namespace;
+use crate::tunnel::PublicKey;
 
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
 /// The suffix of the file that lists which of the next three steps `attach` has taken, so that `detach` can undo them.
@@ -33,6 +35,17 @@ const MAX_POLLS: usize = 100;
 pub(super) struct Host {
     pub(super) unit: Unit,
     pub(super) config: Config,
+    /// That of the installed private key.
+    pub(super) public_key: PublicKey,
+}
+
+/// The effect of `attach` on the service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attached {
+    Unchanged,
+    /// It followed the container already, and has loaded a changed configuration file.
+    Reloaded,
+    Changed,
 }
 
 /// The effect of `detach` on the service.
@@ -43,8 +56,8 @@ pub(super) enum Detached {
 }
 
 impl Host {
-    /// Makes hushwire follow a container, or stay on the host. Returns false if it does so already.
-    pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<bool> {
+    /// Makes hushwire run with its present files, and follow a container or stay on the host.
+    pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
         // The files count too, because hushwire may be down.
         let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let unfinished = self.leaving();
@@ -61,18 +74,30 @@ impl Host {
             transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
             let has_new_files = self.declare(transaction, netns)?;
 
-            let is_current = self.status().is_some_and(|it| has_loaded(&it, wanted));
             if may_restart {
-                if has_new_files || !is_current {
-                    transaction.restart().map_err(|error| self.with_log(&error))?;
-                }
+                let kept = self.status().filter(|it| {
+                    !has_new_files
+                        && has_loaded(it, wanted)
+                        && !has_old_key(it, &self.public_key, Some(&self.unit))
+                });
+                let loaded = match kept {
+                    None => transaction.restart(),
+                    // Unlike a restart, a reload keeps the tunnel up if the new file cannot work here.
+                    Some(status) if needs_reload(&status) => transaction.reload(),
+                    Some(_) => Ok(()),
+                };
+                loaded.map_err(|error| self.with_log(&error))?;
                 self.verify(wanted)?;
             } else if has_new_files {
                 command::run("systemctl", &["daemon-reload"])?;
             }
 
             transaction.set_enabled(true)?;
-            Ok(!transaction.is_empty())
+            Ok(match transaction.is_empty() {
+                true if transaction.has_reloaded() => Attached::Reloaded,
+                true => Attached::Unchanged,
+                false => Attached::Changed,
+            })
         });
 
         match &result {
@@ -142,7 +167,7 @@ impl Host {
     }
 
     /// Returns the state of hushwire if it answers. A silent one is restarted like a stopped one, and must answer then.
-    fn status(&self) -> Option<DaemonState> {
+    pub(super) fn status(&self) -> Option<DaemonState> {
         Daemon::of(&self.config).poll().ok()?
     }
 
@@ -151,15 +176,18 @@ impl Host {
         &self,
         steps: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
-        let Self { unit, config } = self;
+        let Self { unit, config, .. } = self;
         let mut transaction = Transaction::begin(&unit.name, &config.path, &config.interface.name)?;
         steps(&mut transaction).map_err(|error| {
             let mut text = error.to_string();
+            let has_reloaded = transaction.has_reloaded();
             let errors = transaction.roll_back();
-            text += if errors.is_empty() {
-                "\nThe host is as it was."
-            } else {
-                "\nThe rollback has failed:"
+            text += match errors.is_empty() {
+                true if has_reloaded => {
+                    "\nhushwire has loaded its changed file. Otherwise, the host is as it was."
+                }
+                true => "\nThe host is as it was.",
+                false => "\nThe rollback has failed:",
             };
             for error in errors {
                 let _ = write!(text, "\n{error}");
@@ -276,6 +304,12 @@ fn note_leaving(transaction: &mut Transaction<'_>, netns: Option<&Netns>) -> io:
 fn has_loaded(status: &DaemonState, netns: Option<&Netns>) -> bool {
     status.interface.netns == netns.map(Netns::to_string)
         && status.configuration.as_ref().is_some_and(|running| running.problem.is_none())
+}
+
+/// Returns true if the file has changed, or has been restored after a reload that hushwire still reports as refused.
+fn needs_reload(status: &DaemonState) -> bool {
+    Drift::detect(status, None).is_some()
+        || status.configuration.as_ref().is_some_and(|running| !running.reload_successful)
 }
 
 /// Returns why the interface is not where it belongs. A container that does not run needs none.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::daemon::Daemon;
 use super::interrupt::Guard;
-use super::{Environment, Failure, print_outcome};
+use super::{Environment, Failure, print_outcome, remark};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::flags::{LISTEN, Migration};
@@ -28,12 +28,13 @@ use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
 use crate::config::{Netns, loader, parser};
 use crate::container::engine::{self, Docker};
 use crate::doctor::OverlayNetns;
+use crate::doctor::drift::Drift;
 use crate::health::status::Status;
 use crate::health::warning::{DOCKER_GUIDE, SIDECAR_ADVICE};
 use crate::overlay;
 use crate::process::unit::{Unit, sandbox};
 use crate::text::{shell, wrap};
-use host::{Detached, Host};
+use host::{Attached, Detached, Host};
 
 /// Begins an argument that names a container instead of a unit.
 pub(super) const PREFIX: &str = "docker:";
@@ -85,7 +86,7 @@ pub(super) fn attach(
     }
 
     guard.begin_change();
-    let has_changed = host.attach(netns.as_ref(), !request.no_restart).map_err(|error| {
+    let attached = host.attach(netns.as_ref(), !request.no_restart).map_err(|error| {
         let rollback = host.own_netns().filter(|own| Some(own) == netns.as_ref()).map(|_| {
             let target = shell::quote(request.target);
             format!("\nIt is still attached by an earlier command, which `hushwire detach {target}` undoes.")
@@ -93,13 +94,19 @@ pub(super) fn attach(
         Failure::failed(format_args!("{error}{}", rollback.unwrap_or_default()))
     })?;
 
-    let mut text = wrap::lines(&describe(request, &host, found.as_ref(), has_changed));
+    let mut text = wrap::lines(&describe(request, &host, found.as_ref(), attached));
     if let Some(container) = &found {
         text += &instructions(request, config, container);
     } else if let Some(running) = running {
         text += &wrap::lines(&format!("{running}: if you meant that, attach it instead."));
     }
-    Ok(print_outcome(&text, has_changed, request.json, out)?)
+    if request.no_restart
+        && attached == Attached::Unchanged
+        && let Some(drift) = host.status().and_then(|status| Drift::detect(&status, None))
+    {
+        remark(format_args!("warning: {}", drift.warning()));
+    }
+    Ok(print_outcome(&text, attached != Attached::Unchanged, request.json, out)?)
 }
 
 pub(super) fn detach(
@@ -198,14 +205,14 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
 
     // With an invalid file, hushwire would restart with its last good one, and ignore the container.
     let path = std::path::absolute(path).map_err(refusal)?;
-    let (config, _) = loader::parse(&parser::read_shared(&path)?, &path, &environment.config)?;
+    let (config, keys) = loader::parse(&parser::read_shared(&path)?, &path, &environment.config)?;
     if unit.is_driver() || config.docker_plugin {
         return Err(refusal(format_args!(
             "this machine uses the network driver. To follow the container instead, see \"Leave the driver\" in \
              {DRIVER_GUIDE}"
         )));
     }
-    Ok(Host { unit, config })
+    Ok(Host { unit, config, public_key: keys.private.public_key() })
 }
 
 /// Returns the configuration file whose own `netns` is this one, or else the default.
@@ -296,7 +303,7 @@ fn refuse_harm(
 }
 
 /// Fails if only this command, and not the service, could ask Docker for the container.
-fn refuse_unusable_socket(Host { unit, config }: &Host) -> Result<(), Failure> {
+fn refuse_unusable_socket(Host { unit, config, .. }: &Host) -> Result<(), Failure> {
     match sandbox::socket_obstacle(unit, &config.docker_socket) {
         Some(reason) => Err(refusal(format_args!(
             "{}.service cannot use the socket {}: {reason}. {SIDECAR_ADVICE}\n\
@@ -411,13 +418,14 @@ fn describe(
     request: &Request<'_>,
     host: &Host,
     found: Option<&Inspected>,
-    has_changed: bool,
+    attached: Attached,
 ) -> String {
     let (target, interface) = (request.target, &host.config.interface.name);
-    let result = match (has_changed, request.no_restart) {
-        (false, _) => format!("{target} is already attached"),
-        (true, false) => format!("attached {target}"),
-        (true, true) => {
+    let result = match (attached, request.no_restart) {
+        (Attached::Unchanged, _) => format!("{target} is already attached"),
+        (Attached::Reloaded, _) => format!("reloaded the changed file; {target} is attached"),
+        (Attached::Changed, false) => format!("attached {target}"),
+        (Attached::Changed, true) => {
             return format!("attached {target}, from `systemctl restart {}` on", host.unit.name);
         }
     };
