@@ -477,7 +477,8 @@ causes! {
     }
     MissingMember = "missing_member", Symptom, "Missing member", Same {
         message: "its cluster lacks {peer}" + ": {detail}",
-        fix: "Alertmanager retries by itself. If this persists, the logs of both have the reason",
+        fix: "Alertmanager retries by itself. If this persists, start both with --log.level=debug, so that they log \
+            the reason",
     }
     NotAPeer = "not_a_peer", Identified, "Missing member", Launcher {
         message: "its cluster lacks {peer}, and it has no --cluster.peer={detail}",

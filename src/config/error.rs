@@ -14,6 +14,9 @@ const QUOTED_MAX: usize = 64;
 /// The maximum number of errors shown: a template can repeat one in the block of every machine.
 const SHOWN_MAX: usize = 20;
 
+/// Begins a hint. Its further lines are indented as far.
+const HINT: &str = "  hint:    ";
+
 /// The hint for a configuration file that does not exist.
 pub(super) const NOT_COPIED: &str =
     "copy the shared file there, or name another file with --config";
@@ -38,7 +41,7 @@ impl ValueError {
     /// Adds a hint on how to fix the error.
     #[must_use]
     pub fn hint(self, text: impl AsRef<str>) -> Self {
-        self.line("  hint:    ", text.as_ref())
+        self.line(HINT, text.as_ref())
     }
 
     /// Adds a table of two columns.
@@ -67,6 +70,15 @@ impl Errors {
     /// Returns true if the file does not exist.
     pub(crate) fn is_missing_file(&self) -> bool {
         self.0.contains(NOT_COPIED)
+    }
+
+    /// Returns the hint of the first error, on one line.
+    pub(crate) fn first_hint(&self) -> Option<String> {
+        let mut details = self.0.lines().skip(1).take_while(|line| line.starts_with(' '));
+        let first = details.find_map(|line| line.strip_prefix(HINT))?;
+        let indent = " ".repeat(HINT.len());
+        let further = details.map_while(|line| line.strip_prefix(&indent));
+        Some(further.fold(first.to_owned(), |hint, line| format!("{hint} {line}")))
     }
 }
 

@@ -209,8 +209,14 @@ fn check_file(
 /// Returns the failure for an invalid file, with its first error.
 fn invalid_file(errors: &Errors) -> Check {
     let text = errors.to_string();
-    let check = Check::failed_here(Cause::InvalidFile, text.lines().next().unwrap_or_default());
-    if errors.is_missing_file() { check.with_fix(NO_FILE_FIX) } else { check }
+    let problem = text.lines().next().unwrap_or_default();
+    let failure = |detail: &str| Check::failed_here(Cause::InvalidFile, detail);
+    match errors.first_hint() {
+        _ if errors.is_missing_file() => failure(problem).with_fix(NO_FILE_FIX),
+        // The hint is part of the message, because a pod replaces the fix.
+        Some(hint) => failure(&format!("{problem}: {hint}")),
+        None => failure(problem),
+    }
 }
 
 /// Returns a failure if the preshared keys in use are not those in the files.

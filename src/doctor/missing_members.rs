@@ -104,7 +104,7 @@ impl LocalMember<'_> {
                 failure(Cause::MissingMember, "its gossip port does not respond to a state request")
             }
             _ => failure(Cause::MissingMember, "").with_fix(
-                "compare --cluster.label and --cluster.tls-config of both, and read their logs",
+                "compare --cluster.label and --cluster.tls-config of both. They log the reason with --log.level=debug",
             ),
         }
     }

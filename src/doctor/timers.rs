@@ -45,7 +45,7 @@ pub(super) fn check(
         );
         let longer = (4.0 * interval).ceil();
         let fix = format!(
-            "to send a quarter of that, at the cost of more duplicates in an outage, set\n{PUSH_PULL}={longer}s"
+            "to send a quarter of that, at the cost of more duplicates in an outage, set this on all members:\n{PUSH_PULL}={longer}s"
         );
         notes.push(Check::passed(message).with_fix(fix));
     }

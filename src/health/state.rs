@@ -6,6 +6,7 @@
 //! The JSON is that of the public type with further fields, which commands of earlier versions ignore.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{Cluster, Machine};
 use super::status::{PeerStatus, Status};
 use super::warning::Warning;
+use crate::cause::Cause;
 use crate::tunnel::Symptom;
 
 /// The time without a connection after which the fallback counts as down. It covers a dial that times out.
@@ -57,7 +59,15 @@ impl DaemonState {
 
     /// Returns the state of a peer in words, such as `down for 12 s: it does not answer`.
     pub(crate) fn describe(&self, peer: &PeerStatus) -> String {
-        peer.describe_with(self.time, self.symptom(peer))
+        let symptom = self.symptom(peer);
+        // Without an address, nothing was sent that the peer could have answered.
+        if peer.endpoint.is_none()
+            && symptom.is_some_and(|it| it.cause == Cause::Silent)
+            && let Some(name) = peer.udp_endpoints().find(|it| it.parse::<SocketAddr>().is_err())
+        {
+            return format!("{}: cannot resolve {name}", peer.describe_with(self.time, None));
+        }
+        peer.describe_with(self.time, symptom)
     }
 }
 

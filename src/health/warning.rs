@@ -17,8 +17,8 @@ pub(crate) const SIDECAR_ADVICE: &str =
 pub(crate) const HOW_TO_MOVE: &str =
     "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
 /// The advice for a live cluster that meets `strict`.
-pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \"Quick start\" in \
-    /usr/share/doc/hushwire/README.md";
+pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \
+    /usr/share/doc/hushwire/migration/README.md";
 const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
 

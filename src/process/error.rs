@@ -70,7 +70,8 @@ pub enum Error {
     /// The last interface of the network namespace was removed, because its container has exited.
     #[error(
         "{0}, the last interface of this network namespace, was removed, because its container has \
-         exited; start hushwire again in the new container (a restart policy does that)"
+         exited; if that container restarts, a restart policy brings hushwire back, but if it was \
+         replaced, deploy the sidecar again"
     )]
     Stranded(String),
     /// The packet loop has stopped, which is a bug.

@@ -25,7 +25,8 @@ use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_label};
 use crate::health::cluster::Machine;
-use crate::health::status::{PeerStatus, Status};
+use crate::health::state::DaemonState;
+use crate::health::status::PeerStatus;
 
 /// Bounds for the time of one exchange. The upper one is three times what Alertmanager allows its peers.
 const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -97,7 +98,11 @@ impl Convergence {
     ///
     /// # Errors
     /// Fails if waiting cannot help: there is no member, or the gossip uses TLS.
-    pub(crate) fn poll(&mut self, status: &Status, left: Duration) -> Result<Progress, String> {
+    pub(crate) fn poll(
+        &mut self,
+        status: &DaemonState,
+        left: Duration,
+    ) -> Result<Progress, String> {
         let (members, mut missing) = self.members(status);
         if members.is_empty() && missing.is_empty() {
             return Err(format!(
@@ -180,7 +185,7 @@ impl Convergence {
     }
 
     /// Returns the members that can be queried, and why the others cannot.
-    fn members(&self, status: &Status) -> (Vec<Member>, Vec<String>) {
+    fn members(&self, status: &DaemonState) -> (Vec<Member>, Vec<String>) {
         let config = &self.config;
         let mut members = Vec::new();
         if let Some(address) = self.own_address() {
@@ -196,7 +201,7 @@ impl Convergence {
             match (status.peers.iter().find(is_same), config.address_of(peer)) {
                 (None, _) => missing.push(not_loaded(&name)),
                 (Some(peer), _) if !peer.up => {
-                    missing.push(format!("{name} is {}", peer.describe(status.time)));
+                    missing.push(format!("{name} is {}", status.describe(peer)));
                 }
                 (_, Some(ip)) => {
                     members.push(Member { name, address: (ip, config.gossip_port()).into() });

@@ -596,7 +596,7 @@ machine3  10.99.0.3/32  fd00:99::3/128  down for 12 s: it does not answer
   traffic     0 B received, 0 B sent
 
 gDYXBOEU38eQg+73lTqpIVBCMShxac9JTzwXN4xhvG8=  10.99.0.2/32
-  down for 12 s: it does not answer
+  down for 12 s: cannot resolve machine5.example.org:51820
   endpoint    no address yet (machine5.example.org:51820)
   handshake   none yet
   traffic     0 B received, 0 B sent

@@ -220,7 +220,11 @@ fn running_config(
     Ok(config)
 }
 
-fn poll(cluster: &mut Convergence, status: &Status, left: Duration) -> Result<Progress, Failure> {
+fn poll(
+    cluster: &mut Convergence,
+    status: &DaemonState,
+    left: Duration,
+) -> Result<Progress, Failure> {
     let netns = OverlayNetns::of(status, Some(cluster.config()));
     match netns.inside(|| cluster.poll(status, left)) {
         Ok(progress) => progress.map_err(Failure::failed),

@@ -429,6 +429,10 @@ fn reload_restarts_a_service_whose_new_key_is_valid() {
         let (code, said) = reload();
         assert!(code == Some(2) && said.contains(reason), "{said}");
     }
+    fs::write(&key, new.to_base64().as_str()).unwrap();
+    let doctor = machine.attempt(HUSHWIRE, &["doctor", "--json", "--config", &config]).stdout;
+    let hint = format!(r#"needs public_key = \"{}\" and one address"#, new.public_key());
+    assert!(String::from_utf8_lossy(&doctor).contains(&hint), "{}", doctor.escape_ascii());
     assert_eq!((asked(), process.ended()), (String::new(), None));
 
     identities[0].private_key = new;

@@ -59,6 +59,10 @@ fn unknown_name_is_resolved_again() {
     wait_for("a warning", seconds(5), || {
         tunnels[0].process().log().contains("endpoint not resolved").then_some(())
     });
+    wait_for("wait to blame the name", seconds(30), || {
+        let said = tunnels[0].hushwire("wait", &["--peers=1", "--timeout=0.2"]).stderr;
+        String::from_utf8_lossy(&said).contains("cannot resolve machine2.test:51820").then_some(())
+    });
     hosts.set(&[&underlay(2, Family::V4)]);
     wait_for_session(&tunnels[0], &underlay(2, Family::V4), 10);
 }
