@@ -452,7 +452,7 @@ causes! {
     }
     Migration = "migration", Identified, "Migration", Same {
         message: "it runs with --migrate {detail}, so its gossip port accepts plaintext on all addresses",
-        fix: "once all members have taken this step, take the next one of the migration guide",
+        fix: "once all members have taken this step, take the next one: see MIGRATION in `man hushwire`",
     }
     OpenPort = "open_port", Identified, "Open port", Launcher {
         message: "{detail}",

@@ -18,6 +18,7 @@ use crate::sys::file;
 
 /// From Alertmanager 0.30 on, a new process notifies nothing for this long, although it reports `ready`.
 pub(crate) const START_DELAY: &str = "--dispatch.start-delay";
+pub(crate) const TLS_CONFIG: &str = "--cluster.tls-config";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
 const PEER_NAME: &str = "--cluster.peer-name";
 pub(super) const WEB_LISTEN: &str = "--web.listen-address";
@@ -143,7 +144,7 @@ impl Flags {
 
     /// Returns true if the gossip uses TLS.
     pub(crate) fn has_tls(&self) -> bool {
-        self.value("--cluster.tls-config").is_some_and(|path| !path.is_empty())
+        self.value(TLS_CONFIG).is_some_and(|path| !path.is_empty())
     }
 
     /// Returns the address flags, each as `--flag=value`.

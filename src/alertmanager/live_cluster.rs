@@ -106,27 +106,29 @@ impl LiveCluster {
 impl Exception {
     /// Names the case, and its first step. `unit` is the word for the service in a command.
     pub(crate) fn advice(self, unit: &str) -> String {
-        let first_step = match self {
-            Self::Tls => {
-                "It gossips over TLS, so it takes the switch or the three-step migration".to_owned()
-            }
-            Self::Proxy => {
+        let quick = quick_restart();
+        match self {
+            Self::Tls => format!("It gossips over TLS, so it takes {quick}"),
+            Self::Proxy => format!(
                 "It gossips through a proxy, and either listens on loopback or leaves the host's gossip port to \
-                 that proxy. So it takes the switch or the three-step migration"
-                    .to_owned()
-            }
+                 that proxy. So it takes {quick}"
+            ),
             Self::OtherPort(port) => format!(
                 "It gossips on port {port}. In your copy of the configuration, set `port = {port}` in [gossip], \
-                 allow it in [filter], and roll the file out"
+                 allow it in [filter], and roll the file out; see {MIGRATION_PAGE}"
             ),
             Self::OneAddress(ip) => format!(
-                "It listens only on {ip}, where the tunnel does not reach it. First run \
-                 `hushwire attach {unit} --migrate listen` on each machine, or give a container's launcher that \
-                 option"
+                "It listens only on {ip}, where the tunnel does not reach it. So it takes {quick}. For a rolling \
+                 restart instead, first run `hushwire attach {unit} --migrate listen` on each machine, or give a \
+                 container's launcher that option"
             ),
-        };
-        format!("{first_step}; see {MIGRATION_PAGE}")
+        }
     }
+}
+
+/// Names the procedure for members that cannot take a rolling restart, and its guide.
+pub(crate) fn quick_restart() -> String {
+    format!("the quick restart; see {MIGRATION_PAGE}")
 }
 
 /// Returns what a rolling restart needs in addition, if the members gossip through proxies.

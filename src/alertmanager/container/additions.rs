@@ -3,6 +3,7 @@
 //! They hold only what Docker and the running process show. Each value is quoted for the file that it goes into.
 
 use super::{Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
+use crate::alertmanager::flags::TLS_CONFIG;
 use crate::container::engine::Mount;
 use crate::health::warning::DOCKER_GUIDE;
 use crate::text::{shell, wrap};
@@ -45,11 +46,17 @@ impl<'a> Additions<'a> {
         Some(Self { container, launcher, command, directories, volume })
     }
 
-    /// Returns the lines with their instructions. `old_port` is a port that it must no longer publish.
-    pub(crate) fn render(&self, old_port: Option<u16>) -> String {
+    /// Returns the lines for a machine, with their instructions.
+    ///
+    /// `old_port` is the gossip port if the member gives up its old transport: that published port, and TLS.
+    pub(crate) fn render(mut self, machine: &str, old_port: Option<u16>) -> String {
+        let drops_tls = old_port.is_some() && self.container.flags().is_some_and(|it| it.has_tls());
+        if drops_tls && let Some(command) = &mut self.command {
+            remove_flag(command, TLS_CONFIG);
+        }
         let mut text = match self.container.details.service() {
-            Some(service) => self.for_compose(service),
-            None => self.for_run(),
+            Some(service) => self.for_compose(machine, service),
+            None => self.for_run(machine),
         };
 
         text.push('\n');
@@ -65,6 +72,9 @@ impl<'a> Additions<'a> {
                 shell::quote(&volume.destination)
             );
         }
+        if drops_tls {
+            text += &format!("Delete {TLS_CONFIG}, because hushwire encrypts the gossip.\n");
+        }
         if let Some(port) = old_port.filter(|port| self.container.details.publishes(*port)) {
             text += &format!("Delete the lines that publish port {port}.\n");
         }
@@ -78,10 +88,11 @@ impl<'a> Additions<'a> {
         text
     }
 
-    fn for_compose(&self, service: &str) -> String {
-        let mut text =
-            "Merge this into the Compose file, and keep your other lines:\n\n".to_owned();
-        text += &format!("services:\n  {}:\n", yaml(service));
+    fn for_compose(&self, machine: &str, service: &str) -> String {
+        let mut text = wrap::lines(&format!(
+            "Merge this into the Compose file on {machine}, and keep your other lines:"
+        ));
+        text += &format!("\nservices:\n  {}:\n", yaml(service));
         if let Some([binary, flags @ ..]) = self.command.as_deref() {
             let words = self.launcher.iter().chain([binary]).map(|word| yaml_in_list(word));
             text +=
@@ -105,7 +116,7 @@ impl<'a> Additions<'a> {
         text
     }
 
-    fn for_run(&self) -> String {
+    fn for_run(&self, machine: &str) -> String {
         let volumes = self.volumes(self.volume.map_or("", |volume| &volume.name));
         let mut options: Vec<_> =
             volumes.iter().map(|volume| format!("--volume {}", shell::quote(volume))).collect();
@@ -117,7 +128,7 @@ impl<'a> Additions<'a> {
         }
 
         let lines = |items: &[String]| format!("\n\n    {}\n", items.join(" \\\n    "));
-        let mut text = "Add these options where the container is created:".to_owned();
+        let mut text = format!("Add these options where the container is created on {machine}:");
         text += &lines(&options);
         if let Some([binary, flags @ ..]) = self.command.as_deref() {
             let start: Vec<_> = self.launcher.iter().chain([binary]).map(shell::quote).collect();
@@ -136,6 +147,14 @@ impl<'a> Additions<'a> {
         let directories = self.directories.iter().map(|it| format!("{it}:{it}:ro"));
         let storage = self.volume.map(|it| format!("{storage}:{}", it.destination.display()));
         directories.chain(storage).collect()
+    }
+}
+
+/// Removes a flag and its value, which may be the next word. An `@file` stays as it is.
+fn remove_flag(words: &mut Vec<String>, name: &str) {
+    if let Some(at) = words.iter().position(|word| word.split('=').next() == Some(name)) {
+        let end = words.len().min(at + if words[at] == name { 2 } else { 1 });
+        words.drain(at..end);
     }
 }
 
@@ -175,6 +194,10 @@ mod tests {
 
     /// Returns the instructions for a stopped container of the stock image, after a change to Docker's report.
     fn instructions(change: impl FnOnce(&mut Value)) -> Option<String> {
+        render(Some(9094), change)
+    }
+
+    fn render(old_port: Option<u16>, change: impl FnOnce(&mut Value)) -> Option<String> {
         let mut report = json!({
             "Config": {
                 "Entrypoint": ["/bin/alertmanager"],
@@ -188,14 +211,14 @@ mod tests {
         let container =
             Inspected { details: serde_json::from_value(report).unwrap(), process: None };
         let launcher = ["exec", "--wait=30", "--"].map(String::from);
-        Some(Additions::of(&container, &launcher)?.render(Some(9094)))
+        Some(Additions::of(&container, &launcher)?.render("machine1", old_port))
     }
 
     #[test]
     fn compose_service_keeps_its_flags_and_its_anonymous_volume() {
         let text =
             instructions(|it| it["Config"]["Labels"] = json!({"com.docker.compose.service": "no"}));
-        let expected = r#"Merge this into the Compose file, and keep your other lines:
+        let expected = r#"Merge this into the Compose file on machine1, and keep your other lines:
 
 services:
   "no":
@@ -245,6 +268,21 @@ Delete the lines that publish port 9094.
         assert!(!named.contains("1e5") && !named.contains("Its storage"), "{named}");
         let removed = instructions(|it| it["HostConfig"]["AutoRemove"] = json!(true)).unwrap();
         assert!(!removed.contains("1e5") && removed.contains("Its storage"), "{removed}");
+    }
+
+    #[test]
+    fn tls_flag_is_deleted_unless_the_member_migrates() {
+        for flags in [
+            json!(["--cluster.tls-config=/tls.yml", "--next"]),
+            json!([TLS_CONFIG, "/tls.yml", "--next"]),
+        ] {
+            for (old_port, is_kept) in [(Some(9094), false), (None, true)] {
+                let text = render(old_port, |it| it["Config"]["Cmd"] = flags.clone()).unwrap();
+                assert_eq!(text.contains("/tls.yml"), is_kept, "{text}");
+                assert_eq!(text.contains("Delete --cluster.tls-config"), !is_kept, "{text}");
+                assert!(text.contains("--next") && text.contains("on machine1:"), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::witnesses::{Reporters, not_reported, sign_of_life};
 use super::{TLS_REFUSAL, connectivity, describe, not_loaded};
 use crate::alertmanager::census::{self, Answer, Identity};
 use crate::alertmanager::flags::Flags;
-use crate::alertmanager::live_cluster::is_covered_by_strict;
+use crate::alertmanager::live_cluster::{is_covered_by_strict, quick_restart};
 use crate::alertmanager::memberlist::{Alive, Error, Member};
 use crate::alertmanager::observe::api::Api;
 use crate::alertmanager::observe::observed::Observed;
@@ -24,7 +24,7 @@ use crate::config::model::Config;
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_label};
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::state::DaemonState;
-use crate::health::status::{MIGRATION_PAGE, PeerStatus};
+use crate::health::status::PeerStatus;
 use crate::health::warning::{Kind, Outside};
 use crate::text;
 
@@ -216,7 +216,8 @@ impl JoinCheck {
             missing.extend(absent);
             if is_any_closed && !out_of_reach.is_empty() {
                 missing.push(format!(
-                    "for a member that listens on one address, see {MIGRATION_PAGE}"
+                    "a member that listens on one address takes {}",
+                    quick_restart()
                 ));
             } else if has_absent {
                 missing.push(ASK_DOCTOR.to_owned());

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use super::debian;
 use super::verify::{Peers, Started};
-use crate::alertmanager::flags::LISTEN;
+use crate::alertmanager::flags::{LISTEN, TLS_CONFIG};
 use crate::alertmanager::launch::launcher::shell_line;
 use crate::alertmanager::launch_mode::LaunchMode;
+use crate::alertmanager::live_cluster::quick_restart;
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
@@ -20,7 +21,6 @@ const MAX_POLLS: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of processes that shows a crash loop. The launcher's own restart makes two.
 const CRASH_LOOP_THRESHOLD: usize = 3;
-const TLS_FLAG: &str = "--cluster.tls-config";
 /// How an Alertmanager gets the launcher, if [`explain`] knows nothing better.
 pub(crate) const GENERAL_ADVICE: &str =
     "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
@@ -366,8 +366,8 @@ fn wrapper_advice(service: &Service) -> String {
 }
 
 /// Returns a warning if a service's Alertmanager has its own TLS for gossip. A running one has just been restarted.
-pub(crate) fn tls_warning(service: &Service) -> Option<String> {
-    let line = service.lines().into_iter().find(|line| line.text.contains(TLS_FLAG));
+pub(crate) fn tls_warning(service: &Service, restart: Restart) -> Option<String> {
+    let line = service.lines().into_iter().find(|line| line.text.contains(TLS_CONFIG));
     let has_tls = match service.alertmanager() {
         Some(process) => process.flags().has_tls(),
         None => line.is_some(),
@@ -380,9 +380,16 @@ pub(crate) fn tls_warning(service: &Service) -> Option<String> {
         Some(line) => format!("{}, line {}", line.file.display(), line.number),
         None => service.name().to_owned(),
     };
+    let next = match restart {
+        Restart::No => "After editing a unit, run `systemctl daemon-reload`.".to_owned(),
+        _ => format!(
+            "Members with and without it cannot gossip, so a running cluster takes {}",
+            quick_restart()
+        ),
+    };
     Some(format!(
-        "{TLS_FLAG} must go: remove it from {place}, and restart Alertmanager if it runs. hushwire encrypts \
-         the gossip, and members cannot join with certificates that lack the overlay's addresses."
+        "{TLS_CONFIG} must go: remove it from {place}. hushwire encrypts the gossip, and members cannot join with \
+         certificates that lack the overlay's addresses. {next}"
     ))
 }
 

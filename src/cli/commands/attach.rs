@@ -38,6 +38,8 @@ use crate::text::{shell, wrap};
 ///
 /// Move a live cluster one machine after the other. Its member is restarted only
 /// if `hushwire wait --joined` passes, and rolled back unless that passes again.
+/// Members with TLS, on one address, or with a proxy on the gossip port take the
+/// quick restart instead: see /usr/share/doc/hushwire/migration/README.md.
 ///
 /// For docker:NAME, this installs the launcher, and enables and restarts hushwire,
 /// which then puts its interface into that container at each start. It changes no
@@ -266,7 +268,7 @@ fn move_unit(
     print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
 
     // A migration keeps the old transport for now.
-    warn(arguments.migrate.is_none().then(|| attach::tls_warning(service)).flatten());
+    warn(arguments.migrate.is_none().then(|| attach::tls_warning(service, restart)).flatten());
     warn(running.and_then(|_| not_enabled_warning(path)));
     Ok(())
 }

@@ -77,7 +77,7 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
     let movable = retry(TUNNEL_TIMEOUT, |left| {
         let Some(cluster) = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all))
         else {
-            // The other members may have stopped for good, as in a switch, or only for a restart.
+            // The other members may have stopped for good, or only for a restart.
             let is_gone = left_when_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
             let cause = "its cluster has just gone, and a member may be restarting".to_owned();
             return if is_gone { Ok(false) } else { Err(NotJoined::Yet(vec![cause])) };

@@ -352,7 +352,7 @@ former_cluster() {
   listens 192.0.2.2:9094
   until_true 60 has_two_members || fail 'the former cluster does not form'
   until_true 10 test -s "$work/clear" || fail 'the capture cannot see plaintext'
-  refuses 'First run `hushwire attach own.service --migrate listen`' hushwire attach own
+  refuses 'first run `hushwire attach own.service --migrate listen`' hushwire attach own
   said migration/README.md
   listens 192.0.2.2:9094
   succeeds hushwire attach own --migrate listen

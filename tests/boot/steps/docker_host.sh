@@ -203,7 +203,7 @@ scripted_members() {
   # Only its name and its port matter here.
   on bash -c 'exec -a haproxy perl -MIO::Socket::INET -e "\$_ = IO::Socket::INET->new(LocalPort => 9094, Listen => 1); sleep"' &
   until_true 30 has_listener 9094 || fail 'the proxy does not start'
-  attach_and_doctor_say 'So it takes the switch'
+  attach_and_doctor_say 'So it takes the quick restart'
 }
 
 # scripted_member NUMBER FLAGS: the number ends its address and its name.

@@ -23,7 +23,7 @@ fn doctor_sends_proxied_members_on_all_addresses_to_the_rolling_restart() {
     let tunnels = start_tunnels(&lab, 2);
 
     let doctor = doctor_says(&tunnels[0], "keep the proxies");
-    assert!(!doctor.contains("switch") && !doctor.contains("plaintext"), "{doctor}");
+    assert!(!doctor.contains("quick") && !doctor.contains("plaintext"), "{doctor}");
 }
 
 #[test]
@@ -100,7 +100,8 @@ fn live_member_that_the_tunnel_does_not_reach_fails_the_check() {
     members[1].restart(&[old_flags(2), one_address].concat());
     wait_for_refusal(&tunnels[0], "the live member 192.0.2.2:9094 does not answer on the overlay");
     wait_for_refusal(&tunnels[1], "nothing listens on 10.99.0.2:9094");
-    doctor_says(&tunnels[1], "First run `hushwire attach UNIT --migrate listen`");
+    let doctor = doctor_says(&tunnels[1], "So it takes the quick restart");
+    assert_says(&doctor, "first run `hushwire attach UNIT --migrate listen`");
 
     members[1].restart(&old_flags(2));
     joined(&tunnels[0]);

@@ -1,4 +1,4 @@
-//! A live cluster moves to hushwire by the switch of the migration guide, and back again: all members but one
+//! A live cluster moves to hushwire as Ansible's `switch.yml` does it, and back again: all members but one
 //! stop, that one restarts, and the others follow. The old transports are those of [`crate::rollout::migration`].
 
 use crate::rollout::alerts::{Alerts, CONFIGURATION};
@@ -16,7 +16,7 @@ use crate::support::{Scratch, random_text, seconds, wait_for};
 const RESEND_INTERVAL: usize = 60;
 /// The certificates of a cluster from before hushwire have no overlay address.
 const UNDERLAY: &str = "IP:192.0.2.1,IP:192.0.2.2";
-/// The metric that the operator checks after each start.
+/// The metric that is checked after each start.
 const MEMBERS: &str = "alertmanager_cluster_members";
 
 #[test]

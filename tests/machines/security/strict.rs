@@ -330,7 +330,7 @@ fn new_alertmanager_is_no_live_cluster() {
 }
 
 #[test]
-fn switch_of_a_live_cluster_prints_no_false_warning() {
+fn move_of_the_last_running_member_prints_no_false_warning() {
     let lab = Lab::new(2);
     let [mut first, mut second] = live_cluster(&lab, 9094, &[]);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);

@@ -33,6 +33,7 @@ use crate::health::status::Status;
 use crate::health::warning::{DOCKER_GUIDE, SIDECAR_ADVICE};
 use crate::overlay;
 use crate::process::unit::{Unit, sandbox};
+use crate::sys;
 use crate::text::{shell, wrap};
 use host::{Attached, Detached, Host};
 
@@ -42,9 +43,12 @@ const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
 /// The time for Docker's answers. It gives none about a container while it starts that.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
-const DEPLOY: &str = "Then deploy it, and run `hushwire doctor`.";
-const ROLLING_RESTART: &str = "Attach the containers on all machines first. Then deploy on one after the other, \
-    and only if `hushwire wait --joined` passes.";
+/// This command runs in a loop over the machines, and the guides have further steps before the first deploy.
+const NOT_YET: &str = "Do not deploy that yet.";
+const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
+    after the other.";
+const MIGRATION_ORDER: &str =
+    "Attach the containers on all machines first, and see MIGRATION in `man hushwire`.";
 
 /// The arguments of `hushwire attach` for a container.
 pub(super) struct Request<'a> {
@@ -472,29 +476,42 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
         ));
     };
 
-    // A migration keeps the old port, and its guide gives the order.
+    // A migration keeps the old port and TLS.
     let is_migrating = request.migration.is_some();
-    let lines = additions.render((!is_migrating).then(|| config.gossip_port()));
-    let order = if is_migrating { DEPLOY.to_owned() } else { order(request, config, container) };
-    format!("\n{lines}{}", wrap::lines(&order))
+    let machine = config.interface.machine.clone().unwrap_or_else(sys::host_name);
+    let lines = additions.render(&machine, (!is_migrating).then(|| config.gossip_port()));
+    let order = if is_migrating {
+        format!("{NOT_YET} {MIGRATION_ORDER}")
+    } else {
+        order(request, config, container)
+    };
+    format!("\n{lines}{}\n", wrap::lines(&order))
 }
 
 /// Returns when to deploy a changed container, so that its cluster does not split.
 fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
+    let new_cluster = format!(
+        "For a new cluster: {NOT_YET} Attach all machines, and go on with \"A new cluster\" in {DOCKER_GUIDE}"
+    );
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
-            format!("Do not deploy that yet. {}", exception.advice(&shell::quote(request.target)))
+            format!("{NOT_YET} {}", exception.advice(&shell::quote(request.target)))
         }
         Some(LiveCluster { is_proxied: true, .. }) => {
-            format!("It is in a live cluster. {ROLLING_RESTART} {}", live_cluster::proxy_advice())
+            format!(
+                "{NOT_YET} It is in a live cluster. {ROLLING_RESTART} {}",
+                live_cluster::proxy_advice()
+            )
         }
-        Some(_) => format!("It is in a live cluster. {ROLLING_RESTART}"),
-        None if is_closed || config.is_strict() => DEPLOY.to_owned(),
+        Some(_) => format!("{NOT_YET} It is in a live cluster. {ROLLING_RESTART}"),
+        None if is_closed || config.is_strict() => format!(
+            "{new_cluster}\nA cluster that is on the overlay already can take this member at any time."
+        ),
         // In a cluster that flaps, a member is alone now and then.
         None => format!(
             "It lists no other member at the moment.\n\
-             For a new cluster: Deploy it, and run `hushwire doctor`.\n\
+             {new_cluster}\n\
              For a live cluster: {ROLLING_RESTART}"
         ),
     }
