@@ -30,7 +30,7 @@ main() {
   if [[ -n $kubeconfig ]]; then
     programs jq:jq
     scripts/image.sh
-    KUBECONFIG=$kubeconfig exec tests/kubernetes/steps.sh named
+    KUBECONFIG=$kubeconfig exec tests/kubernetes/run.sh named
   fi
   if [[ ! -f /sys/fs/cgroup/memory/tasks ]] || ! command -v micromamba >/dev/null; then
     printf 'NOT RUN, because it needs cgroup v1 and micromamba, or --kubeconfig: scripts/kubernetes.sh\n%s\n' "$USAGE"
@@ -41,7 +41,7 @@ main() {
   conda_program sops go-sops
   conda_program age-keygen age
   images=(--image "target/packages/hushwire-$VERSION-image.$ARCH.tar")
-  # A shallow clone lacks the commit. steps.sh then reports the upgrade as not run.
+  # A shallow clone lacks the commit. run.sh then reports the upgrade as not run.
   if git cat-file -e "$OLD_COMMIT" 2>/dev/null; then
     unpack_old_release &
     builder=$!
@@ -53,7 +53,7 @@ main() {
   [[ -e target/kubernetes/complete ]] || notice 'installing from conda-forge and Debian to target/kubernetes: Kubernetes'
   tests/kubernetes/cluster.sh --download
   [[ -z $builder ]] || wait "$builder"
-  tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/steps.sh own
+  tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/run.sh own
 }
 
 # The package is the one that the booted machines use too.

@@ -53,7 +53,7 @@ spec:
   {{- with $spec.additionalConfigString }}
   {{- tpl . $ | nindent 2 }}
   {{- end }}
-  # `reconcile` in steps.sh applies this.
+  # `reconcile` in lib/operator.sh applies this.
   statefulSet:
     apiVersion: apps/v1
     kind: StatefulSet

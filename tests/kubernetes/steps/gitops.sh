@@ -1,7 +1,7 @@
-# The guide for Argo CD and Flux, in the namespace spare. steps.sh sources this.
+# The guide for Argo CD and Flux, in the namespace spare.
 #
 # Neither tool runs. sync_argocd and sync_flux read the shipped files, and call Helm as those tools do.
-# shellcheck shell=bash disable=SC2154 # steps.sh sets the variables
+# shellcheck shell=bash disable=SC2154 # run.sh sets the variables
 
 readonly REPOSITORY=../gitops
 

@@ -1,5 +1,5 @@
-# What the guard of stack-sidecar.yaml refuses and accepts, on a running stack in the namespace spare. steps.sh sources this.
-# shellcheck shell=bash disable=SC2154 # steps.sh sets the variables
+# What the guard of stack-sidecar.yaml refuses and accepts, on a running stack in the namespace spare.
+# shellcheck shell=bash disable=SC2154 # run.sh sets the variables
 
 guard() {
   local before list

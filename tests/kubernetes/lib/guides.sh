@@ -1,0 +1,65 @@
+# Types the guides' blocks at the current site, and edits the reader's files.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+# guide NAME [ARGUMENT...]: types a block of the guides, with more arguments for its last command.
+guide() {
+  local commands arguments=("${@:2}")
+  commands=$(guide_block "$1")
+  run <<<"$commands ${arguments[*]@Q}"
+}
+
+# guide_part NAME PATTERN: types the commands of a block that match.
+guide_part() {
+  pick "$@" | run
+}
+
+# pick NAME PATTERN: prints the commands of a block that match, each on one line.
+pick() {
+  guide_block "$1" | sed --null-data 's/\\\n *//g; s/ &&\n/\n/g' | grep --extended-regexp "$2" || fail "$1 has no $2"
+}
+
+# Runs the commands on standard input in a new shell, at the current site, with a deadline for their loops. A list with && must
+# come last, or its failure is ignored.
+run() {
+  local commands
+  commands=$(for_site | sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
+  [[ -n $commands ]] || fail 'there is nothing to type'
+  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$commands"
+}
+
+# Gives the text on standard input the names and files of the current site, and the stand-ins for the community's charts.
+for_site() {
+  local edits="s/alerting/$site/g; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#; s/[A-Z]*_VERSION/0.0.0/
+    s/\(site=\|--from-file \)west/\1$site/; s/\(my\|hushwire\)\(-[a-z]*\.yaml\)/$site\2/g"
+  [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
+  [[ $site != solo ]] || edits+="; s/$POD/alertmanager/"
+  [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
+  sed "$edits"
+}
+
+# still_waits NAME: expects that the loop of a block does not end on the present pods.
+still_waits() {
+  pick "$1" ^until | sed 's/do sleep.*/do exit 0; done; exit 1/' | run || fail "$1 passes on the old pods"
+}
+
+# with_helm_3 COMMAND...: uses the oldest supported Helm, in the test clusters.
+with_helm_3() {
+  PATH=${KUBE_HELM_3:+$KUBE_HELM_3:}$PATH "$@"
+}
+
+# Prints the option that the guides demand for a change of ports.
+port_option() {
+  if [[ $(helm version --short) == v3.* ]]; then echo --force; else echo --server-side=true; fi
+}
+
+# edit chart|values YAML: merges YAML into the site's hushwire-chart.yaml or my-values.yaml. null deletes a key.
+edit() {
+  touch "$site-$1.yaml"
+  printf 'apiVersion: test/v1\nkind: Values\n' | cat - "$site-$1.yaml" |
+    k patch --local --filename - --type merge --patch "$2" --output yaml | sed '/^apiVersion:/d; /^kind:/d' >edited
+  mv edited "$site-$1.yaml"
+}
+
+edit_spec() {
+  edit values "alertmanager: {alertmanagerSpec: {$1}}"
+}

@@ -1,0 +1,35 @@
+# A stand-in for the Prometheus operator. The stack of ../charts renders the StatefulSet that it applies.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+define_resources() {
+  local file=$ROOT/tests/kubernetes/charts/kube-prometheus-stack/crds/kinds.yaml
+  { k get --filename "$file" || k apply --filename "$file"; } >>log 2>&1
+  until_true k get alertmanagers,podmonitors,prometheusrules
+}
+
+# Stands in for the operator, which acts after Helm has returned, and deletes a StatefulSet whose update is invalid.
+reconcile() {
+  local name uid generation manifest status seen=''
+  while read -r name uid generation manifest; do
+    [[ $name != neighbour && $uid/$generation != "$seen" ]] || continue
+    seen=$uid/$generation status=True
+    sleep 1
+    if ! k apply --server-side --filename - <<<"$manifest"; then
+      status=False
+      k delete statefulset "alertmanager-$name" --ignore-not-found
+    fi
+    k patch alertmanager "$name" --subresource status --type merge \
+      --patch "status: {conditions: [{type: Reconciled, status: '$status', observedGeneration: $generation}]}"
+  done
+}
+
+# Unlike the real operator, the stand-in reports this only after it has changed the StatefulSet.
+reconciled() {
+  k wait "alertmanager/${POD#*-}" --for condition=Reconciled --timeout "${TIMEOUT}s"
+}
+
+# Stands in for the operator's config reloader.
+load_site_label() {
+  k exec "$1" --container alertmanager -- sh -c 'grep \"site\" /etc/alertmanager/config_out/alertmanager.yml &&
+    wget -qO- --post-data "" http://127.0.0.1:9093/-/reload'
+}

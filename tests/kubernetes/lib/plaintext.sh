@@ -1,0 +1,24 @@
+# Judges what the nodes have captured outside the tunnel.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+# Records the addresses of the site's pods, for a cluster that begins or ends in plaintext.
+allow_plaintext() {
+  watch pods '{.status.podIP}' >"$work/$site.addresses"
+}
+
+# recorded_addresses SITE...: prints what allow_plaintext has recorded. A node does not reuse an address during the test.
+recorded_addresses() {
+  local name
+  for name; do grep . "$work/$name.addresses"; done | sort -u
+}
+
+# Prints the number of packets that the nodes have seen outside the tunnel, for the recorded pods of the current site.
+count_plaintext() {
+  cat "$work"/plaintext? | grep --count --word-regexp --fixed-strings "$(recorded_addresses "$site")"
+}
+
+no_plaintext() {
+  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare)"; then
+    fail 'the nodes have seen gossip outside the tunnel'
+  fi
+}

@@ -1,0 +1,112 @@
+#!/usr/bin/env bash
+# The steps of scripts/kubernetes.sh. With `own`, each site is a cluster of cluster.sh. With `named`, both are in the cluster
+# of $KUBECONFIG, and the steps that need the nodes are not run. A site's namespace has the site's name.
+#
+# Alertmanager and Prometheus have their default timers, so a step that starts them is checked several steps later. The
+# steps in between must not reload a sidecar while a page is due, which on a busy machine causes a duplicate. So they are
+# those for a single cluster, which run beside the two sites in the namespace solo. Two more series of steps mostly wait,
+# so they run in the background: a stack that pages, in the namespace live, and stacks without a Prometheus, in spare.
+# shellcheck disable=SC2034,SC2154 # lib/ and steps/ share the variables
+set -euo pipefail
+
+readonly MODE=$1 ROOT=$PWD POD=alertmanager-monitoring-kube-prometheus-alertmanager
+# Only to detect a hang.
+readonly TIMEOUT=180
+: "${KUBECONFIG:?}"
+PATH=$ROOT/target/image:$PATH
+VERSION=$(hushwire --version | cut -d ' ' -f 2)
+. tests/guides.sh
+for file in tests/kubernetes/{lib,steps}/*.sh; do
+  # shellcheck source=/dev/null
+  . "$file"
+done
+
+main() {
+  prepare
+  on_nodes step 'the chart cannot be installed before the stack' at spare chart_needs_crds
+  in_background live live_stack
+  in_background spare spare_stacks
+  step 'one replica with a route prefix gets hushwire, and keeps its silence' one_replica
+  step 'the first site, while the second does not exist' first_site
+  step 'the second site' at east second_site
+  step 'a 40 kB silence crosses' large_silence
+  if [[ -n ${OLD_RELEASE-} ]]; then
+    step 'the second site is replaced by one of 0.4' at east second_site_of_0_4
+    step 'the second site upgrades from 0.4, by the commands of 0.6' at east upgrade
+    step 'it saves its values, and a plain upgrade keeps them' at east save_values
+  else
+    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrades from 0.4 and 0.6'
+  fi
+
+  step 'each Prometheus fires alerts for its own site' fire own
+  step 'the checks of the guide pass' until_true checks
+  step 'the chart refuses invalid values' invalid_values
+  step 'the Services ask Argo CD for a server-side apply' server_side_annotation
+  step "migrating a live cluster of the community's chart" at solo migration
+  step 'its uninstall keeps the silences' at solo uninstall
+  step "the community's chart is installed without keys" at solo start_without_keys
+  step "each site's alerts are paged once" first_pages
+  step 'key rotation, and a rollback across it' key_rotation
+  step 'a broken ConfigMap in running pods' broken_while_running
+  step 'the optional objects of the chart' optional_objects
+  step 'no page is repeated by the next flush' no_repeats
+
+  step 'scaling from 2 to 3' scale_up
+  on_nodes step 'a VM joins' vm
+  step 'the replica and the VM are removed' scale_down
+  step 'a restart by hand' at east restart
+
+  step 'each Prometheus fires alerts for all members' send_to_all
+  step "the community's chart has outlasted its liveness probe, and joins" at solo one_cluster
+  step 'a second Alertmanager in its namespace' at solo second_alertmanager
+  step "a Service's ports change" at solo service_ports "$PATH" "$PATH"
+  on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" at solo service_ports_with_helm_3
+  step "each site's alerts reach all members, and are paged once" all_members_page_once
+
+  step 'the plain manifest is applied without keys' at solo start_plain_manifest
+  on_nodes step 'the sites are cut apart' cut_sites
+  step 'an invalid and a missing key' fault break_keys
+  step "the other site's Secret" foreign_secret
+  step 'a missing Secret' fault k delete secret hushwire
+  step 'a typo in the ConfigMap' fault break_config
+  step 'a missing ConfigMap' fault k delete configmap hushwire
+  on_nodes step 'the sidecar is killed' sidecar_killed
+  step 'the plain manifest gets its keys' at solo plain_manifest
+  on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
+  step 'meanwhile, a live stack of three replicas' join live
+  step 'meanwhile, stacks without a Prometheus' join spare
+  on_nodes step 'no plaintext on the nodes' no_plaintext
+  printf '\n%d passed, 0 failed\n' "$passed"
+}
+
+live_stack() {
+  step 'it pages in plaintext' at live start_live_stack
+  step 'no rollout begins without the Secret' at live missing_secret
+  step 'it gets hushwire in two rollouts' at live two_rollouts
+  step 'no page is lost, and the silence stays' at live stays_encrypted
+  step 'it returns to plaintext, and our rule pages for that unless it is silenced' at live way_back
+}
+
+spare_stacks() {
+  step 'a new stack' at spare new_stack
+  step "the guides' network policies fit its pods" at spare network_policies
+  step 'the guard' at spare guard
+  on_nodes step 'the guard, with Helm 3' at spare with_helm_3 guard
+  step 'a rollout with late sidecars keeps the silence' at spare late_sidecars
+  step "a pod without its key outlasts the operator's liveness probe" at spare pod_without_key
+  step 'a stack with persistent volumes keeps its silence, in and out' at spare with_helm_3 persistent_volumes
+  step 'the migration by the commands of 0.9, in and out' at spare migration_of_0_9
+  on_nodes step "Argo CD's files, in two commits" at spare with_helm_3 two_commits argocd
+  on_nodes step "Argo CD's files, all at once, and their removal" at spare with_helm_3 rebuilt_with_argocd
+  on_nodes step "Flux's files, in two commits" at spare two_commits flux
+  on_nodes step "Flux's files, all at once" at spare rebuilt_with_flux
+  if [[ -n ${OLD_RELEASE-} ]]; then
+    step 'an upgrade from the commands of 0.7' at spare upgrade_from_0_7
+  else
+    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrade from 0.7'
+  fi
+}
+
+created=()
+declare -A background=() queried
+main

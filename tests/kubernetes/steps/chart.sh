@@ -1,0 +1,80 @@
+# What hushwire's chart renders and refuses.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+chart_needs_crds() {
+  copy_files
+  fails 'no matches for kind "PodMonitor"' guide_part block:kubernetes-new-stack 'init-site|install hushwire'
+}
+
+optional_objects() {
+  at west monitoring
+  at east monitoring
+  # Prometheus loads this at its next start. The rule waits for one scrape, not five minutes: tests/alerts.yml has its timing.
+  at east k get prometheusrule hushwire --output json | jq '.spec | del(.groups[1:]) | .groups[0].rules |=
+    map(select(.record or .alert == "HushwireMembersMissing") | del(.for) | .expr |= gsub("2m"; "35s"))' >rules.yml
+  at east k create configmap rules --from-file rules.yml
+
+  edit chart $'commonLabels: {team: sre}\nservice: {ipFamilyPolicy: PreferDualStack}\nnetworkPolicy: {enabled: true}'
+  guide block:kubernetes-update-chart-of-sites "$(port_option)"
+  k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
+    --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
+  k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
+  k get networkpolicy hushwire --output json | jq --exit-status '[.spec.ingress[].ports[] | "\(.protocol)/\(.port)"] | sort ==
+    ["TCP/31820", "TCP/31821", "TCP/8080", "TCP/9093", "TCP/9586", "UDP/31820", "UDP/31821"]'
+}
+
+monitoring() {
+  until_true each serves_metrics
+  k get podmonitors,prometheusrules --selector release=monitoring --output json |
+    jq --exit-status '.items | length == 2 and .[1].spec.groups[0].name == "hushwire"'
+  k get configmaps --selector grafana_dashboard=1 --output json | jq --exit-status '.items[0].data[] | fromjson | .panels[0]'
+}
+
+# The test clusters enforce no policy, so this compares them with the pods and the Services.
+network_policies() {
+  local rules
+  edit policy "$(guide_block block:kubernetes-admit)"
+  rules=$(printf 'apiVersion: test/v1\nkind: Values\n' | cat - spare-policy.yaml | to_json | jq .alertmanager.networkPolicy.additionalIngress)
+  k get service/hushwire-spare-0 "pod/$POD-0" --output json | jq --exit-status --argjson rules "$rules" '.items as [$service, $pod] |
+    $rules[0].from[0].podSelector.matchLabels as $labels | ($pod.metadata.labels | contains($labels))
+    and ($rules[0].ports | sort) == ($service.spec.ports | map({protocol, port}) | sort)
+    and $rules[1].ports == [$pod.spec.containers[].ports[]? | {protocol, port: .containerPort}]'
+  guide_block block:kubernetes-own-policy >own-policy.yaml
+  run <<<'helm -n alerting template hushwire config/kubernetes/chart -f hushwire-chart.yaml -f own-policy.yaml --set-file peers.west=west.toml' |
+    to_json | jq --slurp --exit-status 'INDEX(.kind) | .Pod.metadata.labels as $test |
+      .NetworkPolicy.spec.ingress[] | select(any(.ports[]; .port == 9093)) | any(.from[].podSelector.matchLabels; inside($test))'
+}
+
+invalid_values() {
+  { printf '\xef\xbb\xbf' && sed 's/$/\r/' west.toml; } >windows.toml
+  [[ $(render --set-file peers.west=windows.toml) == "$(render)" ]] || fail 'a file from Windows gives another result'
+  sed 's/^name = "west-0"/name = west-0/' west.toml >typo.toml
+  sed 's/172.29.94.20/172.29.94.10/' east.toml >overlap.toml
+  refused 'peers.west is not valid TOML' --set-file peers.west=typo.toml
+  refused 'pass a file with --set-file' --set peers.east=east.toml
+  refused '172.29.94.10/32 is both in peers.east and in peers.west' --set-file peers.east=overlap.toml
+  refused 'peers has no block named east-0' --set site=east
+  refused 'sevice' --set sevice.type=NodePort
+  # `helm upgrade --reuse-values` renders the new templates with the old defaults.
+  if [[ -n ${OLD_RELEASE-} ]]; then
+    cp -r config/kubernetes/chart reused
+    cp "$OLD_RELEASE/config/kubernetes/chart/values.yaml" reused
+    [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
+  fi
+}
+
+server_side_annotation() {
+  render --show-only templates/services.yaml --set 'service.peerAnnotations.west-0.argocd\.argoproj\.io/sync-options=Prune=false' |
+    sed -n 's#.*argocd.argoproj.io/sync-options: ##p' | diff - <(printf '%sServerSideApply=true\n' Prune=false, '')
+}
+
+# render ARGUMENT...
+render() {
+  helm template hushwire "${chart:-config/kubernetes/chart}" --kube-version 1.30.0 --set site=west \
+    --set-file peers.west=west.toml "$@"
+}
+
+# refused TEXT ARGUMENT...
+refused() {
+  fails "$1" render "${@:2}"
+}

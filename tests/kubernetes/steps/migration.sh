@@ -1,0 +1,172 @@
+# The two rollouts and their rollback: with the community's chart in solo, and with a stack that pages in live.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+# This also proves that the capture works.
+migration() {
+  local silence
+  allow_plaintext
+  echo 'replicaCount: 2' >solo-values.yaml
+  run <<<'helm -n alerting install alertmanager prometheus-community/alertmanager -f my-values.yaml'
+  rolled_out
+  until_true each has_members 2
+  add_silence alertmanager-0 'before the migration'
+  until_true each has_silence
+  [[ $MODE != own ]] || until_true count_plaintext
+  copy_files
+  guide_part block:kubernetes-migration-chart 'init-site|secret|install hushwire'
+  set_strict false
+  set_migrate listen
+  guide block:kubernetes-community-rollout
+  until_true each has_members 2
+  until_true each has_silence
+  wait_of block:kubernetes-migration-listen 's/--label .*//'
+  set_migrate
+  guide block:kubernetes-community-rollout
+  wait_of block:kubernetes-migration-move 's/--label .*//'
+  set_strict null
+  until_true each sees 2
+  until_true each has_silence
+  until_true hush alertmanager-0 doctor
+}
+
+uninstall() {
+  guide block:kubernetes-export
+  guide_block block:kubernetes-community-rollout | sed 's/-f hushwire-sidecar.yaml//' | run
+  guide block:kubernetes-import
+  guide block:kubernetes-uninstall
+  until_true each has_members 2
+  until_true each has_only_silence 'before the migration'
+  clear_site
+  kill "${watches[-1]}"
+  unset 'watches[-1]'
+}
+
+start_live_stack() {
+  edit values 'live: true'
+  edit_spec 'replicas: 3'
+  install_stack
+  copy_files
+  until_true each has_members 3
+  add_silence "$POD-0" 'before hushwire'
+  until_true each has_silence
+  k exec --stdin receiver -- tee /alertmanager/metrics <<<'ticking 1'
+  until_true is_paged_since 0
+  if guide block:kubernetes-targets; then fail 'the check passes without a target'; fi
+}
+
+missing_secret() {
+  fails 'Secret live/hushwire is missing' guide block:kubernetes-migration-listen
+  run <<<'helm -n alerting history monitoring --output json' | jq --exit-status 'length == 1'
+}
+
+# The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.
+two_rollouts() {
+  local id
+  began=$EPOCHSECONDS
+  id=$(guide_block block:kubernetes-migration-chart | sed '/init-site/s/ >/ hushwire-west-2:51820&/' | run | tail -n 1)
+  set_strict false
+  migrate block:kubernetes-migration-listen 40 listen
+  grep --fixed-strings "$(guide_block block:kubernetes-migration-command)" live-sidecar.yaml
+  each has_image "$image" || fail 'the wait has not waited for the operator'
+  migrate block:kubernetes-migration-move 1
+  set_strict null
+  ended=$EPOCHSECONDS
+  # It would hide a false page in the next steps.
+  expire_silence "$id"
+  each sees 3 || fail 'a member is outside the overlay'
+  [[ $(guide block:kubernetes-sites-label) == *"=live/${POD#*-}" ]] || fail 'the cluster label has changed'
+  k get configmap hushwire --output yaml | grep 'strict = true'
+  until_true checks
+}
+
+stays_encrypted() {
+  local before
+  [[ $MODE != own ]] || before=$(count_plaintext)
+  # The rule fires at once, not after ten minutes.
+  k get prometheusrule hushwire --output json | jq '.spec | del(.groups[0], .groups[].rules[].for)' >rules.yml
+  k create configmap rules --from-file rules.yml
+  until_true has_loaded_rule
+  count_pages
+  [[ $MODE != own || $(count_plaintext) == "$before" ]] || fail 'the nodes have seen gossip outside the tunnel'
+}
+
+# The last rollout is also the upgrade of a user who forgets our values file.
+way_back() {
+  local id
+  began=$EPOCHSECONDS
+  set_strict false
+  migrate block:kubernetes-migration-back 1 advertise
+  migrate block:kubernetes-migration-listen 1 listen
+  if is_notified HushwireSidecarsMissing; then fail 'our rule pages while the sidecars run'; fi
+  id=$(guide block:kubernetes-silence-sidecars)
+  still_waits block:kubernetes-remove-sidecars
+  guide block:kubernetes-remove-sidecars
+  ended=$EPOCHSECONDS
+  count_pages
+  until_true each is_silenced HushwireSidecarsMissing
+  if is_notified HushwireSidecarsMissing; then fail "our rule pages despite the guide's silence"; fi
+  expire_silence "$id"
+  each reload
+  until_true is_notified HushwireSidecarsMissing
+  guide block:kubernetes-uninstall
+  fails NotFound k get pod hushwire-test
+  until_true each has_members 3
+}
+
+# migrate NAME SECONDS [STEP]: edits the flag, and types the rollout with a shorter pause for Prometheus.
+migrate() {
+  set_migrate "${3-}"
+  still_waits "$1"
+  guide_block "$1" | sed "s/--alert-resend/& $2/" | run
+}
+
+# set_migrate [STEP]: edits the launcher's flag in the site's sidecar file, or deletes it.
+set_migrate() {
+  sed -i "s/exec, \(--migrate=[a-z]*, \)\?/exec, ${1:+--migrate=$1, }/" "$site-sidecar.yaml"
+}
+
+# set_strict false|null: edits the chart's values, and deploys them.
+set_strict() {
+  edit chart "strict: $1"
+  if [[ $1 == false ]]; then guide block:kubernetes-migration-not-strict; else guide block:kubernetes-update-chart; fi
+}
+
+# Judges the rollouts from $began to $ended. Those of the real stack without hushwire had up to two duplicates.
+count_pages() {
+  local duplicates
+  # Prometheus resends an alert after 70 s, and the last member then waits as long as a new alert does.
+  sleep $((ended + 100 > EPOCHSECONDS ? ended + 100 - EPOCHSECONDS : 0))
+  until_true is_paged_since $((ended + 70))
+  until_true none_is_lost
+  notified | jq 'map(select(.tick)) | group_by(.tick) | map(sort_by(.time))' >ticks.json
+  duplicates=$(jq "map(.[1:][] | select(.time >= $began) | debug) | length" ticks.json)
+  note "$duplicates duplicates, $(jq --raw-output "map(.[0] | select(.time >= $began).after) |
+    \"\(length) new alerts, the latest after \(max) s\"" ticks.json)"
+  ((duplicates <= 2)) || fail 'more duplicates than without hushwire'
+  each has_silence || fail 'the silence is lost'
+  api "$POD-0" api/v2/alerts | jq --exit-status 'any(.labels.alertname == "silenced")'
+  if is_notified silenced; then fail 'the silenced alert was paged'; fi
+}
+
+# is_paged_since TIME: succeeds once an alert that began later has been paged. It pauses first, to save CPU time.
+is_paged_since() {
+  sleep 3
+  notified | jq --exit-status "any(.tick // empty | tonumber > $1)"
+}
+
+none_is_lost() {
+  local fired
+  fired=$(k exec receiver -- wget -qO- http://prometheus-operated:9090/api/v1/label/tick/values) &&
+    notified | jq --exit-status --argjson fired "$fired" \
+      "(\$fired.data | map(select(tonumber <= $ended))) as \$due | \$due != [] and (\$due - map(.tick) | debug) == []"
+}
+
+has_loaded_rule() {
+  k exec receiver -- sh -c 'wget -qO- --post-data "" http://prometheus-operated:9090/-/reload &&
+    wget -qO- http://prometheus-operated:9090/api/v1/rules' | grep --count HushwireSidecarsMissing
+}
+
+# is_silenced POD ALERT
+is_silenced() {
+  api "$1" api/v2/alerts | jq --exit-status "any(.labels.alertname == \"$2\" and .status.silencedBy != [])"
+}

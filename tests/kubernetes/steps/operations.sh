@@ -1,0 +1,76 @@
+# The operations page, on two sites: keys, replicas and restarts.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+key_rotation() {
+  local before revision
+  before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
+  init_west 's/west/& --rotate/'
+  deliver_peers
+  guide block:kubernetes-update-secret
+  until_true each has_own_key
+  rm west/*.old
+  init_west ''
+  deliver_peers
+  guide block:kubernetes-update-secret
+  run <<<"helm -n alerting rollback hushwire $revision"
+  until_true each status_has '.configuration.reload_successful | not'
+  guide block:kubernetes-update-chart-of-sites
+  until_true each status_has .configuration.reload_successful
+  add_silence "$POD-1" 'after the rotation'
+  until_true everywhere has_silence
+  [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
+}
+
+# Updates the peers, and waits until each sidecar has reloaded them.
+deliver_peers() {
+  local before
+  before=$(config_hash "$POD-0")
+  update_peers
+  until_true everywhere status_has ".configuration.hash != $before"
+}
+
+scale_up() {
+  peers_silence=$(guide block:kubernetes-silence-members)
+  silenced_rules | diff - <(printf 'Hushwire%s\n' MembersMissing PeerDown)
+  init_west 's/ >/ west.example.org:31822&/'
+  update_peers
+  guide block:kubernetes-update-secret
+  edit_spec 'replicas: 3'
+  roll_out
+  until_true everywhere sees 5
+  until_true everywhere has_silence
+}
+
+# Prints the shipped alerts whose names the silence $peers_silence matches.
+silenced_rules() {
+  local pattern
+  pattern=$(api "$POD-0" "api/v2/silence/$peers_silence" | jq --raw-output '.matchers[].value')
+  sed -n 's/^ *- alert: //p' config/prometheus/alerts.yml | grep --extended-regexp --line-regexp "$pattern"
+}
+
+scale_down() {
+  edit_spec 'replicas: 2'
+  # This saves a minute in each `fault`. Other steps test the shipped wait without a key.
+  sed -i 's/--wait=60/--wait=5/' west-sidecar.yaml
+  roll_out
+  until_true everywhere sees 4
+  rm west/2.private.key
+  guide block:kubernetes-sites-keys
+  update_peers
+  guide block:kubernetes-update-secret
+  until_true everywhere status_has '.peers | length == 3'
+  expire_silence "$peers_silence"
+}
+
+# The pods have no persistent volume, so a silence survives only by gossip.
+restart() {
+  local before
+  before=$(pod_ids)
+  edit_spec 'updateStrategy: {type: OnDelete}, podMetadata: {annotations: {restarted: by-hand}}'
+  guide block:kubernetes-update-stack
+  guide_block block:kubernetes-restart | sed 's/--alert-resend/& 1/; s/NEW_TEXT/by-hand/' | run
+  k get pods --selector app=alertmanager --output json | jq --exit-status '.items | all(.metadata.annotations.restarted)'
+  if k get pods --output yaml | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
+  until_true everywhere sees 4
+  until_true everywhere has_silence
+}

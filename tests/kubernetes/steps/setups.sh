@@ -1,0 +1,60 @@
+# The community's chart, a second Alertmanager and the plain manifest, in the namespace solo.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+start_without_keys() {
+  echo 'replicaCount: 2' >solo-values.yaml
+  guide_part block:kubernetes-community-rollout ^helm
+}
+
+one_cluster() {
+  run_alone
+  guide_part block:kubernetes-install 'init-site|secret|install hushwire'
+  guide block:kubernetes-community-rollout
+  each has_image "$image" || fail 'the value does not set the image'
+  until_true each sees 2
+  until_true hush alertmanager-0 wait --cluster --timeout 30
+}
+
+second_alertmanager() {
+  cp solo-values.yaml team-values.yaml
+  sed 's/hushwire: member/hushwire: team/; s/name: hushwire,/name: team,/' solo-sidecar.yaml >team-sidecar.yaml
+  guide block:kubernetes-second-alertmanager
+  rolled_out
+  until_true each sees 2
+  until_true notes team
+  until_true notes hushwire
+  k label pod team-alertmanager-0 --overwrite hushwire=member
+  until_true has_three_endpoints
+  helm_test_fails 'matches 3 pods'
+  clear_site
+}
+
+# notes RELEASE: runs the checks that the chart has printed.
+notes() {
+  run <<<"helm -n alerting get notes $1" | grep -E '^  (helm|kubectl .* exec) ' | run
+}
+
+has_three_endpoints() {
+  k get endpointslices --selector kubernetes.io/service-name=hushwire-pods --output json |
+    jq --exit-status '[.items[].endpoints[]] | length == 3'
+}
+
+start_plain_manifest() {
+  sed "s/alerting/$site/" config/pod/kubernetes/alertmanager.yaml >manifest.yaml
+  k apply --filename manifest.yaml
+}
+
+plain_manifest() {
+  local manifest key index examples
+  run_alone
+  manifest=$(<manifest.yaml)
+  mapfile -t examples < <(sed -n 's/^ *public_key = "\(.*\)"/\1/p' <<<"$manifest")
+  for index in 0 1; do
+    key=$(hushwire genkey)
+    manifest=$(sed "s|${examples[index]}|$(hushwire pubkey <<<"$key")|; s|\(alertmanager-$index: \)\".*|\1$key|" <<<"$manifest")
+  done
+  k apply --filename - <<<"$manifest"
+  until_true each sees 2
+  until_true hush alertmanager-0 doctor
+  clear_site
+}

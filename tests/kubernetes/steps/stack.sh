@@ -1,0 +1,69 @@
+# Rollouts of a stack without a Prometheus, in the namespace spare.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+new_stack() {
+  edit values 'prometheus: {enabled: false}'
+  edit_spec 'replicas: 2'
+  copy_files
+  guide block:kubernetes-pull-secret
+  guide block:kubernetes-new-stack
+  check_result
+  until_true each sees 2
+}
+
+# As on a busy node. Alertmanager's image has a shell, and the launcher is the same binary as the sidecar.
+late_sidecars() {
+  local before sidecar='alertmanager.alertmanagerSpec.containers[1]'
+  before=$(pod_ids)
+  add_shared_silence
+  roll_out --set "$sidecar.image=prom/alertmanager" \
+    --set-json "$sidecar.command=[\"sh\", \"-c\", \"sleep 20; exec /opt/hushwire/hushwire up --sidecar\"]" \
+    --set-json "$sidecar.volumeMounts[4]={\"name\": \"hushwire-launcher\", \"mountPath\": \"/opt/hushwire\"}"
+  if pod_ids | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
+  until_true each sees 2
+  until_true each has_silence
+}
+
+pod_without_key() {
+  k delete secret hushwire
+  delete_pods --selector app=alertmanager
+  until_true k wait "pod/$POD"-{0,1} --for condition=Ready
+  run_alone
+  clear_site
+}
+
+persistent_volumes() {
+  [[ $MODE != own ]] || create_volumes
+  edit values 'prometheus: {enabled: false}'
+  edit_spec 'replicas: 2, storage: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}}'
+  install_stack
+  add_shared_silence
+  copy_files
+  guide block:kubernetes-install
+  check_result
+  until_true each sees 2
+  until_true each has_silence
+  guide block:kubernetes-remove-sidecars
+  guide block:kubernetes-uninstall
+  guide block:kubernetes-namespace-back
+  until_true each has_silence
+  clear_site
+}
+
+# The test clusters have no storage class.
+create_volumes() {
+  local name
+  for name in first second; do
+    on-node 3 mkdir "/var/lib/$name"
+    k create --filename - <<END
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: $name}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  local: {path: /var/lib/$name}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [node3]}]}]}}
+END
+  done
+}
