@@ -10,15 +10,11 @@ readonly USAGE="usage: scripts/kubernetes.sh [--kubeconfig FILE]
   --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east, solo, live and
                 spare. It needs the image of scripts/release.sh, and this machine needs kubectl and helm."
 
-# The release from which the test upgrades.
-readonly OLD_COMMIT=1a3d5b5 OLD=target/kubernetes/0.4
-# The last release whose guide left the values in Helm's release records.
-readonly COMMIT_0_6=b129cf7
-# The last release whose guide had shell functions.
-readonly COMMIT_0_7=8dd9883
+# The files of the earlier releases from which the test upgrades.
+readonly OLD=target/kubernetes/releases
 
 main() {
-  local kubeconfig='' builder='' images
+  local kubeconfig='' builder='' images release
   case "$# ${1-}" in
     '0 ') ;;
     '2 --kubeconfig') kubeconfig=$(realpath --canonicalize-existing "$2") ;;
@@ -36,36 +32,42 @@ main() {
     printf 'NOT RUN, because it needs cgroup v1 and micromamba, or --kubeconfig: scripts/kubernetes.sh\n%s\n' "$USAGE"
     exit 77
   fi
+  findmnt --types cgroup2 >/dev/null || lacks 'The VM needs a mounted cgroup2 file system, beside those of cgroup v1'
   programs ip:iproute2 iptables:iptables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
   conda_program kubeseal kubeseal
   conda_program sops go-sops
   conda_program age-keygen age
   images=(--image "target/packages/hushwire-$VERSION-image.$ARCH.tar")
-  # A shallow clone lacks the commit. run.sh then reports the upgrade as not run.
-  if git cat-file -e "$OLD_COMMIT" 2>/dev/null; then
-    unpack_old_release &
+  # Otherwise run.sh names the steps that it cannot run.
+  if has_history; then
+    unpack_old_releases &
     builder=$!
-    images+=(--program "hushwire:0.4.0=$OLD/package/usr/bin/hushwire")
-    export OLD_RELEASE=$PWD/$OLD RELEASE_0_6=$PWD/$OLD/0.6 RELEASE_0_7=$PWD/$OLD/0.7
+    for release in 0.4 0.10; do images+=(--program "hushwire:$release.0=$OLD/$release/package/usr/bin/hushwire"); done
+    export OLD_RELEASES=$PWD/$OLD
   fi
   # scripts/test.sh has just built it.
   [[ -n ${HAS_RELEASE-} ]] || scripts/release.sh --no-advisories >/dev/null
   [[ -e target/kubernetes/complete ]] || notice 'installing from conda-forge and Debian to target/kubernetes: Kubernetes'
   tests/kubernetes/cluster.sh --download
+  VM_TREE=$(tests/boot/tree.sh bookworm)
+  VM_PACKAGE=$PWD/target/packages/hushwire_$VERSION-1_$(debian_arch).deb
+  export VM_TREE VM_PACKAGE
   [[ -z $builder ]] || wait "$builder"
   tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/run.sh own
 }
 
-# The package is the one that the booted machines use too.
-unpack_old_release() {
-  local package
-  package=$(tests/boot/old-package.sh $OLD_COMMIT)
+# The packages are those that the booted machines use too.
+unpack_old_releases() {
+  local release package
   rm -rf $OLD
-  mkdir -p $OLD/{0.6,0.7}
-  dpkg-deb --extract "$package" $OLD/package
-  git archive $OLD_COMMIT config | tar --extract --directory $OLD
-  git archive $COMMIT_0_6 config/kubernetes | tar --extract --directory $OLD/0.6
-  git archive $COMMIT_0_7 config/kubernetes | tar --extract --directory $OLD/0.7
+  for release in 0.4 0.6 0.7 0.10; do
+    mkdir -p $OLD/$release
+    git archive "${RELEASES[$release]}" README.md config | tar --extract --directory $OLD/$release
+  done
+  for release in 0.4 0.10; do
+    package=$(tests/boot/old-package.sh "${RELEASES[$release]}")
+    dpkg-deb --extract "$package" $OLD/$release/package
+  done
 }
 
 main "$@"

@@ -1,4 +1,5 @@
-# Values for kube-prometheus-stack, in addition to site-label.yaml: Prometheus also sends to the other sites' members.
+# Values for kube-prometheus-stack: Prometheus also sends to the other sites' members. Any member may then page for any site, so
+# all need the same routes and receivers first. sites/README.md has the steps.
 prometheus:
   prometheusSpec:
     additionalAlertManagerConfigs:

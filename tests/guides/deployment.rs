@@ -119,21 +119,14 @@ fn commands_pin_the_version_of_the_community_charts() {
     }
 }
 
-/// scripts/kubernetes.sh types only the named blocks, so a repeated command must not drift from them.
+/// scripts/kubernetes.sh finds its commands by name. Helm shows the chart's own page, which has no names.
 #[test]
-fn unnamed_blocks_repeat_the_commands_of_named_ones() {
+fn every_shell_block_has_a_name() {
     let text = PAGES.iter().filter(|page| page.contains("<!--")).copied().collect::<String>();
-    // The setups differ in the name of their StatefulSet.
-    let text = text.replace("-monitoring-kube-prometheus-alertmanager", "").replace("-main", "");
-    let text = text.replace("\\\n", "").replace(" &&\n", "\n");
-    let (mut named, mut unnamed) = (Vec::new(), Vec::new());
-    for (at, fence) in text.match_indices("```sh\n") {
-        let commands = if text[..at].ends_with("-->\n") { &mut named } else { &mut unnamed };
-        commands.extend(text[at + fence.len()..].lines().take_while(|line| *line != "```"));
-    }
-    assert!(!unnamed.is_empty());
-    for command in unnamed {
-        assert!(named.contains(&command), "no named block has: {command}");
+    let blocks: Vec<_> = text.match_indices("```sh\n").map(|(at, _)| text.split_at(at)).collect();
+    assert!(!blocks.is_empty());
+    for (before, block) in blocks {
+        assert!(before.trim_end().ends_with("-->"), "no name for {:?}", block.lines().nth(1));
     }
 }
 

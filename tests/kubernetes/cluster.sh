@@ -69,13 +69,10 @@ cgroup() {
 }
 
 # The kernel removes processes, mounts and networks with the namespaces. Only cgroups and one empty folder outlive them.
+# The command may have created more cgroups with that folder's name.
 clean() {
-  local controller group
   [[ -z ${child-} ]] || { kill -KILL "$child" && wait "$child"; } 2>/dev/null || true
-  for controller in "${CONTROLLERS[@]}"; do
-    group=$(cgroup "$controller")
-    [[ ! -d $group ]] || await "the end of $group" find "$group" -depth -type d -delete
-  done
+  await 'the end of the cgroups' find /sys/fs/cgroup -ignore_readdir_race -depth -type d -path "*/${KUBE_WORK##*/}*" -delete
   rmdir "$KUBE_WORK"
 }
 

@@ -4,8 +4,8 @@
 #
 # Alertmanager and Prometheus have their default timers, so a step that starts them is checked several steps later. The
 # steps in between must not reload a sidecar while a page is due, which on a busy machine causes a duplicate. So they are
-# those for a single cluster, which run beside the two sites in the namespace solo. Two more series of steps mostly wait,
-# so they run in the background: a stack that pages, in the namespace live, and stacks without a Prometheus, in spare.
+# those for a single cluster, which run beside the two sites in the namespace solo. The other series of steps mostly wait,
+# so they run in the background, on sites of their own.
 # shellcheck disable=SC2034,SC2154 # lib/ and steps/ share the variables
 set -euo pipefail
 
@@ -24,23 +24,22 @@ done
 main() {
   prepare
   on_nodes step 'the chart cannot be installed before the stack' at spare chart_needs_crds
-  in_background live live_stack
-  in_background spare spare_stacks
-  step 'one replica with a route prefix gets hushwire, and keeps its silence' one_replica
-  step 'the first site, while the second does not exist' first_site
-  step 'the second site' at east second_site
+  in_background live_stack live
+  in_background spare_stacks spare
+  in_background later_sites west east
+  step 'the first of two sites gets hushwire, from one replica with a route prefix' first_site
+  step 'it pages while the second does not exist' first_site_alone
+  step 'the second site joins, and both keep their silences' at east second_site
+  step "each site's receiver gets its pages once" new_sites_page_once
   step 'a 40 kB silence crosses' large_silence
-  if [[ -n ${OLD_RELEASE-} ]]; then
-    step 'the second site is replaced by one of 0.4' at east second_site_of_0_4
-    step 'the second site upgrades from 0.4, by the commands of 0.6' at east upgrade
-    step 'it saves its values, and a plain upgrade keeps them' at east save_values
-  else
-    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrades from 0.4 and 0.6'
-  fi
+  with_history step 'the second site is replaced by one of 0.4' at east second_site_of_0_4
+  with_history step 'the second site upgrades from 0.4, by the commands of 0.6' at east upgrade
+  with_history step 'a site of 0.6 saves its values, and a plain upgrade keeps them' at east save_values
 
   step 'each Prometheus fires alerts for its own site' fire own
   step 'the checks of the guide pass' until_true checks
   step 'the chart refuses invalid values' invalid_values
+  with_history step 'the chart renders with the defaults of 0.4' old_defaults
   step 'the Services ask Argo CD for a server-side apply' server_side_annotation
   step "migrating a live cluster of the community's chart" at solo migration
   step 'its uninstall keeps the silences' at solo uninstall
@@ -52,17 +51,21 @@ main() {
   step 'no page is repeated by the next flush' no_repeats
 
   step 'scaling from 2 to 3' scale_up
-  on_nodes step 'a VM joins' vm
-  step 'the replica and the VM are removed' scale_down
+  step 'the replica is removed' scale_down
   step 'a restart by hand' at east restart
 
-  step 'each Prometheus fires alerts for all members' send_to_all
-  step "the community's chart has outlasted its liveness probe, and joins" at solo one_cluster
+  step 'the sites get the same routes, with a receiver for each' same_routes
+  step 'each Prometheus sends to all members' send_to_all
+  step 'each Prometheus fires alerts for all members' fire all
+  step "the community's chart has outlasted its liveness probe, and joins" at solo community_chart_joins
   step 'a second Alertmanager in its namespace' at solo second_alertmanager
   step "a Service's ports change" at solo service_ports "$PATH" "$PATH"
   on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" at solo service_ports_with_helm_3
-  step "each site's alerts reach all members, and are paged once" all_members_page_once
+  step "each site's alerts reach all members, and its receiver once" all_members_page_once
 
+  # The cut would hit that pair too, and the next series needs its node ports.
+  step 'meanwhile, another pair of sites' join later_sites
+  in_background cluster_and_vm single
   step 'the plain manifest is applied without keys' at solo start_plain_manifest
   on_nodes step 'the sites are cut apart' cut_sites
   step 'an invalid and a missing key' fault break_keys
@@ -73,8 +76,12 @@ main() {
   on_nodes step 'the sidecar is killed' sidecar_killed
   step 'the plain manifest gets its keys' at solo plain_manifest
   on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
-  step 'meanwhile, a live stack of three replicas' join live
-  step 'meanwhile, stacks without a Prometheus' join spare
+
+  step 'the sites stop sending to all members, and close their APIs' stop_sending_to_all
+  step "the second site is removed, and each site's alerts are paged once" remove_site
+  step 'meanwhile, one cluster and a VM' join cluster_and_vm
+  step 'meanwhile, a live stack of three replicas' join live_stack
+  step 'meanwhile, stacks without a Prometheus' join spare_stacks
   on_nodes step 'no plaintext on the nodes' no_plaintext
   printf '\n%d passed, 0 failed\n' "$passed"
 }
@@ -100,11 +107,26 @@ spare_stacks() {
   on_nodes step "Argo CD's files, all at once, and their removal" at spare with_helm_3 rebuilt_with_argocd
   on_nodes step "Flux's files, in two commits" at spare two_commits flux
   on_nodes step "Flux's files, all at once" at spare rebuilt_with_flux
-  if [[ -n ${OLD_RELEASE-} ]]; then
-    step 'an upgrade from the commands of 0.7' at spare upgrade_from_0_7
-  else
-    echo 'NOT RUN, because it needs the test clusters and a full clone: Kubernetes, the upgrade from 0.7'
-  fi
+  with_history step 'an upgrade from the commands of 0.7' at spare upgrade_from_0_7
+}
+
+later_sites() {
+  on_nodes step 'two more namespaces' another_pair
+  with_history step 'one cluster by the guide of 0.10' cluster_of_0_10
+  with_history step 'the upgrade from 0.10' upgrade_from_0_10
+  on_nodes step 'a cluster with hushwire gets a second site, and keeps its pods' later_site
+  on_nodes step 'two Prometheus servers with the same targets page once' same_targets
+  on_nodes step "Argo CD's files, for two clusters from one folder" with_helm_3 two_clusters argocd
+  on_nodes step "Flux's files, for two clusters from one folder" two_clusters flux
+}
+
+cluster_and_vm() {
+  on_nodes step 'one more namespace' at single add_site east 3
+  on_nodes step 'one cluster gets hushwire, keeps its silence, and pages once' at single one_cluster
+  on_nodes step "the check of a VM refuses Debian 12's Alertmanager" at single vm_is_too_old
+  on_nodes step 'the VM joins with a newer one' at single vm_joins
+  on_nodes step 'the VM stays a member through a key rotation' at single vm_through_rotation
+  on_nodes step 'the VM is removed, and pages by itself' at single vm_leaves
 }
 
 created=()

@@ -30,7 +30,8 @@ run() {
 # Gives the text on standard input the names and files of the current site, and the stand-ins for the community's charts.
 for_site() {
   local edits="s/alerting/$site/g; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#; s/[A-Z]*_VERSION/0.0.0/
-    s/\(site=\|--from-file \)west/\1$site/; s/\(my\|hushwire\)\(-[a-z]*\.yaml\)/$site\2/g"
+    s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/ hushwire\(-[a-z]*\.yaml\)/ $site\1/g"
+  [[ -z ${subdomain-} ]] || edits+="; s/\.example\.org/.$subdomain&/g"
   [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
   [[ $site != solo ]] || edits+="; s/$POD/alertmanager/"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
@@ -62,4 +63,14 @@ edit() {
 
 edit_spec() {
   edit values "alertmanager: {alertmanagerSpec: {$1}}"
+}
+
+# Converts the manifests on standard input.
+to_json() {
+  kubectl patch --local --filename - --type merge --patch '{}' --output json
+}
+
+# Converts any other YAML mapping on standard input.
+values_to_json() {
+  { printf 'apiVersion: test/v1\nkind: Values\n' && cat; } | to_json | jq 'del(.apiVersion, .kind)'
 }

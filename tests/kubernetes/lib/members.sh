@@ -98,9 +98,10 @@ has_silence() {
   api "$1" "api/v2/silence/$silence" >/dev/null
 }
 
-# has_only_silence POD COMMENT: an import changes the id.
-has_only_silence() {
-  api "$1" api/v2/silences | jq --exit-status "map(select(.status.state == \"active\").comment) == [\"$2\"]"
+# has_only_silences POD COMMENT...: compares the comments of the active silences, because an import changes the id.
+has_only_silences() {
+  api "$1" api/v2/silences |
+    jq --exit-status 'map(select(.status.state == "active").comment) | debug | sort == ($ARGS.positional | sort)' --args "${@:2}"
 }
 
 # hush POD ARGUMENT...

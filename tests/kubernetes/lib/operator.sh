@@ -7,7 +7,11 @@ define_resources() {
   until_true k get alertmanagers,podmonitors,prometheusrules
 }
 
-# Stands in for the operator, which acts after Helm has returned, and deletes a StatefulSet whose update is invalid.
+start_operator() {
+  watch alertmanagers '{.metadata.name} {.metadata.uid} {.metadata.generation} {.spec.statefulSet}' > >(reconcile >>"$work/operator.log" 2>&1)
+}
+
+# The operator acts after Helm has returned, and deletes a StatefulSet whose update is invalid.
 reconcile() {
   local name uid generation manifest status seen=''
   while read -r name uid generation manifest; do
@@ -29,7 +33,15 @@ reconciled() {
 }
 
 # Stands in for the operator's config reloader.
-load_site_label() {
-  k exec "$1" --container alertmanager -- sh -c 'grep \"site\" /etc/alertmanager/config_out/alertmanager.yml &&
-    wget -qO- --post-data "" http://127.0.0.1:9093/-/reload'
+load_configuration() {
+  until_true each has_configuration "$(configuration)"
+  each reload
+}
+
+configuration() {
+  k get configmap "$POD" --output 'jsonpath={.data.*}'
+}
+
+has_configuration() {
+  [[ $(k exec "$1" --container alertmanager -- cat /etc/alertmanager/config_out/alertmanager.env.yaml) == "${2:?}" ]]
 }

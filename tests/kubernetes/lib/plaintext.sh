@@ -18,7 +18,7 @@ count_plaintext() {
 }
 
 no_plaintext() {
-  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare)"; then
+  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare east)"; then
     fail 'the nodes have seen gossip outside the tunnel'
   fi
 }

@@ -18,19 +18,44 @@ copy_files() {
     guide block:kubernetes-copy
     sed -i "s/west/$site/" "$site-chart.yaml"
   fi
-  sed -i "s|&image .*|\&image $image|" "$site-sidecar.yaml"
+  set_image "$image"
 }
 
-edit_for_two_sites() {
-  edit values "$(<config/kubernetes/site-label.yaml)"$'\n'"site: $site"
+# set_image IMAGE [FILE]
+set_image() {
+  sed -i "s|&image .*|\&image $1|" "${2:-$site-sidecar.yaml}"
+}
+
+# Prints the values of "Label the site" for the current site.
+site_values() {
+  guide_block block:kubernetes-site-values | sed "s/west/$site/"
+}
+
+# Prints the cluster label of the current site.
+cluster_label() {
+  guide block:kubernetes-sites-label | sed 's/^ *--cluster.label=//'
+}
+
+change_to_node_ports() {
+  local before
+  before=$(config_hash "$POD-0")
+  init_west ''
   edit chart 'service: {type: NodePort}'
+  guide block:kubernetes-update-chart "$(port_option)"
+  until_true each status_has ".configuration.hash != $before and all(.peers[]; .up)"
+}
+
+# Creates the keys of one cluster by itself and their Secret, and installs the chart.
+install_chart() {
+  guide block:kubernetes-keys
+  guide_part block:kubernetes-install 'secret|install hushwire'
 }
 
 # roll_out [ARGUMENT...]: updates the stack, and waits for the operator and for the pods that Kubernetes replaces.
 roll_out() {
   guide block:kubernetes-update-stack "$@"
   reconciled
-  grep --quiet OnDelete "$site-values.yaml" || guide_part block:kubernetes-check 'rollout status'
+  grep --quiet OnDelete "$site-values.yaml" || guide_part block:kubernetes-rollout 'rollout status'
 }
 
 rolled_out() {
@@ -40,9 +65,14 @@ rolled_out() {
   for name in ${names:?}; do k rollout status "$name" --timeout "${TIMEOUT}s"; done
 }
 
+wait_for_cluster() {
+  guide block:kubernetes-rollout
+  guide_part block:kubernetes-check 'wait '
+}
+
 # On a busy machine, doctor's requests can time out.
 check_result() {
-  guide_part block:kubernetes-check 'until|rollout|wait '
+  wait_for_cluster
   until_true guide_part block:kubernetes-check doctor
 }
 
@@ -71,9 +101,28 @@ wait_of() {
   guide_block "$1" | sed '/^helm/,/&&$/d; s/--alert-resend/& 1/' | sed "${2-}" | run
 }
 
-# expire_silence ID
-expire_silence() {
-  guide_block block:kubernetes-silence-expire | sed "s/SILENCE_ID/$1/" | run
+# rotate_keys DISTRIBUTE: rotates the keys of the current site. DISTRIBUTE returns when all peers have loaded its new blocks.
+rotate_keys() {
+  init_west 's/west/& --rotate/'
+  "$1"
+  guide block:kubernetes-update-secret
+  until_true each has_own_key
+  rm "$site"/*.old
+  init_west ''
+  "$1"
+  guide block:kubernetes-update-secret
+}
+
+# Ends the silences that the guides have started, of which there must be one.
+end_silences() {
+  until_true each has_silence_of_ours true
+  guide block:kubernetes-silence-expire
+  until_true each has_silence_of_ours false
+}
+
+# has_silence_of_ours POD true|false
+has_silence_of_ours() {
+  api "$1" api/v2/silences | jq --exit-status "any(.status.state == \"active\" and .createdBy != \"test\") == $2"
 }
 
 # Omits empty lines, and the empty field that the guard renders. Files before 0.9 leave the port's protocol to the API server.

@@ -10,31 +10,41 @@ step() {
   passed=$((passed + 1))
 }
 
+# on_nodes step TITLE COMMAND...: runs a step that needs the clusters of cluster.sh.
 on_nodes() {
   if [[ $MODE == own ]]; then "$@"; else echo "NOT RUN, because it needs the test clusters: Kubernetes, $2"; fi
+}
+
+# with_history step TITLE COMMAND...: runs a step that also needs earlier releases.
+with_history() {
+  if [[ $MODE == own && -z ${OLD_RELEASES-} ]]; then
+    echo "NOT RUN, because it needs git's history: Kubernetes, $2"
+  else
+    on_nodes "$@"
+  fi
 }
 
 note() {
   echo "   $*" >&3
 }
 
-# in_background SITE STEPS: runs the steps in a shell and a directory of their own.
+# in_background SERIES SITE...: runs a series of steps for these sites, in a shell and a directory of its own.
 in_background() {
   (
     exec 3>&1
     # shellcheck disable=SC2030 # fail ends only this shell
-    shell=$BASHPID reported=$1
+    shell=$BASHPID reported=("${@:2}")
     trap 'exit 1' USR1
-    trap '(($? == 0)) || report "$reported" >&3 2>&3' EXIT
-    mkdir "$1.steps"
-    cd "$1.steps" || exit
-    ln -s ../config .
-    "$2"
+    trap '(($? == 0)) || report "${reported[@]}" >&3 2>&3' EXIT
+    mkdir -p "$1/clone"
+    cd "$1/clone" || exit
+    ln -s "$work/config" .
+    "$1"
   ) >"$1.out" 2>&1 &
   background[$1]=$!
 }
 
-# join SITE: waits for its steps in the background, and prints their output.
+# join SERIES: waits for its steps in the background, and prints their output.
 join() {
   local status=0
   wait "${background[$1]}" || status=$?
@@ -57,7 +67,7 @@ report() {
 finish() {
   set +e
   (($1 == 0)) || report "${created[@]}"
-  kill "${started[@]}" "${watches[@]}" "${background[@]}" 2>/dev/null
+  kill "${watches[@]}" "${background[@]}" 2>/dev/null
   # The clusters of cluster.sh end with their namespaces.
   [[ $MODE == own ]] || for site in "${created[@]}"; do k delete namespace "$site"; done
   rm -rf "$work"

@@ -2,8 +2,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 prepare() {
-  local context
-  passed=0 current=prepare started=() watches=() cut_at='' shell=$BASHPID
+  passed=0 current=prepare watches=() cut_at='' shell=$BASHPID
   work=$(mktemp -d)
   exec 3>&1
   trap 'exit 1' USR1
@@ -16,26 +15,13 @@ prepare() {
   # The user's image, and the variable of earlier guides. Another tag shows that it replaces the image of the values.
   export image=hushwire:$VERSION
   [[ $MODE != own ]] || image=hushwire:latest
-  for site in west east solo live spare; do
-    if [[ $MODE == own ]]; then
-      [[ $site == east || $site == spare ]] && context=east || context=west
-      kubectl config view --minify --flatten --context "$context" >"$site.kubeconfig"
-    else
-      kubectl config view --minify --flatten >"$site.kubeconfig"
-      node_address=$(k get nodes --output 'jsonpath={.items[0].status.addresses[0].address}')
-    fi
-    # This fails for an existing namespace, which the test must not delete.
-    k create namespace "$site" >/dev/null
-    created+=("$site")
-  done
+  for site in west solo live; do create_site west; done
+  for site in east spare; do create_site east; done
   # The other cluster gets the CRDs from its first stack.
   at west define_resources
   for site in west solo live; do until_true k apply --filename "$ROOT/tests/kubernetes/neighbours.yaml"; done
-  # A pod needs the namespace's service account, which is created a moment later.
-  for site in west east live; do until_true k apply --filename "$ROOT/tests/kubernetes/receiver.yaml"; done
-  for site in west east live spare; do
-    watch alertmanagers '{.metadata.name} {.metadata.uid} {.metadata.generation} {.spec.statefulSet}' > >(reconcile >>operator.log 2>&1)
-  done
+  for site in west east live; do start_receiver; done
+  for site in west east live spare; do start_operator; done
   at live allow_plaintext
   at spare allow_plaintext
   [[ $MODE == own ]] || return 0
@@ -44,6 +30,32 @@ prepare() {
     on-node "$node" tcpdump -Z root -lni any 'port 9094 or net 172.29.94.0/24' >"plaintext$node" 2>"tcpdump$node" &
     until_true grep --quiet listening "tcpdump$node"
   done
+}
+
+# create_site CLUSTER: creates the namespace of the current site, and a kubeconfig whose context has its name.
+create_site() {
+  local context=$1
+  [[ $MODE == own ]] || context=$(kubectl config current-context)
+  kubectl config view --minify --flatten --context "$context" --output json |
+    jq --arg site "$site" '(.contexts[0].name, ."current-context") = $site' >"$work/$site.kubeconfig"
+  [[ $MODE == own ]] || node_address=$(k get nodes --output 'jsonpath={.items[0].status.addresses[0].address}')
+  # This fails for an existing namespace, which the test must not delete.
+  k create namespace "$site" >/dev/null
+  created+=("$site")
+}
+
+# add_site CLUSTER NODE: creates the current site with a receiver, an operator, and a host name that leads to a node.
+add_site() {
+  create_site "$1"
+  start_receiver
+  start_operator
+  add_host "$site" "$2"
+  until_true k get alertmanagers,podmonitors,prometheusrules
+}
+
+# add_host NAME NUMBER: lets a host name of the guides resolve to 192.0.2.NUMBER.
+add_host() {
+  echo "192.0.2.$2 $1.example.org" | for_site >>"$KUBE_WORK/hosts"
 }
 
 k() {

@@ -3,7 +3,8 @@
 
 chart_needs_crds() {
   copy_files
-  fails 'no matches for kind "PodMonitor"' guide_part block:kubernetes-new-stack 'init-site|install hushwire'
+  guide block:kubernetes-keys
+  fails 'no matches for kind "PodMonitor"' guide_part block:kubernetes-new-stack 'install hushwire'
 }
 
 optional_objects() {
@@ -33,8 +34,7 @@ monitoring() {
 # The test clusters enforce no policy, so this compares them with the pods and the Services.
 network_policies() {
   local rules
-  edit policy "$(guide_block block:kubernetes-admit)"
-  rules=$(printf 'apiVersion: test/v1\nkind: Values\n' | cat - spare-policy.yaml | to_json | jq .alertmanager.networkPolicy.additionalIngress)
+  rules=$(guide_block block:kubernetes-admit | values_to_json | jq .alertmanager.networkPolicy.additionalIngress)
   k get service/hushwire-spare-0 "pod/$POD-0" --output json | jq --exit-status --argjson rules "$rules" '.items as [$service, $pod] |
     $rules[0].from[0].podSelector.matchLabels as $labels | ($pod.metadata.labels | contains($labels))
     and ($rules[0].ports | sort) == ($service.spec.ports | map({protocol, port}) | sort)
@@ -55,12 +55,13 @@ invalid_values() {
   refused '172.29.94.10/32 is both in peers.east and in peers.west' --set-file peers.east=overlap.toml
   refused 'peers has no block named east-0' --set site=east
   refused 'sevice' --set sevice.type=NodePort
-  # `helm upgrade --reuse-values` renders the new templates with the old defaults.
-  if [[ -n ${OLD_RELEASE-} ]]; then
-    cp -r config/kubernetes/chart reused
-    cp "$OLD_RELEASE/config/kubernetes/chart/values.yaml" reused
-    [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
-  fi
+}
+
+# `helm upgrade --reuse-values` renders the new templates with the old defaults.
+old_defaults() {
+  cp -r config/kubernetes/chart reused
+  cp "$OLD_RELEASES/0.4/config/kubernetes/chart/values.yaml" reused
+  [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
 }
 
 server_side_annotation() {

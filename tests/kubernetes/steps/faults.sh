@@ -105,8 +105,3 @@ cut_rules() {
 rule_counts_four() {
   [[ $(query hushwire:alertmanager_members) == '["4","4"]' ]]
 }
-
-# query EXPRESSION: prints the values from the Prometheus of the current site.
-query() {
-  k exec receiver -- wget -qO- "http://prometheus-operated:9090/api/v1/query?query=$1" | jq --compact-output '[.data.result[].value[1]]'
-}

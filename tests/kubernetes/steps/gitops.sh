@@ -1,4 +1,4 @@
-# The guide for Argo CD and Flux, in the namespace spare.
+# The guide for Argo CD and Flux, for one cluster in the namespace spare, and for two.
 #
 # Neither tool runs. sync_argocd and sync_flux read the shipped files, and call Helm as those tools do.
 # shellcheck shell=bash disable=SC2154 # run.sh sets the variables
@@ -15,9 +15,10 @@ two_commits() {
   "sync_$1" monitoring
   rolled_out
 
+  guide block:kubernetes-keys
   guide block:kubernetes-gitops-copy
-  sed -i s/west/spare/ $REPOSITORY/hushwire/spare-chart.yaml
-  sed -i "s|&image .*|\&image $image|" $REPOSITORY/hushwire/spare-sidecar.yaml
+  sed -i s/west/spare/ $REPOSITORY/hushwire/hushwire-chart.yaml
+  set_image "$image" $REPOSITORY/hushwire/hushwire-sidecar.yaml
   "first_commit_$1"
   if grep --recursive --fixed-strings -e "$(<spare/0.private.key)" -e "$(base64 spare/0.private.key)" $REPOSITORY; then
     fail 'the repository has a private key'
@@ -31,7 +32,7 @@ two_commits() {
   guide block:kubernetes-namespace
   # The user types the check before the tool has seen the commit.
   cp "$examples/monitoring.yaml" $REPOSITORY/apps
-  guide_part block:kubernetes-check 'until|rollout|wait ' &
+  wait_for_cluster &
   check=$!
   "sync_$1" monitoring
   wait "$check"
@@ -40,7 +41,7 @@ two_commits() {
 
 # The pods come first, because Argo CD renders without the guard's lookups.
 rebuilt_with_argocd() {
-  k delete --filename monitoring.rendered --filename hushwire.rendered
+  k delete --filename spare-monitoring.rendered --filename spare-hushwire.rendered
   clear_site
   sync_argocd monitoring
   until_true k wait "pod/$POD"-{0,1} --for jsonpath=.status.phase=Running
@@ -54,14 +55,14 @@ rebuilt_with_argocd() {
   guide block:kubernetes-gitops-left | grep --count hushwire | grep --line-regexp 3
   delete_application hushwire
   if guide block:kubernetes-gitops-left | grep .; then fail 'the Application has left objects behind'; fi
-  k delete --filename monitoring.rendered
+  k delete --filename spare-monitoring.rendered
   clear_site
 }
 
 # delete_application NAME: Argo CD deletes its objects only if it has the finalizer.
 delete_application() {
   if to_json <"$REPOSITORY/apps/$1.yaml" | jq --exit-status '.metadata.finalizers | index("resources-finalizer.argocd.argoproj.io")'; then
-    k delete --filename "$1.rendered"
+    k delete --filename "$site-$1.rendered"
   fi
 }
 
@@ -74,21 +75,90 @@ rebuilt_with_flux() {
   clear_site
 }
 
+# two_clusters argocd|flux: one folder serves two new stacks, and one commit changes the peers of both.
+two_clusters() {
+  local folder=$REPOSITORY/hushwire before
+  rm -rf $REPOSITORY west east
+  mkdir -p $REPOSITORY/apps
+  guide block:kubernetes-sites-keys
+  guide block:kubernetes-gitops-copy
+  cp east.toml $folder
+  set_image "$image" $folder/hushwire-sidecar.yaml
+  echo 'service: {type: NodePort}' >>$folder/hushwire-chart.yaml
+  "first_commit_$1"
+  "add_east_$1"
+  for site in west east; do
+    commit_stack "$1"
+    sync_chart "$1"
+    guide block:kubernetes-gitops-ready
+    "sync_$1" monitoring
+  done
+  for site in east west; do check_result; done
+  until_true everywhere sees 4
+
+  before=$(config_hash "$POD-0")
+  init_west 's/west/& --rotate/'
+  cp west.toml $folder
+  for site in west east; do sync_chart "$1"; done
+  until_true everywhere status_has ".configuration.hash != $before"
+  for site in west east; do
+    [[ $1 == flux ]] || cat "$site"-*.rendered | k delete --filename -
+    clear_site
+  done
+}
+
+# commit_stack argocd|flux: writes the stack of the current site, with the sidecars and its label.
+commit_stack() {
+  local values=$REPOSITORY/$site-values.yaml
+  site_values | values_to_json | jq '.alertmanager.alertmanagerSpec.replicas = 2' >"$values"
+  to_json <"config/kubernetes/gitops/$1/monitoring.yaml" |
+    jq --slurpfile values "$values" 'select(.kind == "HelmRelease").spec.values = $values[0]' >$REPOSITORY/apps/monitoring.yaml
+}
+
+# sync_chart argocd|flux
+sync_chart() {
+  if [[ $1/$site == argocd/east ]]; then sync_argocd hushwire-east; else "sync_$1" hushwire; fi
+}
+
+add_east_argocd() {
+  local apps=$REPOSITORY/apps
+  sed -i '/peers.west/{p; s/west/east/g}' $apps/hushwire.yaml
+  at east seal_with_kubeseal hushwire/east-keys.yaml
+  { to_json <$apps/hushwire.yaml && guide_block block:kubernetes-gitops-argocd-east | values_to_json; } |
+    jq --slurp '.[0] * .[1] * {spec: {sources: map(.spec.sources) | transpose | map(.[0] * .[1])}}' >$apps/hushwire-east.yaml
+}
+
+add_east_flux() {
+  local site
+  sed -i '/west=west/{p; s/west/east/g}; /- keys.yaml/d' $REPOSITORY/hushwire/kustomization.yaml
+  for site in west east; do
+    mkdir -p $REPOSITORY/clusters/$site
+    guide_block block:kubernetes-gitops-flux-east | sed "s/east/$site/" >$REPOSITORY/clusters/$site/kustomization.yaml
+  done
+  mv $REPOSITORY/{hushwire,clusters/west}/keys.yaml
+  at east seal_with_sops clusters/east/keys.yaml
+}
+
 first_commit_argocd() {
-  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=sealed-secrets -keyout sealing.key -out sealing.crt
-  SEALED_SECRETS_CERT=sealing.crt guide block:kubernetes-gitops-kubeseal
+  seal_with_kubeseal hushwire/keys.yaml
   guide block:kubernetes-gitops-argocd
 }
 
 first_commit_flux() {
-  age-keygen >age.key
-  guide_block block:kubernetes-gitops-sops | sed "s/AGE_RECIPIENT/$(age-keygen -y age.key)/" | run
+  seal_with_sops hushwire/keys.yaml
   guide block:kubernetes-gitops-flux
 }
 
-# Converts the manifests on standard input.
-to_json() {
-  kubectl patch --local --filename - --type merge --patch '{}' --output json
+# seal_with_kubeseal FILE
+seal_with_kubeseal() {
+  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=sealed-secrets -keyout "$site-sealing.key" -out sealing.crt
+  guide_block block:kubernetes-gitops-kubeseal | sed "s#hushwire/keys.yaml#$1#" | SEALED_SECRETS_CERT=sealing.crt run
+}
+
+# seal_with_sops FILE
+seal_with_sops() {
+  age-keygen >"$site-age.key"
+  guide_block block:kubernetes-gitops-sops | sed "s/AGE_RECIPIENT/$(age-keygen -y "$site-age.key")/; s#hushwire/keys.yaml#$1#" | run
 }
 
 # The stack's stand-in needs no Prometheus here.
@@ -103,7 +173,7 @@ sync_argocd() {
     echo ---
     path=$(jq --raw-output '[.path, .directory.include | values] | join("/")' <<<"$source")
     if [[ -f $REPOSITORY/$path ]]; then
-      kubeseal --recovery-unseal --recovery-private-key sealing.key <"$REPOSITORY/$path" | jq 'del(.metadata.ownerReferences)'
+      kubeseal --recovery-unseal --recovery-private-key "$site-sealing.key" <"$REPOSITORY/$path" | jq 'del(.metadata.ownerReferences)'
       continue
     fi
     chart=("${STACK[@]}")
@@ -111,9 +181,10 @@ sync_argocd() {
     mapfile -t options < <(jq --raw-output --arg root $REPOSITORY '.helm |
       "--values=\($root)\(.valueFiles[] | ltrimstr("$values"))", (.fileParameters[]? | "--set-file=\(.name)=\($root)\(.path)")' <<<"$source")
     helm template "$(jq --raw-output .metadata.name <<<"$application")" "${chart[@]}" "${options[@]}" --no-hooks \
+      --values <(jq '.helm.valuesObject // {}' <<<"$source") \
       --kube-version 1.30.0 --namespace "$(jq --raw-output .spec.destination.namespace <<<"$application")"
-  done >"$1.rendered"
-  k apply --server-side --filename "$1.rendered"
+  done >"$site-$1.rendered"
+  k apply --server-side --filename "$site-$1.rendered"
 }
 
 # sync_flux RELEASE: builds the kustomization, applies its Secret, and runs Helm with valuesFrom and then values.
@@ -136,13 +207,15 @@ sync_flux() {
     helm --kubeconfig "$work/$site.kubeconfig" --namespace "$site" upgrade --install "$1" "${chart[@]}" "${options[@]}" --values -
 }
 
+# Builds the site's own directory if it has one, or else hushwire's.
 build_kustomization() {
-  local file
+  local file directory=checkout/clusters/$site
   rm -rf checkout
-  cp -r $REPOSITORY/hushwire checkout
-  for file in hushwire.yaml kustomization.yaml; do for_site <"$REPOSITORY/hushwire/$file" >"checkout/$file"; done
-  SOPS_AGE_KEY_FILE=age.key sops decrypt --in-place checkout/keys.yaml
-  kubectl kustomize checkout | to_json
+  cp -r $REPOSITORY checkout
+  [[ -d $directory ]] || directory=checkout/hushwire
+  for file in hushwire/{hushwire,kustomization}.yaml; do for_site <"$REPOSITORY/$file" >"checkout/$file"; done
+  SOPS_AGE_KEY_FILE=$site-age.key sops decrypt --in-place "$directory/keys.yaml"
+  kubectl kustomize "$directory" | to_json
 }
 
 # object KIND NAME: prints an object of the site that Flux has built.

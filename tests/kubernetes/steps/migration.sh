@@ -13,7 +13,7 @@ migration() {
   until_true each has_silence
   [[ $MODE != own ]] || until_true count_plaintext
   copy_files
-  guide_part block:kubernetes-migration-chart 'init-site|secret|install hushwire'
+  install_chart
   set_strict false
   set_migrate listen
   guide block:kubernetes-community-rollout
@@ -35,7 +35,7 @@ uninstall() {
   guide block:kubernetes-import
   guide block:kubernetes-uninstall
   until_true each has_members 2
-  until_true each has_only_silence 'before the migration'
+  until_true each has_only_silences 'before the migration'
   clear_site
   kill "${watches[-1]}"
   unset 'watches[-1]'
@@ -61,9 +61,10 @@ missing_secret() {
 
 # The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.
 two_rollouts() {
-  local id
   began=$EPOCHSECONDS
-  id=$(guide_block block:kubernetes-migration-chart | sed '/init-site/s/ >/ hushwire-west-2:51820&/' | run | tail -n 1)
+  guide_block block:kubernetes-keys | sed 's/ >/ hushwire-west-2:51820&/' | run
+  guide_part block:kubernetes-install 'secret|install hushwire'
+  guide block:kubernetes-silence-sidecars
   set_strict false
   migrate block:kubernetes-migration-listen 40 listen
   grep --fixed-strings "$(guide_block block:kubernetes-migration-command)" live-sidecar.yaml
@@ -71,10 +72,9 @@ two_rollouts() {
   migrate block:kubernetes-migration-move 1
   set_strict null
   ended=$EPOCHSECONDS
-  # It would hide a false page in the next steps.
-  expire_silence "$id"
+  end_silences
   each sees 3 || fail 'a member is outside the overlay'
-  [[ $(guide block:kubernetes-sites-label) == *"=live/${POD#*-}" ]] || fail 'the cluster label has changed'
+  [[ $(cluster_label) == "live/${POD#*-}" ]] || fail 'the cluster label has changed'
   k get configmap hushwire --output yaml | grep 'strict = true'
   until_true checks
 }
@@ -92,20 +92,19 @@ stays_encrypted() {
 
 # The last rollout is also the upgrade of a user who forgets our values file.
 way_back() {
-  local id
   began=$EPOCHSECONDS
   set_strict false
   migrate block:kubernetes-migration-back 1 advertise
   migrate block:kubernetes-migration-listen 1 listen
   if is_notified HushwireSidecarsMissing; then fail 'our rule pages while the sidecars run'; fi
-  id=$(guide block:kubernetes-silence-sidecars)
+  guide block:kubernetes-silence-sidecars
   still_waits block:kubernetes-remove-sidecars
   guide block:kubernetes-remove-sidecars
   ended=$EPOCHSECONDS
   count_pages
   until_true each is_silenced HushwireSidecarsMissing
   if is_notified HushwireSidecarsMissing; then fail "our rule pages despite the guide's silence"; fi
-  expire_silence "$id"
+  end_silences
   each reload
   until_true is_notified HushwireSidecarsMissing
   guide block:kubernetes-uninstall

@@ -4,14 +4,7 @@
 key_rotation() {
   local before revision
   before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
-  init_west 's/west/& --rotate/'
-  deliver_peers
-  guide block:kubernetes-update-secret
-  until_true each has_own_key
-  rm west/*.old
-  init_west ''
-  deliver_peers
-  guide block:kubernetes-update-secret
+  rotate_keys deliver_peers
   run <<<"helm -n alerting rollback hushwire $revision"
   until_true each status_has '.configuration.reload_successful | not'
   guide block:kubernetes-update-chart-of-sites
@@ -59,7 +52,7 @@ scale_down() {
   update_peers
   guide block:kubernetes-update-secret
   until_true everywhere status_has '.peers | length == 3'
-  expire_silence "$peers_silence"
+  end_silences
 }
 
 # The pods have no persistent volume, so a silence survives only by gossip.

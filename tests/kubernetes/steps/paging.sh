@@ -2,43 +2,126 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 first_pages() {
-  paged_once own
-  note_delays own
+  each_site_is_paged_once own
   everywhere reload
 }
 
 no_repeats() {
   local pod
   for pod in "${!queried[@]}"; do until_true has_flushed "$pod"; done
-  paged_once own
+  each_site_is_paged_once own
 }
 
+# Each member has two groups from each of two rounds.
 has_flushed() {
-  (($(at "${1%%/*}" queries "${1#*/}") >= queried[$1] + 2))
+  (($(at "${1%%/*}" queries "${1#*/}") >= queried[$1] + 4))
+}
+
+# Only a URL differs at first, which the guide's comparison must notice.
+same_routes() {
+  at west expose_receiver 31980
+  at east expose_receiver 31990
+  at west route_by_site 31980
+  at east route_by_site 31981
+  if have_same_configuration; then fail 'the comparison misses a URL'; fi
+  at east route_by_site 31980
+  have_same_configuration || fail 'the configurations differ'
+}
+
+# expose_receiver PORT
+expose_receiver() {
+  k patch service receiver --patch "spec: {type: NodePort, ports: [{port: 8080, nodePort: $1}]}"
+}
+
+# route_by_site PORT: adds the guide's routes, receivers and inhibit rules to the stack's own. PORT is that of west's receiver.
+route_by_site() {
+  local values
+  values=$({
+    values_to_json <"$ROOT/tests/kubernetes/charts/kube-prometheus-stack/values.yaml"
+    guide_block block:kubernetes-site-routes | sed -e "s#https://.*/west#http://west.example.org:$1/cgi-bin/hook#" \
+      -e 's#https://.*/east#http://east.example.org:31990/cgi-bin/hook#' | for_site | values_to_json
+    values_to_json <config/kubernetes/all-members.yaml
+  } | jq --slurp 'map(.alertmanager.config) | {alertmanager: {config:
+    {route: {routes: map(.route.routes[]?)}, receivers: map(.receivers[]?), inhibit_rules: map(.inhibit_rules[]?)}}}')
+  edit values "$values"
+  roll_out
+  load_configuration
+}
+
+have_same_configuration() {
+  local site sums=()
+  for site in west east; do
+    sums+=("$(guide block:kubernetes-same-configuration || fail 'the comparison fails')")
+  done
+  [[ ${sums[0]} == "${sums[1]}" ]]
+}
+
+# all_members FILTER: prints a part of the guide's line for the current site.
+all_members() {
+  guide_block block:kubernetes-all-members | for_site | values_to_json | jq --raw-output --compact-output ".$site$1"
 }
 
 send_to_all() {
-  local port targets
+  local site
   for site in west east; do
-    read -r port targets < <(guide_block block:kubernetes-all-members | sed -n "s/^$site: {apiPort: \(.*\), targets:\(.*\)}/\1\2/p")
-    [[ $MODE == own ]] || targets=${targets//????.example.org/$node_address}
-    edit chart "service: {apiPort: $port}"
-    edit values "$(sed "s/targets: \[]/targets: $targets/" config/kubernetes/all-members.yaml)"
+    edit chart "service: {apiPort: $(all_members .apiPort)}"
     guide block:kubernetes-update-chart-of-sites "$(port_option)"
+    edit values "$(sed "s/targets: \[]/targets: $(all_members .targets)/; /^alertmanager:/,\$d" config/kubernetes/all-members.yaml)"
     roll_out
   done
-  fire all
 }
 
 all_members_page_once() {
-  until_true everywhere has_all_alerts
-  until_true all_are_paged all
-  # The last of four members waits for three peer timeouts.
-  sleep "$(pages all | jq '[(map(.time) | max) + 50 - now, 0] | max')"
-  paged_once all
-  note_delays all
+  until_true everywhere has_alerts all 4
+  at west guide block:kubernetes-alerts-of-sites | grep 'site="east"'
+  at east guide block:kubernetes-alerts-of-sites | grep 'site="west"'
+  each_site_is_paged_once all
 }
 
-has_all_alerts() {
-  api "$1" api/v2/alerts | jq --exit-status 'map(select(.labels.namespace // "" | startswith("all-"))) | length == 4'
+# has_alerts POD ROUND COUNT
+has_alerts() {
+  api "$1" api/v2/alerts | jq --exit-status "map(select(.labels.namespace // \"\" | startswith(\"$2-\"))) | length == $3"
+}
+
+stop_sending_to_all() {
+  for site in west east; do
+    until_true reaches_apis 2
+    edit values 'prometheus: {prometheusSpec: {additionalAlertManagerConfigs: null}}'
+    roll_out
+  done
+  for site in west east; do
+    edit chart 'service: {apiPort: null}'
+    guide block:kubernetes-update-chart-of-sites "$(port_option)"
+  done
+  for site in west east; do until_true reaches_apis 0; done
+}
+
+# reaches_apis COUNT: succeeds if so many members of the other site answer on their node ports.
+reaches_apis() {
+  local target count=0
+  for target in $(all_members '.targets[]'); do
+    if k exec receiver -- wget -T 5 -qO- "http://$target/-/healthy"; then count=$((count + 1)); fi
+  done
+  ((count == $1))
+}
+
+# Both Prometheus servers fire one alert, and only that of west another.
+same_targets() {
+  for site in west east; do
+    edit values '{prometheus: {prometheusSpec: {externalLabels: null}}, alertmanager: {config: null}}'
+  done
+  send_to_all
+  for site in west east; do load_configuration; done
+  have_same_configuration || fail 'the configurations differ'
+  at west fire_here twins-both web twins-one web
+  at east fire_here twins-both web
+  for site in west east; do until_true is_firing twins-both; done
+  until_true everywhere has_alerts twins 2
+  paged_once twins 2
+  for site in west east; do clear_site; done
+}
+
+# is_firing NAMESPACE
+is_firing() {
+  [[ $(query "ALERTS{namespace='$1'}") == '["1"]' ]]
 }

@@ -6,9 +6,9 @@ start_without_keys() {
   guide_part block:kubernetes-community-rollout ^helm
 }
 
-one_cluster() {
+community_chart_joins() {
   run_alone
-  guide_part block:kubernetes-install 'init-site|secret|install hushwire'
+  install_chart
   guide block:kubernetes-community-rollout
   each has_image "$image" || fail 'the value does not set the image'
   until_true each sees 2

@@ -1,40 +1,66 @@
-# Sites join and leave.
+# Sites get hushwire by the guide, alone, together or one after the other, and one leaves again.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-one_replica() {
-  edit_spec 'routePrefix: /alerts'
-  # The second site will have the label of 0.4.
-  [[ -z ${OLD_RELEASE-} ]] || edit_spec 'clusterLabel: hushwire'
+# Installs a stack with the default of one replica, and with a silence whose comment is the site's name.
+running_stack() {
   install_stack
+  add_silence "$POD-0" "$site"
+  edit_spec 'replicas: 2'
+}
+
+# The import gives the guide's own silence a new id.
+one_cluster() {
+  running_stack
+  guide block:kubernetes-keys
   copy_files
-  prefix=/alerts add_silence "$POD-0" exported
-  fails 'amtool: error' guide block:kubernetes-export
-  guide_block block:kubernetes-export | sed 's#:9093#&/alerts#' | run
-  # The other steps expect no prefix.
-  edit_spec 'replicas: 2, routePrefix: null'
+  guide block:kubernetes-silence-sidecars
+  guide block:kubernetes-export
   guide block:kubernetes-install
-  check_result
+  guide block:kubernetes-rollout
   guide block:kubernetes-import
-  each has_image "$image" || fail 'the value does not set the image'
+  check_result
+  fire_here alone-web web
+  until_true guide block:kubernetes-targets
+  end_silences
   until_true each sees 2
-  until_true each has_only_silence exported
+  until_true each has_only_silences "$site"
+  paged_once alone 1
+}
+
+copy_files_for_two_sites() {
+  copy_files
+  edit chart 'service: {type: NodePort}'
+  edit values "$(site_values)"
+}
+
+add_sidecars_for_two_sites() {
+  guide_block block:kubernetes-install | sed '2s/$/ --set-file peers.east=east.toml/' | run
+  guide block:kubernetes-rollout
 }
 
 first_site() {
-  local before
-  before=$(pod_ids)
+  edit_spec 'routePrefix: /alerts'
+  prefix=/alerts running_stack
   guide block:kubernetes-sites-keys
-  edit_for_two_sites
-  guide block:kubernetes-sites-west
-  rolled_out
-  label=$(guide block:kubernetes-sites-label | sed 's/^ *--cluster.label=//')
-  [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
-  until_true each load_site_label
+  copy_files_for_two_sites
+  fails 'amtool: error' guide block:kubernetes-export
+  guide_block block:kubernetes-export | sed 's#:9093#&/alerts#' | run
+  # The other steps expect no prefix.
+  edit_spec 'routePrefix: null'
+  add_sidecars_for_two_sites
+  guide block:kubernetes-import
+  guide block:kubernetes-silence-members
+  each has_image "$image" || fail 'the value does not set the image'
+}
+
+first_site_alone() {
   until_true each status_has '.peers | length == 3 and any(.up)'
   # The endpoints do not resolve yet, so the replicas have only their Services.
   until_true each sees 2
-  [[ $MODE != own ]] ||
-    printf '%s\n' '192.0.2.1 west.example.org' '192.0.2.3 east.example.org' '192.0.2.254 vm.example.org' >"$KUBE_WORK/hosts"
+  if [[ $MODE == own ]]; then
+    add_host west 1
+    add_host east 3
+  fi
   until_true post first web
   until_true is_notified first
   k exec "$POD-0" --container alertmanager -- sh -c 'find /etc /opt /var /proc/*/root/etc || true' >files
@@ -45,25 +71,80 @@ first_site() {
   helm_test_fails 'does not see east-0'
 }
 
+# second_site [CLUSTER_LABEL]: east joins without a change at west, and gets its own silence back by gossip.
 second_site() {
-  install_stack
-  add_silence "$POD-0" exported
-  copy_files
-  edit_for_two_sites
-  edit_spec "replicas: 2, clusterLabel: $label"
+  local before
+  before=$(at west pod_ids && at west each config_hash)
+  running_stack
+  copy_files_for_two_sites
+  (($# == 0)) || edit_spec "clusterLabel: $1"
+  guide block:kubernetes-silence-sidecars
   guide block:kubernetes-export
-  guide block:kubernetes-sites-east
+  at west guide block:kubernetes-import-ahead
+  add_sidecars_for_two_sites
   check_result
-  guide block:kubernetes-import
+  at west check_result
+  end_silences
   until_true everywhere sees 4
-  until_true everywhere has_silences_of_both_sites
+  until_true everywhere has_only_silences west east
+  [[ $(at west pod_ids && at west each config_hash) == "$before" ]] || fail 'west has changed'
 }
 
-has_silences_of_both_sites() {
-  api "$1" api/v2/silences | jq --exit-status 'map(.comment) == ["exported", "exported"]'
+new_sites_page_once() {
+  fire new
+  each_site_is_paged_once new
 }
 
 large_silence() {
   add_silence "$POD-0" "$(head -c 30000 /dev/urandom | base64 --wrap 0)"
   until_true everywhere has_silence
+}
+
+# Gives this shell a west and an east of its own. Each is in the other's cluster, where its namespace and its node ports are free.
+another_pair() {
+  work=$PWD subdomain=later
+  at west add_site east 3
+  at east add_site west 1
+}
+
+later_site() {
+  local before
+  # Without git's history, no earlier step has set up west.
+  [[ -n ${OLD_RELEASES-} ]] || one_cluster
+  before=$(pod_ids)
+  change_to_node_ports
+  guide_part block:kubernetes-sites-keys 'init-site east'
+  edit values "$(site_values | sed '/alertmanagerSpec:/,/clusterLabel:/d')"
+  roll_out
+  load_configuration
+  guide block:kubernetes-silence-members
+  guide block:kubernetes-update-chart-of-sites
+  until_true each status_has '.peers | length == 3'
+  at east second_site "$(cluster_label)"
+  [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
+  new_sites_page_once
+}
+
+remove_site() {
+  guide block:kubernetes-silence-members
+  until_true at east each has_silence_of_ours true
+  at east uninstall_from_stack
+  guide block:kubernetes-update-chart
+  until_true each status_has '.peers | length == 1'
+  until_true each sees 2
+  until_true at east each has_members 2
+  fire apart
+  for site in west east; do end_silences; done
+  each_site_is_paged_once apart
+  everywhere has_alerts apart 2 || fail "a member still gets the other site's alerts"
+}
+
+uninstall_from_stack() {
+  # The step `restart` has turned rollouts off.
+  edit_spec 'updateStrategy: null'
+  guide block:kubernetes-export
+  guide block:kubernetes-remove-sidecars
+  allow_plaintext
+  guide block:kubernetes-import
+  guide block:kubernetes-uninstall
 }

@@ -5,6 +5,7 @@ new_stack() {
   edit values 'prometheus: {enabled: false}'
   edit_spec 'replicas: 2'
   copy_files
+  guide block:kubernetes-keys
   guide block:kubernetes-pull-secret
   guide block:kubernetes-new-stack
   check_result
@@ -38,6 +39,7 @@ persistent_volumes() {
   edit_spec 'replicas: 2, storage: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}}'
   install_stack
   add_shared_silence
+  guide block:kubernetes-keys
   copy_files
   guide block:kubernetes-install
   check_result

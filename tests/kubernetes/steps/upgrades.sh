@@ -1,10 +1,36 @@
 # Sites that were set up by the guides of earlier releases.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
+cluster_of_0_10() {
+  running_stack
+  guide_of_0_10 block:kubernetes-namespace block:kubernetes-copy
+  set_image hushwire:0.10.0
+  guide_of_0_10 block:kubernetes-export block:kubernetes-install
+  until_true guide_of_0_10 block:kubernetes-check
+  guide_of_0_10 block:kubernetes-import
+  until_true each has_only_silences west
+  hush "$POD-0" --version | grep --fixed-strings ' 0.10.0'
+}
+
+# guide_of_0_10 NAME...: types blocks of 0.10, with its files.
+guide_of_0_10() {
+  local name guides_root=$OLD_RELEASES/0.10
+  for name; do guide_block "$name"; done | sed "s#config/kubernetes#$guides_root/&#" | run
+}
+
+upgrade_from_0_10() {
+  set_image "$image"
+  guide block:kubernetes-update-chart
+  guide block:kubernetes-update-stack
+  guide_block block:kubernetes-wait | sed "s/NEW_TEXT/$image/" | run
+  each has_image "$image" || fail 'the site was not upgraded'
+  until_true each has_only_silences west
+}
+
 second_site_of_0_4() {
   clear_site
-  old_block "$OLD_RELEASE" 'Two clusters' 2 | sed "s#config/kubernetes/kube-#$OLD_RELEASE/&#" |
-    run_old "$OLD_RELEASE/config/kubernetes/chart"
+  old_block "$OLD_RELEASES/0.4" 'Two clusters' 2 | sed "s#config/kubernetes/kube-#$OLD_RELEASES/0.4/&#" |
+    run_old "$OLD_RELEASES/0.4/config/kubernetes/chart"
   rolled_out
   until_true everywhere sees 4
   until_true everywhere has_silence
@@ -15,15 +41,15 @@ upgrade() {
   local before left
   each has_image hushwire:0.4.0 || fail 'the site does not run 0.4'
   before=$(everywhere disruptions) left=$(at west metric "$POD-0" alertmanager_cluster_peers_left_total)
-  old_block "$RELEASE_0_6" 'Two clusters' 2 | grep ^apply_chart | run_old "$ROOT/target/packages/hushwire-$VERSION.tgz"
+  old_block "$OLD_RELEASES/0.6" 'Two clusters' 2 | grep ^apply_chart | run_old "$ROOT/target/packages/hushwire-$VERSION.tgz"
   until_true each has_site_file
   add_silence "$POD-1" 'between the two upgrades'
   until_true everywhere has_silence
   each status_has .configuration.reload_successful || fail '0.4 rejects the files of the new chart'
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
   # With today's wait, today's files must then replace no pod.
-  sed s/--wait=5/--wait=60/ "$RELEASE_0_6/config/kubernetes/kube-prometheus-stack.yaml" >values-of-0.6.yaml
-  stack_command_of_0_6 | sed "s#config/kubernetes/kube-prometheus-stack#values-of-0.6#; s#config/kubernetes/#$RELEASE_0_6/&#g" | run
+  sed s/--wait=5/--wait=60/ "$OLD_RELEASES/0.6/config/kubernetes/kube-prometheus-stack.yaml" >values-of-0.6.yaml
+  stack_command_of_0_6 | sed "s#config/kubernetes/kube-prometheus-stack#values-of-0.6#; s#config/kubernetes/#$OLD_RELEASES/0.6/&#g" | run
   rolled_out
   each has_image "$image" || fail 'the site was not upgraded'
   until_true everywhere sees 4
@@ -39,7 +65,7 @@ has_site_file() {
 }
 
 stack_command_of_0_6() {
-  old_block "$RELEASE_0_6" 'Two clusters' 2 | sed -n '/^spec=/,$p'
+  old_block "$OLD_RELEASES/0.6" 'Two clusters' 2 | sed -n '/^spec=/,$p'
 }
 
 # The manifest has the cluster label, the replicas and the site label.
@@ -64,7 +90,7 @@ save_values() {
 
 # The image is today's all along: the second site tests an upgrade of the binary.
 upgrade_from_0_7() {
-  local old=$RELEASE_0_7/config manifest
+  local old=$OLD_RELEASES/0.7/config manifest
   edit values 'prometheus: {enabled: false}'
   install_stack
   guide_of_0_7 "$old" 'Before you start' 3
@@ -95,9 +121,9 @@ upgrade_from_0_7() {
 # guide_of_0_7 CONFIG SECTION NUMBER: types a block of 0.7 after its functions, with the files of a directory such as config.
 guide_of_0_7() {
   {
-    old_block "$RELEASE_0_7" 'Before you start' 4
-    old_block "$RELEASE_0_7" 'A single rollout' 1 | sed '$d'
-    old_block "$RELEASE_0_7" "$2" "$3"
+    old_block "$OLD_RELEASES/0.7" 'Before you start' 4
+    old_block "$OLD_RELEASES/0.7" 'A single rollout' 1 | sed '$d'
+    old_block "$OLD_RELEASES/0.7" "$2" "$3"
   } | sed "s#config/kubernetes#$1/kubernetes#" | run
 }
 
@@ -112,7 +138,8 @@ migration_of_0_9() {
   install_stack
   add_shared_silence
   copy_files
-  pick block:kubernetes-migration-chart 'init-site|secret|install hushwire' | sed '$s/$/ --set strict=false/' | run
+  guide block:kubernetes-keys
+  pick block:kubernetes-install 'secret|install hushwire' | sed '$s/$/ --set strict=false/' | run
   rollout_of_0_9 listen block:kubernetes-migration-listen
   guide block:kubernetes-update-stack
   wait_of block:kubernetes-migration-move
@@ -148,5 +175,5 @@ old_block() {
 # Runs commands of an earlier guide with the function of 0.6, for the chart in $1.
 run_old() {
   sed "s/alerting/$site/" "$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
-  { old_block "$RELEASE_0_6" 'Before you start' 2 && cat; } | sed "s#config/kubernetes/chart#$1#" | run
+  { old_block "$OLD_RELEASES/0.6" 'Before you start' 2 && cat; } | sed "s#config/kubernetes/chart#$1#" | run
 }

@@ -1,28 +1,112 @@
-# A VM beside a cluster.
+# A VM joins one cluster, stays through a key rotation, and leaves. It is a booted Debian 12 on the switch of the nodes.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-# The VM is the namespace of the switch. scripts/boot.sh tests the two systemd commands of the guide.
-vm() {
-  local config=(--config "$work/vm/hushwire.toml")
-  guide_block block:kubernetes-vm-key | sed "s#hushwire init#& ${config[*]}#" | run
-  for site in west east; do
-    edit chart 'strict: root'
-    guide block:kubernetes-vm-peers
-  done
-  cp hushwire.toml vm/
-  mount --bind "$KUBE_WORK/hosts" /etc/hosts
-  export STATE_DIRECTORY=$work/vm/state
-  hushwire up "${config[@]}" &
-  started+=("$!")
-  echo '{route: {receiver: none}, receivers: [{name: none}]}' >vm/alertmanager.yml
-  hushwire exec "${config[@]}" -- "$KUBE_ALERTMANAGER" --config.file=vm/alertmanager.yml --storage.path=vm/data \
-    "--cluster.label=$label" &
-  started+=("$!")
-  until_true everywhere sees 6
-  until_true hushwire doctor "${config[@]}"
-  # Alertmanager leaves while it has the tunnel.
-  kill "${started[1]}"
-  wait "${started[1]}" || true
-  kill "${started[0]}"
-  started=()
+readonly VM=192.0.2.30
+
+# on_vm COMMAND: runs a command line there.
+on_vm() {
+  "$PWD/bin/ssh" root@vm.example.org "$1"
+}
+
+# Boots the VM, with the package and a running Alertmanager that has the pods' configuration. cluster.sh removes its cgroups.
+boot_vm() {
+  local disk=$KUBE_WORK/vm group
+  vm_root=$disk/root group=$(findmnt --types cgroup2 --first-only --noheadings --output TARGET)/${KUBE_WORK##*/}
+  mkdir -p "$disk"/{root,upper,overlay} "$group"
+  mount -t overlay -o "lowerdir=$VM_TREE,upperdir=$disk/upper,workdir=$disk/overlay,redirect_dir=on" vm "$vm_root"
+  mknod --mode 666 "$disk/tun" c 10 200
+  add_host vm "${VM##*.}"
+  cp --remove-destination "$KUBE_WORK/node3/resolv.conf" "$vm_root/etc/"
+  k get service receiver --output 'jsonpath={.spec.clusterIP} receiver{"\n"}' >>"$vm_root/etc/hosts"
+  configuration >"$vm_root/etc/prometheus/alertmanager.yml"
+  cp "$VM_PACKAGE" "$vm_root/root/hushwire.deb"
+  (
+    echo 0 >"$group/cgroup.procs"
+    SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --quiet --directory="$vm_root" --machine=vm --boot --register=no \
+      --keep-unit --console=pipe --resolv-conf=off --link-journal=no --network-veth-extra=vm:eth0 --bind="$disk/tun:/dev/net/tun" \
+      --capability=CAP_NET_ADMIN,CAP_IPC_LOCK --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self'
+  ) </dev/null &
+  nspawn=$!
+  until_true pgrep --parent "$nspawn" --exact systemd
+  provide_ssh "$(<last)"
+  until_true on_vm 'systemctl is-active multi-user.target'
+  ip link set vm up master br0
+  # With its default flags, Alertmanager needs a private address. The node routes to the receiver's Service.
+  on_vm "ip address add $VM/24 dev eth0 && ip address add 10.1.0.30/32 dev eth0 && ip link set eth0 up &&
+    ip route add default via 192.0.2.3 && systemctl start prometheus-alertmanager && dpkg --install /root/hushwire.deb"
+}
+
+# provide_ssh PID: gives the guide's commands an ssh and an scp that reach only the machine with this first process.
+provide_ssh() {
+  mkdir bin
+  cat >bin/ssh <<END
+#!/bin/sh
+[ "\$1" = root@vm.example.org ] && shift &&
+  exec nsenter --target $1 --mount --net --pid --uts --ipc --cgroup -- env -i PATH=/usr/sbin:/usr/bin sh -c "\$*"
+END
+  cat >bin/scp <<'END'
+#!/bin/sh
+exec ssh "${2%%:*}" "cat >${2#*:}/$1" <"$1"
+END
+  chmod +x bin/*
+  PATH=$PWD/bin:$PATH
+}
+
+vm_is_too_old() {
+  boot_vm
+  on_vm 'prometheus-alertmanager --version' | grep --fixed-strings 'version 0.25.'
+  if guide block:kubernetes-vm-version; then fail "the check accepts Debian 12's Alertmanager"; fi
+  install "$KUBE_ALERTMANAGER" "$vm_root/usr/bin/"
+  cp -r "${KUBE_ALERTMANAGER%/bin/*}/share/prometheus" "$vm_root/usr/share/"
+  on_vm 'systemctl restart prometheus-alertmanager'
+  guide block:kubernetes-vm-version
+}
+
+vm_joins() {
+  change_to_node_ports
+  guide block:kubernetes-vm-key
+  guide block:kubernetes-silence-members
+  edit chart 'strict: prometheus'
+  guide block:kubernetes-vm-peers
+  guide block:kubernetes-vm-start
+  sed -i "s#^ARGS=\"#&$(guide block:kubernetes-sites-label)#" "$vm_root/etc/default/prometheus-alertmanager"
+  guide block:kubernetes-vm-attach
+  until_true guide block:kubernetes-vm-check
+  check_result
+  end_silences
+  until_true each sees 3
+}
+
+vm_through_rotation() {
+  local before
+  before=$(each disruptions)
+  rotate_keys deliver_peers_to_vm
+  each post_to_pod rotated-keys
+  post rotated-keys $VM
+  paged_once rotated 1
+  until_true guide block:kubernetes-vm-check
+  [[ $(each disruptions) == "$before" ]] || fail 'a member was lost or restarted'
+}
+
+deliver_peers_to_vm() {
+  local before
+  before=$(config_hash "$POD-0")
+  guide block:kubernetes-vm-peers
+  guide block:kubernetes-update-vm
+  until_true each status_has ".configuration.hash != $before"
+}
+
+# Its page also shows that it could have sent a duplicate before.
+vm_leaves() {
+  guide block:kubernetes-silence-members
+  on_vm 'apt-get remove --yes hushwire'
+  guide block:kubernetes-update-chart
+  until_true each status_has '.peers | length == 1'
+  until_true each sees 2
+  end_silences
+  until_true post left $VM
+  until_true is_notified left
+  kill "$nspawn"
+  wait "$nspawn"
+  clear_site
 }

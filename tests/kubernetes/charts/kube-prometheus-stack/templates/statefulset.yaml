@@ -7,7 +7,7 @@
 name: alertmanager
 image: prom/alertmanager
 args:
-  - --config.file=/etc/alertmanager/config_out/alertmanager.yml
+  - --config.file=/etc/alertmanager/config_out/alertmanager.env.yaml
   - --storage.path=/alertmanager
   - --cluster.listen-address={{ if gt (int .replicas) 1 }}[$(POD_IP)]:9094{{ end }}
   - --web.listen-address=:9093
@@ -89,7 +89,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: {{ $name }}}
 data:
-  alertmanager.yml: {{ toJson .Values.alertmanager.config | quote }}
+  alertmanager.env.yaml: {{ toJson .Values.alertmanager.config | quote }}
 ---
 apiVersion: v1
 kind: Service
