@@ -7,7 +7,7 @@ readonly SOON=1000
 
 # accident NAME COMMAND...: runs a command during a ping every 20 ms, and waits until everything works again.
 accident() {
-  local name=$1 ping gap
+  local name=$1 ping gap replies
   shift
   ping -n -D -i 0.02 10.99.0.2 >"$work/pings" 2>&1 &
   ping=$!
@@ -15,7 +15,9 @@ accident() {
   until_true 10 grep -q icmp_seq=50 "$work/pings" || fail "$name: no ping passes before the accident"
   "$@" || fail "$name: the command failed"
   until_true 10 is_well || fail "$name: $(status_text)"
-  sleep 0.1
+  # A gap shows only once it has ended.
+  replies=$(grep --count 'bytes from' "$work/pings")
+  until_true 10 has_more_replies "$replies" || fail "$name: no ping passes after the accident"
   kill "$ping"
   wait "$ping" || true
   gap=$(awk -F '[][]' '/bytes from/ { if (last && $2 - last > gap) gap = $2 - last; last = $2 }
@@ -24,6 +26,10 @@ accident() {
   ((gap <= SOON)) || fail "$name: the interruption is too long"
   [[ $(metric alertmanager_cluster_peers_left_total) == "$left" ]] || fail "$name: a member was lost"
   no_plaintext
+}
+
+has_more_replies() {
+  (($(grep --count 'bytes from' "$work/pings") > $1))
 }
 
 crashes() {

@@ -19,6 +19,14 @@ said() {
   tr -s ' \n' ' ' <"$work/said" | grep --fixed-strings -e "$1" >/dev/null || fail "no \"$1\" in: $(<"$work/said")"
 }
 
+# has_not_said TEXT...: like `said`, it also finds a text that the program has wrapped.
+has_not_said() {
+  local text
+  for text; do
+    [[ $(tr -s ' \n' ' ' <"$work/said") != *"$text"* ]] || fail "\"$text\" in: $(<"$work/said")"
+  done
+}
+
 restart() {
   on systemctl reset-failed
   succeeds systemctl restart "$@"

@@ -79,7 +79,8 @@ is_reported() {
 doctor_says() {
   until_true 60 has_finding "$1" || fail "doctor does not say \"$1\": $(<"$work/said")"
   cat "$work/said"
-  ! grep -E 'attach UNIT|retries by itself|as root' "$work/said" || fail 'that advice does not help here'
+  # This advice does not help with a container.
+  has_not_said 'attach UNIT' 'retries by itself' 'as root'
 }
 
 has_finding() {

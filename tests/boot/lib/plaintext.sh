@@ -29,7 +29,8 @@ no_payload() {
 
 # capture_port PORT: adds another port to the capture of plaintext.
 capture_port() {
-  tcpdump -n -l --immediate-mode -i "$link" port "$1" >>"$work/clear" 2>/dev/null &
+  tcpdump -n -l --immediate-mode -i "$link" port "$1" >>"$work/clear" 2>"$work/tcpdump$1" &
+  until_true 60 grep 'listening on' "$work/tcpdump$1" || fail "tcpdump does not start: $(<"$work/tcpdump$1")"
 }
 
 no_overlay_address() {

@@ -32,7 +32,8 @@ debian_unit() {
   said '! the unit hushwire is not enabled'
   refuses 'Permission denied' setpriv --reuid prometheus cat /etc/hushwire/private.key
   refuses private.key setpriv --reuid prometheus hushwire check
-  if grep 'falls back' "$work/said"; then fail 'the service can read the key'; fi
+  # The service can read the key.
+  has_not_said 'falls back'
 }
 
 missing_binary() {
@@ -392,7 +393,7 @@ old_members() {
   listens ''
   succeeds hushwire attach last
   said 'joined: here'
-  if grep -E 'warning|live cluster' "$work/said"; then fail 'a false warning'; fi
+  has_not_said warning 'live cluster'
   forget last
 
   # After `detach --restore` on all machines, the members still meet at their overlay addresses, and list each other.

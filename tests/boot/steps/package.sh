@@ -315,6 +315,7 @@ firing() {
   "$@"
   kill "$prometheus"
   wait "$prometheus" || true
+  [[ -s $work/fired ]] || fail 'no alert has fired'
   until_true 60 all_are_notified || fail "no notification of $(missing_notifications | head -n 3)"
   echo "all of $(wc -l <"$work/fired") alerts were notified"
 }

@@ -244,5 +244,5 @@ between_starts() {
   until_true 30 on sh -c 'systemctl show --property SubState hushwire | grep auto-restart' || fail 'hushwire does not exit'
   succeeds ip link show hush0
   refuses '✗' hushwire doctor
-  ! grep 'in use' "$work/said" || fail "doctor blames systemd: $(<"$work/said")"
+  has_not_said 'in use'
 }
