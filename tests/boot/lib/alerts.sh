@@ -50,10 +50,32 @@ start_alerts() {
       echo ']}]'
     } >"$file"
   done
-  # This PID namespace has only the processes of this step.
-  # shellcheck disable=SC2046 # a list of process ids
-  kill -HUP $(pidof prometheus)
+  signal_prometheus HUP
   until_true 90 grep --word-regexp fired1 "$work/alerts" || fail 'the cluster does not page'
+}
+
+# restart_between_pages COMMANDS: they restart this machine's member, which is on the overlay.
+# A stopping Alertmanager cancels a page that it is sending, and does not log it, although the receiver may have it. That page
+# is repeated, with or without hushwire. So Prometheus pauses for the commands, and catches up while the member settles.
+restart_between_pages() {
+  signal_prometheus STOP
+  until_true 60 has_no_page_due || fail "machine$machine holds an alert that nobody pages"
+  # The receiver responds after it has written the page down.
+  sleep 1
+  type_in "$1"
+  signal_prometheus CONT
+  type_in 'hushwire wait --cluster --timeout 90'
+}
+
+has_no_page_due() {
+  local held
+  held=$(api /api/v2/alerts) && [[ -z $(grep --only-matching 'fired[0-9]*' <<<"$held" | sort --unique | comm -23 - <(pages)) ]]
+}
+
+# This PID namespace has only the processes of this step.
+signal_prometheus() {
+  # shellcheck disable=SC2046 # a list of process ids
+  kill "-$1" $(pidof prometheus)
 }
 
 # quick_restart COMMAND...: runs a function that restarts all members, and waits until they are one cluster again.

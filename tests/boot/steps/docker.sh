@@ -16,7 +16,7 @@ docker_new_cluster() {
 
   start_prometheus 2
   start_alerts
-  on_each type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
+  on_each restart_between_pages 'docker compose up --detach --force-recreate'
   on_each logs_no_warning
   on_each reboot_member
   on_each type_in "$(guide_block block:docker-check)"

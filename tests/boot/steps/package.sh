@@ -45,9 +45,9 @@ upgrade_from_last_release() {
     on_each changes_version "$package"
     # This launcher starts from the files that the other version has written.
     use_machine 1
-    type_in 'docker compose up --detach --force-recreate; hushwire wait --cluster --timeout 90'
+    restart_between_pages 'docker compose up --detach --force-recreate'
     use_machine 2
-    type_in "systemctl restart $DEBIAN; hushwire wait --cluster --timeout 90"
+    restart_between_pages "systemctl restart $DEBIAN"
     on_each gets_silence earlier
     on_each type_in 'hushwire doctor'
   done
