@@ -312,10 +312,10 @@ firing() {
   local prometheus
   send_alerts &
   prometheus=$!
+  until_true 60 test -s "$work/fired" || fail 'no alert fires'
   "$@"
   kill "$prometheus"
   wait "$prometheus" || true
-  [[ -s $work/fired ]] || fail 'no alert has fired'
   until_true 60 all_are_notified || fail "no notification of $(missing_notifications | head -n 3)"
   echo "all of $(wc -l <"$work/fired") alerts were notified"
 }
