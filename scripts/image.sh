@@ -56,8 +56,7 @@ main() {
 compile() {
   # A build for another architecture does not wait for the lock of the native one.
   local build=${directory/image/static} flags
-  programs cc:build-essential
-  if [[ $ARCH == "$(uname -m)" ]]; then programs musl-gcc:musl-tools; else cross_compiler; fi
+  if [[ $ARCH == "$(uname -m)" ]]; then programs cc:build-essential musl-gcc:musl-tools; else cross_compiler; fi
   crate cargo-auditable "$AUDITABLE" --debug
 
   # Paths in messages do not depend on the directory of the build. RUSTFLAGS could not hold one with a space.
@@ -72,7 +71,7 @@ compile() {
 # fortified, which is Ubuntu's default.
 cross_compiler() {
   local compiler=$ARCH-linux-gnu-gcc variable=${triple//-/_}
-  programs "$compiler:gcc-${ARCH/_/-}-linux-gnu"
+  programs cc:build-essential "$compiler:gcc-${ARCH/_/-}-linux-gnu"
   "$compiler" -E - <<<'#include <stdint.h>' &>/dev/null ||
     install_packages "the C headers for $ARCH" "libc6-dev-$(debian_arch)-cross"
   export "CC_$variable=$compiler" "CFLAGS_$variable=-U_FORTIFY_SOURCE" "CARGO_TARGET_${variable^^}_LINKER=$compiler"

@@ -122,7 +122,7 @@ install_packages() {
   if ((EUID != 0)); then
     use_sudo "install ${*:2}" || {
       printf 'Missing: %s. To install that, run as root:\n' "$1" | fmt --width 78 >&2
-      echo "  ${install[*]}" >&2
+      fmt --width 74 <<<"${install[*]}" | sed 's/^/  /; $!s/$/ \\/' >&2
       exit 1
     }
     install=(sudo "${install[@]}")
