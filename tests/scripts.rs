@@ -24,7 +24,7 @@ fn run(script: &str) -> (Option<i32>, String) {
 /// Asks for a missing program, where these shell functions stand for apt and sudo.
 fn install(functions: &str) -> (Option<i32>, String) {
     run(&format!(
-        ". ./common.sh; ln -s $(type -P fmt tee) .; PATH=$PWD; {functions}\nprograms nft:nftables"
+        ". ./common.sh; ln -s $(type -P fmt sed tee) .; PATH=$PWD; {functions}\nprograms nft:nftables"
     ))
 }
 
