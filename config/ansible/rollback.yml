@@ -36,7 +36,7 @@
   gather_facts: false
   tasks:
     - name: Restart each member that has met another one on the overlay
-      ansible.builtin.import_role:
+      ansible.builtin.include_role:
         name: hushwire
         tasks_from: rollback_forget
       when: hushwire_behind_proxies | bool and inventory_hostname != groups.hushwire_members[-1]
