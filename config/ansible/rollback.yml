@@ -39,7 +39,7 @@
       ansible.builtin.include_role:
         name: hushwire
         tasks_from: rollback_forget
-      when: hushwire_behind_proxies | bool and inventory_hostname != groups.hushwire_members[-1]
+      when: hushwire_behind_proxies | default(false) | bool and inventory_hostname != groups.hushwire_members[-1]
 
 - name: Step 4, on all machines, stop hushwire
   hosts: alertmanager
