@@ -104,10 +104,10 @@ chart() {
 verify() {
   local here=$PWD other
   other=$(mktemp -d)
-  git clone --quiet . "$other"
+  git archive HEAD | tar --extract --no-same-owner --directory "$other"
   mkdir "$other/target"
   cp -r target/tools "$other/target/"
-  "$other/scripts/release.sh" --no-advisories ${published:+--image "$published"} >/dev/null
+  SOURCE_DATE_EPOCH=$committed "$other/scripts/release.sh" --no-advisories ${published:+--image "$published"} >/dev/null
   (cd "$other/target/packages" && sha256sum --check --ignore-missing "$here/target/packages/SHA256SUMS") ||
     { echo "the builds in $here and $other differ" >&2; exit 1; }
   rm -rf "$other"
