@@ -66,7 +66,7 @@ EOF
 check_prerequisites() {
   local as_root=()
   echo
-  need_rust
+  as_builder bash -c '. scripts/lib/common.sh && need_rust'
   [[ -c /dev/net/tun ]] || fail '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
   # Only Debian's family has the longer name.
   alertmanager=alertmanager
