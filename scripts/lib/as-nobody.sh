@@ -8,7 +8,8 @@ set -euo pipefail
 if [[ $1 != --in ]]; then
   copy=$(mktemp --directory --tmpdir=/tmp)
   trap 'rm -rf "$copy"' EXIT
-  tar --create --exclude={.git,target,node_modules} . | tar --extract --directory "$copy"
+  # Status 1 means that a directory has changed meanwhile, as when another lane creates node_modules.
+  { tar --create --exclude={.git,target,node_modules} . || (($? == 1)); } | tar --extract --directory "$copy"
   mkdir -p "$copy"/target/{debug,tmp}
   cp "$1" "$copy/target/debug/test"
   cp target/debug/hushwire "$copy/target/debug/"
