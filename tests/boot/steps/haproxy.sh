@@ -84,7 +84,7 @@ unsaved_stop() {
   on_each succeeds hushwire wait --peers 1
   prepare_members change_proxied_project
   on_each freeze_member
-  type_block block:quick-restart-containers
+  type_block block:quick-restart-proxied-containers
   import_restores_silence block:import-silences
 }
 
@@ -119,7 +119,7 @@ write_proxied_project() {
 # machine1's HAProxy must go on serving Alertmanager's web interface.
 remove_proxies() {
   use_machine 1
-  sed -i '/^listen gossip/,/^$/d' "$tree$PROXY_CONFIG"
+  delete_gossip_sections
   type_in "$(guide_block block:haproxy-reload)"
   until_true 60 lacks_gossip_proxy || fail 'HAProxy still accepts gossip'
   succeeds curl --silent --show-error --fail 127.0.0.1:8080/-/ready
@@ -152,15 +152,17 @@ proxied_containers_move_and_return() {
   start_alerts
   attach_proxied_containers
   on_each both_advise 'quick restart' 'rolling restart'
-  there_and_back block:quick-restart-containers change_proxied_project restore_proxied_project
+  there_and_back block:quick-restart-proxied-containers change_proxied_project restore_proxied_project
 }
 
 change_proxied_project() {
+  delete_gossip_sections
   cp "$tree$COMPOSE_FILE" "$disk/compose.yml"
   write_proxied_project '[+ ]'
 }
 
 restore_proxied_project() {
+  restore_gossip_sections
   cp "$disk/compose.yml" "$tree$COMPOSE_FILE"
 }
 
@@ -173,13 +175,22 @@ detach_proxied_containers() {
 
 prepare_proxied_service() {
   attach_without_restart
-  sed -i.old '/^listen gossip/,/^$/d' "$tree$PROXY_CONFIG"
+  delete_gossip_sections
 }
 
 restore_proxied_service() {
+  restore_gossip_sections
+  detach_without_restart
+}
+
+delete_gossip_sections() {
+  sed -i.old '/^listen gossip/,/^$/d' "$tree$PROXY_CONFIG"
+}
+
+# HAProxy has gone on serving the web interface meanwhile.
+restore_gossip_sections() {
   succeeds curl --silent --show-error --fail 127.0.0.1:8080/-/ready
   mv "$tree$PROXY_CONFIG"{.old,}
-  detach_without_restart
 }
 
 # The checks
