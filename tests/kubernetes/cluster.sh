@@ -172,6 +172,8 @@ END
       last=$number
     done
   done
+  # Otherwise all nodes together get the CPU share of one process.
+  echo $((last * 1024)) >"$(cgroup cpu)/cpu.shares"
   for number in $(seq "$last"); do
     await "node$number" kubectl --kubeconfig "$KUBE_WORK/node$number/kubeconfig" wait --for condition=Ready "node/node$number"
   done

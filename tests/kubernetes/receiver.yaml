@@ -22,6 +22,8 @@ spec:
     - name: receiver
       image: prom/alertmanager
       command: [httpd, -f, -p, "8080", -h, /www]
+      # Without a request, a busy machine can delay its answer until the next member pages too.
+      resources: {requests: {cpu: 50m}}
       volumeMounts: [{name: hook, mountPath: /www/cgi-bin}]
   volumes: [{name: hook, configMap: {name: receiver, defaultMode: 0755}}]
 ---

@@ -108,7 +108,8 @@ reaches_apis() {
 # Both Prometheus servers fire one alert, and only that of west another.
 same_targets() {
   for site in west east; do
-    edit values '{prometheus: {prometheusSpec: {externalLabels: null}}, alertmanager: {config: null}}'
+    edit values 'prometheus: {prometheusSpec: {externalLabels: null}}'
+    edit values 'alertmanager: {config: null}'
   done
   send_to_all
   for site in west east; do load_configuration; done

@@ -71,6 +71,7 @@ spec:
       containers:
         - name: prometheus
           image: prom/prometheus
+          resources: {requests: {cpu: 20m}}
           args:
             - --config.file=/config/prometheus.yml
             - --storage.tsdb.path=/data
