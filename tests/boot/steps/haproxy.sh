@@ -11,7 +11,7 @@ haproxy_cluster() {
   start_prometheus 2
   start_alerts
   attach_live_containers
-  on_each both_advise 'rolling restart' 'the switch'
+  on_each both_advise 'rolling restart' 'quick restart'
   on_each move_proxied
   # The next function empties the capture.
   no_plaintext
