@@ -80,13 +80,14 @@ impl Host {
                         && has_loaded(it, wanted)
                         && !has_old_key(it, &self.public_key, Some(&self.unit))
                 });
-                let loaded = match kept {
-                    None => transaction.restart(),
+                match kept {
+                    None => transaction.restart().map_err(|error| self.with_log(&error))?,
                     // Unlike a restart, a reload keeps the tunnel up if the new file cannot work here.
-                    Some(status) if needs_reload(&status) => transaction.reload(),
-                    Some(_) => Ok(()),
-                };
-                loaded.map_err(|error| self.with_log(&error))?;
+                    Some(status) if needs_reload(&status) => {
+                        transaction.reload().map_err(|error| self.explain_reload(&error))?
+                    }
+                    Some(_) => {}
+                }
                 self.verify(wanted)?;
             } else if has_new_files {
                 command::run("systemctl", &["daemon-reload"])?;
@@ -248,6 +249,17 @@ impl Host {
             sleep(POLL_INTERVAL);
         }
         Err(io::Error::other(problem))
+    }
+
+    /// Returns why a reload has failed. The journal may not have the reason yet.
+    fn explain_reload(&self, error: &io::Error) -> io::Error {
+        match self.status().and_then(|it| it.status.configuration?.refusal) {
+            Some(reason) => io::Error::other(format!(
+                "the reload of {} was refused: {reason}",
+                self.config.path.display()
+            )),
+            None => self.with_log(error),
+        }
     }
 
     /// Adds the last lines of the service's log to an error.
