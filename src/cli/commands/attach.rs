@@ -455,12 +455,13 @@ fn describe(service: &Service, applied: &Applied, state: &str) -> String {
     match applied {
         Applied::Unchanged => format!("{name} is already {state}"),
         Applied::Restarted { .. } => format!("restarted {name}: it is {state}"),
+        // The operator has asked for no restart, and may have to prepare the other members first.
+        Applied::Pending if service.should_run() => {
+            format!("{name} is {state}, from its next start")
+        }
         Applied::Pending => {
-            let verb = match service.should_run() {
-                true => "restart",
-                false if systemd::systemctl(&["is-enabled", name]).is_err() => "enable --now",
-                false => "start",
-            };
+            let is_enabled = systemd::systemctl(&["is-enabled", name]).is_ok();
+            let verb = if is_enabled { "start" } else { "enable --now" };
             format!("{name} is {state}, from its next start: `systemctl {verb} {name}`")
         }
     }

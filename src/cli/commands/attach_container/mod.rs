@@ -492,7 +492,7 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
 fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
-        "For a new cluster: {NOT_YET} Attach all machines, and go on with \"A new cluster\" in {DOCKER_GUIDE}"
+        "For a new cluster: Once all machines are attached, deploy as in step 3 of \"A new cluster\" in {DOCKER_GUIDE}"
     );
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
