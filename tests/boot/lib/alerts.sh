@@ -58,13 +58,17 @@ start_alerts() {
 # A stopping Alertmanager cancels a page that it is sending, and does not log it, although the receiver may have it. That page
 # is repeated, with or without hushwire. So Prometheus pauses for the commands, and catches up while the member settles.
 restart_between_pages() {
+  type_between_pages "$1"
+  type_in 'hushwire wait --cluster --timeout 90'
+}
+
+type_between_pages() {
   signal_prometheus STOP
   until_true 60 has_no_page_due || fail "machine$machine holds an alert that nobody pages"
   # The receiver responds after it has written the page down.
   sleep 1
   type_in "$1"
   signal_prometheus CONT
-  type_in 'hushwire wait --cluster --timeout 90'
 }
 
 has_no_page_due() {

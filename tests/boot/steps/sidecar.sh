@@ -79,6 +79,12 @@ sidecar_new_cluster() {
   # The unit leaves a stopped member alone.
   type_in 'docker compose stop; systemctl reset-failed; systemctl restart docker; ! systemctl start alertmanager-sidecar'
   [[ -z $(alertmanager_container) ]] || fail 'the unit has started Alertmanager'
+
+  on_each type_in "$(guide_block block:sidecar-remove-unit)"
+  on_each delete_sidecar_lines
+  on_workstation "$(restart_loop)"
+  on_each has_no_sidecar
+  on_each gets_silence earlier
 }
 
 sidecar_third_machine() {
@@ -124,7 +130,7 @@ podman_quadlet() {
   rotates_key
   pages_on_overlay
 
-  on_each restore_quadlet
+  on_each restore_old_unit
   leave_sidecars block:quadlet-restore
 }
 
@@ -213,6 +219,7 @@ leave_sidecars() {
   on_each type_in "$(guide_block block:quick-restart-members)"
   said "${HOSTS[1]}:9094"
   on_each has_no_sidecar
+  on_each gets_silence earlier
   nothing_is_lost
 }
 
@@ -236,16 +243,12 @@ loop_ends_at_failed_member() {
   before=$(use_machine 2 && inspect_member)
   use_machine 1
   sed -i 's/^    command: --config.file/&-typo/' "$tree$COMPOSE_FILE"
-  quick_restart fail_and_roll_back
-  [[ $(use_machine 2 && inspect_member) == "$before" ]] || fail "machine2's member was restarted"
-}
-
-fail_and_roll_back() {
   fails_on_workstation "$(restart_loop)"
   said 'FAILED on machine1'
   pages_catch_up
+  [[ $(use_machine 2 && inspect_member) == "$before" ]] || fail "machine2's member was restarted"
   on_each restore_old_file
-  on_workstation "$(restart_loop)"
+  quick_restart on_workstation "$(restart_loop)"
 }
 
 # The export gets another silence in place of one that the members have.
@@ -307,8 +310,9 @@ deploys_change() {
   name=$(member_name) before=$(container_process "$(on docker ps --quiet --filter name=prometheus)")
   echo 'services: {alertmanager: {labels: [deployed]}, prometheus: {labels: [pending], depends_on: [alertmanager]}}' \
     >"$tree$PROJECT/compose.override.yml"
-  type_in "$(guide_block block:sidecar-deploy)"
-  [[ $(use_machine 2 && api /api/v2/status) != *"$name"* ]] || fail 'the old member has not announced its leave'
+  type_between_pages "$(guide_block block:sidecar-deploy)"
+  (use_machine 2 && api /api/v2/status) >"$work/said"
+  ! grep "$name" "$work/said" || fail 'the old member has not announced its leave'
   [[ $(on docker ps --quiet --filter label=deployed) ]] || fail 'the container was not replaced'
   on test -e "/proc/$before" || fail 'Prometheus was restarted'
   rm "$tree$PROJECT/compose.override.yml"
@@ -448,14 +452,21 @@ changed_project() {
 
 # try_new_file BLOCK <COMPOSE_FILE
 try_new_file() {
-  cp "$tree$COMPOSE_FILE" "$disk/old.yml"
+  [[ -e $disk/old.yml ]] || cp "$tree$COMPOSE_FILE" "$disk/old.yml"
   cat >"$tree$COMPOSE_FILE"
   type_in "$(guide_block "$1")"
   said 'alertmanager, version'
 }
 
+delete_sidecar_lines() {
+  sed -i -e '/^  launcher:$/,/^$/d; /^  hushwire:$/,/^$/d; /^    depends_on:$/,/entrypoint:/d' \
+    -e '/--storage.path/a \      - --cluster.listen-address=' "$tree$COMPOSE_FILE"
+}
+
+# It keeps the line for an anonymous volume.
 restore_old_file() {
-  cp "$disk/old.yml" "$tree$COMPOSE_FILE"
+  grep -e '- /alertmanager ' "$tree$COMPOSE_FILE" >"$disk/kept" || true
+  sed "/^    volumes:$/r $disk/kept" "$disk/old.yml" >"$tree$COMPOSE_FILE"
 }
 
 # The reader's units and scripts for podman
@@ -468,12 +479,22 @@ prepare_pod_host() {
 }
 
 start_quadlets() {
-  write_quadlet '[- ]'
+  write_old_unit
   prometheus_files "$tree$PROJECT" "${HOSTS[@]:1:2}"
   printf '%s\n' '[Container]' Image=neighbour Network=host "Volume=$PROJECT:/monitoring:ro" \
     'Exec=/bin/prometheus --config.file=/monitoring/prometheus.yml' >"$tree$QUADLETS/prometheus.container"
   succeeds systemctl daemon-reload
   succeeds systemctl start alertmanager prometheus
+}
+
+# machine2's unit is no Quadlet.
+write_old_unit() {
+  write_quadlet '[- ]'
+  ((machine == 2)) || return 0
+  rm "$tree$QUADLETS/alertmanager.container"
+  write_old_script --rm --volume alertmanager:/alertmanager
+  printf '%s\n' '[Service]' Type=oneshot RemainAfterExit=yes 'ExecStart=sh /root/old.sh' 'ExecStop=podman stop -t 30 alertmanager' \
+    >"$tree$UNITS/alertmanager.service"
 }
 
 # write_quadlet MARKS: writes the lines of the guide's diff with these marks, and the reader's own lines.
@@ -489,13 +510,13 @@ write_quadlet() {
 # machine1 changes its own unit, and machine2 takes the shipped one.
 prepare_pod() {
   cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
-  ((machine == 2)) || write_quadlet '[+ ]'
+  if ((machine == 1)); then write_quadlet '[+ ]'; else rm "$tree$UNITS/alertmanager.service"; fi
   type_in "$(guide_block block:quadlet-check)"
   try_pod_command
 }
 
-restore_quadlet() {
-  write_quadlet '[- ]'
+restore_old_unit() {
+  write_old_unit
   rm "$tree$QUADLETS"/{alertmanager.pod,hushwire.container}
 }
 
@@ -506,7 +527,6 @@ start_own_container() {
 }
 
 # write_old_script OPTION...
-# shellcheck disable=SC2120 # on_each passes them
 write_old_script() {
   echo "podman run --detach --name alertmanager --publish 9093:9093 --publish 9094:9094 --publish 9094:9094/udp $* \
     --volume /etc/prometheus:/etc/alertmanager:ro prom/alertmanager $IMAGE_FLAGS $(old_cluster_flags)" >"$tree/root/old.sh"
