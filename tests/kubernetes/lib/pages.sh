@@ -85,3 +85,8 @@ reload() {
   queried["$site/$1"]=$(queries "$1")
   k exec "$1" --container alertmanager -- wget -qO- --post-data '' http://127.0.0.1:9093/-/reload
 }
+
+# has_alerts POD ROUND COUNT
+has_alerts() {
+  api "$1" api/v2/alerts | jq --exit-status "map(select(.labels.namespace // \"\" | startswith(\"$2-\"))) | length == $3"
+}

@@ -129,3 +129,24 @@ has_silence_of_ours() {
 stack_manifest() {
   run <<<'helm -n alerting get manifest monitoring' | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d" -e 's/,"protocol":"TCP"//'
 }
+
+# Installs a stack with the default of one replica, and with a silence whose comment is the site's name.
+running_stack() {
+  install_stack
+  add_silence "$POD-0" "$site"
+  edit_spec 'replicas: 2'
+}
+
+# guard_refuses TEXT EDIT [SPEC]: expects a refusal, for an edit of our file by sed, and for the user's own alertmanagerSpec.
+guard_refuses() {
+  sed "$2" spare-sidecar.yaml >ours.yaml
+  echo "alertmanager: {alertmanagerSpec: {${3-}}}" >own.yaml
+  fails "$1" with_values ours.yaml own.yaml
+}
+
+# with_values SIDECAR_FILE VALUES_FILE [ARGUMENT...]: updates the stack with other files than the site's.
+with_values() {
+  local commands
+  commands=$(guide_block block:kubernetes-update-stack | sed "s/hushwire-sidecar.yaml/$1/; s/my-values.yaml/& -f $2/")
+  run <<<"$commands ${*:3}"
+}

@@ -65,20 +65,6 @@ guard_below_an_umbrella() {
   fails 'Helm replaces lists' helm template umbrella -f indented.yaml --set-json 'kube-prometheus-stack.alertmanager.alertmanagerSpec.volumes=[]'
 }
 
-# with_values SIDECAR_FILE VALUES_FILE [ARGUMENT...]: updates the stack with other files than the site's.
-with_values() {
-  local commands
-  commands=$(guide_block block:kubernetes-update-stack | sed "s/hushwire-sidecar.yaml/$1/; s/my-values.yaml/& -f $2/")
-  run <<<"$commands ${*:3}"
-}
-
-# guard_refuses TEXT EDIT [SPEC]: expects a refusal, for an edit of our file by sed, and for the user's own alertmanagerSpec.
-guard_refuses() {
-  sed "$2" spare-sidecar.yaml >ours.yaml
-  echo "alertmanager: {alertmanagerSpec: {${3-}}}" >own.yaml
-  fails "$1" with_values ours.yaml own.yaml
-}
-
 # guard_accepts [ARGUMENT...]: expects that the files of the last refusal pass now, and prints the result.
 guard_accepts() {
   with_values ours.yaml own.yaml --dry-run=server "$@"

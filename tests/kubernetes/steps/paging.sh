@@ -78,11 +78,6 @@ all_members_page_once() {
   each_site_is_paged_once all
 }
 
-# has_alerts POD ROUND COUNT
-has_alerts() {
-  api "$1" api/v2/alerts | jq --exit-status "map(select(.labels.namespace // \"\" | startswith(\"$2-\"))) | length == $3"
-}
-
 stop_sending_to_all() {
   for site in west east; do
     until_true reaches_apis 2

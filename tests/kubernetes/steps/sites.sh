@@ -1,13 +1,6 @@
 # Sites get hushwire by the guide, alone, together or one after the other, and one leaves again.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-# Installs a stack with the default of one replica, and with a silence whose comment is the site's name.
-running_stack() {
-  install_stack
-  add_silence "$POD-0" "$site"
-  edit_spec 'replicas: 2'
-}
-
 # The import gives the guide's own silence a new id.
 one_cluster() {
   running_stack
