@@ -195,6 +195,7 @@ install_sidecar_unit() {
 # prepare_tunnels BLOCK: steps 1 to 3 for a live cluster. The block shows Alertmanager's process.
 prepare_tunnels() {
   local command
+  on_each reserve_port
   on_each build_hushwire_image
   type_in "$(guide_block "$1")"
   said '65534 /bin/alertmanager'
@@ -414,9 +415,16 @@ pod_process() {
 
 prepare_sidecar_host() {
   start_docker
+  reserve_port
   build_hushwire_image
   cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
   cp config/pod/alertmanager-owns.yml "$tree$COMPOSE_FILE"
+}
+
+reserve_port() {
+  succeeds sh -ec "$(guide_block block:sidecar-reserve-port)"
+  # One of the test's earlier requests may still hold it, in TIME_WAIT.
+  until_true 90 on sh -c '! ss -Htan "sport = :51820" | grep .' || fail 'port 51820 stays in use'
 }
 
 build_hushwire_image() {
@@ -473,6 +481,7 @@ restore_old_file() {
 
 prepare_pod_host() {
   start_podman
+  reserve_port
   build_hushwire_image
   install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
   install -D -m 644 -t "$tree$QUADLETS" config/pod/podman/*.{pod,container}
