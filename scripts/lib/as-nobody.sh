@@ -10,7 +10,7 @@ if [[ $1 != --in ]]; then
   trap 'rm -rf "$copy"' EXIT
   # Status 1 means that a directory has changed meanwhile, as when another lane creates node_modules.
   { tar --create --exclude={.git,target,node_modules} . || (($? == 1)); } | tar --extract --directory "$copy"
-  mkdir -p "$copy"/target/{debug,tmp}
+  mkdir -p "$copy/target/debug"
   cp "$1" "$copy/target/debug/test"
   cp target/debug/hushwire "$copy/target/debug/"
   chown --recursive nobody: "$copy"

@@ -108,13 +108,14 @@ pub(crate) fn random_text(len: usize) -> String {
     (0..len).map(|_| char::from(ALPHABET[random.usize(..64)])).collect()
 }
 
-/// A directory of one test in `target/tmp`, removed on drop.
+/// A temporary directory of one test, removed on drop.
+///
+/// It is outside the clone, which may be in a home that a process without capabilities cannot enter.
 pub(crate) struct Scratch(TempDir);
 
 impl Scratch {
     pub(crate) fn new(what: &str) -> Self {
-        let directory = TempDir::with_prefix_in(format!("{what}-"), env!("CARGO_TARGET_TMPDIR"));
-        Self(directory.expect("cannot make a directory in target/tmp"))
+        Self(TempDir::with_prefix(format!("{what}-")).expect("cannot create a temporary directory"))
     }
 
     /// Returns the absolute path: commands inside a machine start in `/`.
