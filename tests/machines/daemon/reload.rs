@@ -195,7 +195,7 @@ fn refused_reload_changes_nothing() {
     assert!(err.contains("nothing was changed") && err.contains("UDP port 51999"), "{err}");
     // A script gets each message on one line, and a terminal lines that fit.
     assert!(err.lines().all(|line| line.starts_with("hushwire: ")), "{err}");
-    let command = format!("{HUSHWIRE} reload --config {}", path.display());
+    let command = format!("'{HUSHWIRE}' reload --config {}", path.display());
     let seen = machine.attempt("script", &["--quiet", "--command", &command, "/dev/null"]);
     let seen = String::from_utf8_lossy(&seen.stdout);
     assert!(seen.contains("nothing was changed"), "{seen}");

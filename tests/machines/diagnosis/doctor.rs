@@ -421,7 +421,7 @@ fn peer_without_a_known_address_is_named() {
     let config = tunnels[0].config_path().display().to_string();
     let doctor = format!(
         "echo 192.0.2.22 machine2.test >/run/hosts; mount --bind /run/hosts /etc/hosts; \
-         exec {HUSHWIRE} doctor --config {config}"
+         exec '{HUSHWIRE}' doctor --config {config}"
     );
     let output = lab.machine(1).attempt("unshare", &["--mount", "sh", "-c", &doctor]);
     assert_eq!(failures(&output), ["machine2: Name of a peer"], "a name with another address");

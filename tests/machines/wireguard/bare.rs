@@ -312,7 +312,7 @@ fn wg_quick_sets_device_up_and_down() {
             std::fs::write(&file, text).unwrap();
         }
         let command = format!(
-            "umask 077; WG_QUICK_USERSPACE_IMPLEMENTATION={HUSHWIRE} wg-quick {what} {}",
+            "umask 077; WG_QUICK_USERSPACE_IMPLEMENTATION='{HUSHWIRE}' wg-quick {what} {}",
             file.display()
         );
         machine.run("bash", &["-c", &command])
