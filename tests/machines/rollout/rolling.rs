@@ -181,32 +181,6 @@ fn slow_member_and_member_with_tls_are_told_apart() {
     wait_for_refusal(&tunnels[0], tls);
 }
 
-/// The state has 30 MB. The limit also counts the untouched stacks of the threads.
-#[test]
-fn large_state_is_compared_in_little_memory() {
-    let lab = Lab::new(2);
-    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    let snapshot: Vec<_> = (0..50_000).flat_map(encoded_silence).collect();
-    let all = [1, 2].map(|number| {
-        // Without peers, the members never catch up with each other.
-        let flags = &tunnels[number - 1].alertmanager_flags()[..1];
-        let mut alertmanager = Alertmanager::start(lab.machine(number), flags);
-        alertmanager.restart_with_silences(&snapshot, flags);
-        alertmanager
-    });
-    all[1].silence("only here");
-    let config = tunnels[0].config_path().display().to_string();
-    let wait =
-        ["--data=16000000", HUSHWIRE, "wait", "--config", &config, "--cluster", "--timeout", "10"];
-    wait_for("the missing silence to be named", seconds(120), || {
-        let output = lab.machine(1).attempt("prlimit", &wait);
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{text}");
-        println!("{text}");
-        text.contains("machine1 lacks 1 silence that machine2 has").then_some(())
-    });
-}
-
 /// Returns a `MeshSilence` with its length, as in Alertmanager's snapshot.
 fn encoded_silence(number: u32) -> Vec<u8> {
     let varint = |mut value: u64| {
@@ -229,4 +203,43 @@ fn encoded_silence(number: u32) -> Vec<u8> {
         field(9, &[b'x'; 520]),
     ];
     delimited(&[field(1, &silence.concat()), time(2, 4_100_000_000)].concat())
+}
+
+/// Alertmanager gives up a transfer of its state after 10 s, which a busy machine exceeds.
+mod timed {
+    use super::*;
+
+    /// The state has 30 MB. The limit also counts the untouched stacks of the threads.
+    #[test]
+    fn large_state_is_compared_in_little_memory() {
+        let lab = Lab::new(2);
+        let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        let snapshot: Vec<_> = (0..50_000).flat_map(encoded_silence).collect();
+        let all = [1, 2].map(|number| {
+            // Without peers, the members never catch up with each other.
+            let flags = &tunnels[number - 1].alertmanager_flags()[..1];
+            let mut alertmanager = Alertmanager::start(lab.machine(number), flags);
+            alertmanager.restart_with_silences(&snapshot, flags);
+            alertmanager
+        });
+        all[1].silence("only here");
+        let config = tunnels[0].config_path().display().to_string();
+        let wait = [
+            "--data=16000000",
+            HUSHWIRE,
+            "wait",
+            "--config",
+            &config,
+            "--cluster",
+            "--timeout",
+            "10",
+        ];
+        wait_for("the missing silence to be named", seconds(120), || {
+            let output = lab.machine(1).attempt("prlimit", &wait);
+            let text = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{text}");
+            println!("{text}");
+            text.contains("machine1 lacks 1 silence that machine2 has").then_some(())
+        });
+    }
 }
