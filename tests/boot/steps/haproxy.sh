@@ -96,7 +96,7 @@ both_advise() {
   for command in 'hushwire attach docker:alertmanager' '! hushwire doctor'; do
     type_in "$command"
     said "$1"
-    [[ $(tr -s ' \n' ' ' <"$work/said") != *"$2"* ]] || fail "$command says \"$2\": $(<"$work/said")"
+    has_not_said "$2"
   done
 }
 
