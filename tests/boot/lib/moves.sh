@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# What each machine attaches.
+# The container that each machine attaches.
 declare -A selectors=([machine1]=monitoring/alertmanager [machine2]=monitoring/alertmanager)
 
 # Steps 1 to 3 for a live cluster, which must leave the old containers as they are.

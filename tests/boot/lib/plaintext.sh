@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# What a stream of memberlist begins with, and what a silence or an entry of the notification log contains.
+# Matches the start of a memberlist stream, a silence, or an entry of the notification log.
 readonly READABLE_GOSSIP=$'\xa4Algo|alertname'
 
 # Allows only what the step has said that it expects.

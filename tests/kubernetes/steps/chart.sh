@@ -1,4 +1,4 @@
-# What hushwire's chart renders and refuses.
+# Tests the rendering of hushwire's chart, and its refusal of bad values.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 chart_needs_crds() {

@@ -1,4 +1,4 @@
-# What the guard of stack-sidecar.yaml refuses and accepts, on a running stack in the namespace spare.
+# Tests the guard of stack-sidecar.yaml, on a running stack in the namespace spare.
 # shellcheck shell=bash disable=SC2154 # run.sh sets the variables
 
 guard() {

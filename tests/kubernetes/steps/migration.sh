@@ -130,7 +130,7 @@ set_strict() {
   if [[ $1 == false ]]; then guide block:kubernetes-migration-not-strict; else guide block:kubernetes-update-chart; fi
 }
 
-# Judges the rollouts from $began to $ended. Those of the real stack without hushwire had up to two duplicates.
+# Judges the rollouts from $began to $ended. Without hushwire, rollouts of the real stack caused up to two duplicates.
 count_pages() {
   local duplicates
   # Prometheus resends an alert after 70 s, and the last member then waits as long as a new alert does.
