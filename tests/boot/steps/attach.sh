@@ -433,6 +433,8 @@ live_container() {
   refuses 'is in a live cluster with 192.0.2.1:9095' hushwire doctor
   kill "$old"
   until_true 60 on sh -c '! hushwire check 2>&1 | grep warning' || fail 'the last member counts as a cluster'
+  succeeds hushwire check
+  has_not_said warning
 }
 
 # has_argument UNIT ARGUMENT
