@@ -12,7 +12,8 @@
 # between them.
 #
 # scripts/boot.sh starts it as the first process of new PID, network and mount namespaces. So all its processes,
-# interfaces and mounts end with it. After each step, no packet with an overlay address was on the underlay.
+# interfaces and mounts end with it. A step fails if the underlay has carried plaintext gossip or an overlay address,
+# unless it sets $expects_plaintext.
 # shellcheck disable=SC2034,SC2016 # the steps use the variables; single quotes hold text for other programs
 set -Eeuo pipefail
 

@@ -30,7 +30,7 @@ deploy_and_join() {
 # Step 5. The last member has moved, so no payload may use the gossip port any more.
 add_strict() {
   local line
-  : >"$work/clear"
+  reset_capture
   line=$(guide_block block:docker-strict | sed -n 's/^+//p')
   on_each waits_for_offer "$line"
   sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"

@@ -33,8 +33,14 @@ capture_port() {
   until_true 60 grep 'listening on' "$work/tcpdump$1" || fail "tcpdump does not start: $(<"$work/tcpdump$1")"
 }
 
+# Forgets the plaintext of the old members, once all have moved. Overlay addresses were forbidden meanwhile too.
+reset_capture() {
+  no_overlay_address
+  : >"$work/clear"
+}
+
 no_overlay_address() {
-  ! grep ' 10\.99\.' "$work/clear" >"$work/said" || fail "outside the tunnel: $(head -n 5 "$work/said")"
+  ! grep ' 10\.99\.' "$work/clear" >"$work/leaked" || fail "outside the tunnel: $(head -n 5 "$work/leaked")"
 }
 
 # record NAME PID OPTION...: captures whole packets in the network namespace of a process.

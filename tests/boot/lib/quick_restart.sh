@@ -33,8 +33,7 @@ detach_without_restart() {
 
 # Steps 6 and 7. From here on, no payload may use the gossip port.
 finish_quick_restart() {
-  no_overlay_address
-  : >"$work/clear"
+  reset_capture
   on_each type_in "$(guide_block block:docker-check)"
   add_offered_strict
 }

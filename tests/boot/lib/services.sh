@@ -10,7 +10,7 @@ start_tunnels() {
 move_members() {
   type_block block:quick-start-attach
   said 'all members have moved'
-  : >"$work/clear"
+  reset_capture
 }
 
 # refuses_to_move TEXT: step 3 ends at the first machine with this text, and no member has restarted.

@@ -79,7 +79,7 @@ driver_quick_restart() {
   on_each type_in "$(guide_block block:export-silences)"
   on_each prepare_driver_project
   quick_restart type_block block:quick-restart-containers
-  : >"$work/clear"
+  reset_capture
   on_each type_in "$(guide_block block:docker-check)"
   no_plaintext
   add_strict

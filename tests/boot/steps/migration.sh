@@ -68,7 +68,7 @@ killed_services() {
   on_each check_tunnels
   prepare_members attach_without_restart
   type_block block:quick-restart-services
-  : >"$work/clear"
+  reset_capture
   import_restores_silence block:quick-restart-import
 }
 
@@ -103,6 +103,7 @@ tls_three_steps() {
   for option in --migrate={advertise,listen}; do on_each restart_with "hushwire attach $DEBIAN $option"; done
   on_each restart_with "hushwire detach $DEBIAN --restore"
   nothing_is_lost
+  no_overlay_address
 }
 
 proxied_services() {
@@ -115,7 +116,7 @@ proxied_services() {
   on_each stop_proxy
   passes_doctor
   # Until now, the members have redialled their old peer through the proxies, which do not encrypt here.
-  : >"$work/clear"
+  reset_capture
   stays_encrypted
 
   on_each start_proxy

@@ -208,7 +208,7 @@ prepare_tunnels() {
 # move_to_sidecars [BLOCK]: steps 5 to 7. After the restart, no packet at all may use the gossip port.
 move_to_sidecars() {
   export_and_restart "$@"
-  : >"$work/clear"
+  reset_capture
   on_each type_in "$(engine_block block:sidecar-check)"
   on_each gets_silence earlier
 }

@@ -193,7 +193,7 @@ separate_services() {
   on_each add_own_silence
   on_workstation "$(guide_block block:service-new-keys)"
   type_block block:quick-start-start
-  : >"$work/clear"
+  reset_capture
   type_block block:quick-start-attach
   passes_doctor
   on_each gets_silence of-machine1
