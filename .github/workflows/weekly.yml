@@ -20,7 +20,7 @@ jobs:
         command:
           - scripts/test.sh --all
           - scripts/boot.sh
-          - scripts/boot.sh trixie $(scripts/boot.sh --list | grep -o '^podman_[^ ]*')
+          - scripts/boot.sh trixie $(scripts/boot.sh --list | grep -Eo '^(docker|podman)_[^ ]*')
           - scripts/ansible.sh
           - scripts/test.sh --part more-programs && scripts/unstable.sh
           - scripts/mistakes.sh 1-50
