@@ -2,7 +2,7 @@
 
 use crate::Member;
 use crate::operator::Operator;
-use crate::pod::Podman;
+use crate::podman::Podman;
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{Identity, Tunnel, shared_file};

@@ -22,6 +22,7 @@ mod image;
 mod operator;
 mod page;
 mod pod;
+mod podman;
 #[expect(dead_code, reason = "other suites use the rest")]
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,7 +1,7 @@
 //! The commands and files of the guides in config/docker, as printed. `attach` needs systemd, and is in tests/boot.
 
 use crate::operator::Operator;
-use crate::pod::Podman;
+use crate::podman::Podman;
 use crate::support::docker::{ALERTMANAGER, Docker};
 use crate::support::guides::block;
 use crate::support::lab::{Family, Lab};

@@ -4,15 +4,9 @@ use std::net::SocketAddr;
 
 use hushwire::tunnel::PrivateKey;
 
-use crate::device::{Device, Topology, ping};
+use crate::device::{Device, Topology, connect, ping};
 use crate::support::machine::Machine;
 use crate::support::{millis, random_bytes, seconds, wait_for};
-
-/// Sets the endpoint of each device.
-pub(crate) fn connect(wg1: &Device<'_>, wg2: &Device<'_>, local: &str) {
-    wg1.wg_set_peer(wg2, &format!("endpoint {local}:20000"));
-    wg2.wg_set_peer(wg1, &format!("endpoint {local}:10000"));
-}
 
 /// Overlay addresses, with true for those that the left machine pings.
 const DIRECTIONS: [(bool, &str); 4] =

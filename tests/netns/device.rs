@@ -228,3 +228,9 @@ pub(crate) fn ping(from: &Machine, to: &str) {
 pub(crate) fn answers(from: &Machine, to: &str) -> bool {
     from.attempt("ping", &["-c1", "-W1", to]).status.success()
 }
+
+/// Sets the endpoint of each device.
+pub(crate) fn connect(wg1: &Device<'_>, wg2: &Device<'_>, local: &str) {
+    wg1.wg_set_peer(wg2, &format!("endpoint {local}:20000"));
+    wg2.wg_set_peer(wg1, &format!("endpoint {local}:10000"));
+}

@@ -6,8 +6,7 @@
 
 use serde_json::Value;
 
-use crate::basics::connect;
-use crate::device::{Device, Topology};
+use crate::device::{Device, Topology, connect};
 use crate::support::iperf3::iperf3;
 use crate::support::lab::with_port;
 use crate::support::seconds;
