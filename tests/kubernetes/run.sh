@@ -101,6 +101,7 @@ spare_stacks() {
   on_nodes step 'the guard, with Helm 3' at spare with_helm_3 guard
   step 'a rollout with late sidecars keeps the silence' at spare late_sidecars
   step "a pod without its key outlasts the operator's liveness probe" at spare pod_without_key
+  on_nodes step 'that stack has never sent plaintext' at spare no_plaintext_so_far
   step 'a stack with persistent volumes keeps its silence, in and out' at spare with_helm_3 persistent_volumes
   step 'the migration by the commands of 0.9, in and out' at spare migration_of_0_9
   on_nodes step "Argo CD's files, in two commits" at spare with_helm_3 two_commits argocd

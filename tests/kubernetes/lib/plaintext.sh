@@ -17,6 +17,12 @@ count_plaintext() {
   cat "$work"/plaintext? | grep --count --word-regexp --fixed-strings "$(recorded_addresses "$site")"
 }
 
+# For a site that no_plaintext exempts, because its later stacks begin in plaintext.
+no_plaintext_so_far() {
+  [[ $(recorded_addresses "$site") ]] || fail 'no address of a pod is recorded'
+  [[ $(count_plaintext) == 0 ]] || fail 'the nodes have seen gossip outside the tunnel'
+}
+
 no_plaintext() {
   if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare east)"; then
     fail 'the nodes have seen gossip outside the tunnel'
