@@ -4,7 +4,7 @@
 # target/image gets the program, the licences of all code in it, and the Dockerfile; another architecture gets
 # target/image-ARCH. The program uses the C library musl. A static program with glibc loads libraries of the system to resolve
 # names, and crashes if their version differs.
-# `cargo auditable` adds the list of dependencies to the program.
+# cargo-auditable adds the list of dependencies to the program.
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
@@ -62,8 +62,12 @@ compile() {
   # Paths in messages do not depend on the directory of the build. RUSTFLAGS could not hold one with a space.
   read -r -a flags <<<"${RUSTFLAGS-}"
   flags+=("--remap-path-prefix=$cargo_home=/cargo" "--remap-path-prefix=$PWD=/hushwire")
+  # `cargo auditable build` sets these two variables too, but with the wrapper's absolute path. Cargo hashes that path into
+  # the symbol names, so each clone would get a different binary.
+  local -x RUSTC_WORKSPACE_WRAPPER=cargo-auditable
+  local -x CARGO_AUDITABLE_ORIG_ARGS='{"offline": false, "locked": true, "frozen": false, "config": []}'
   CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
-    cargo auditable build --release --locked --quiet --target "$triple" --target-dir "$build"
+    cargo build --release --locked --quiet --target "$triple" --target-dir "$build"
   binary=$build/$triple/release/hushwire
 }
 
