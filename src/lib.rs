@@ -46,7 +46,7 @@
 //!
 //! `../config/README.md` lists the units, packages and guides, and `../tests/README.md` the tests.
 //!
-//! The library exists for the binary and its tests. The public items of versions 0.3 to 0.10 keep compiling, though the
+//! The library exists for the binary and its tests. The public items of versions 0.3 to 0.11 keep compiling, though the
 //! enums that 0.4 added may gain variants. Everything new is `pub(crate)`, except for `cli::main`. When a public type must
 //! grow, its released form moves to `compat/`, with a conversion and a hidden re-export, and one complete private type takes
 //! its place.
