@@ -40,10 +40,6 @@ old_cluster_flags() {
   echo "--cluster.advertise-address=${HOSTS[machine]}:9094 --cluster.peer=${HOSTS[3 - machine]}:9094"
 }
 
-copy_shared_file() {
-  cp "$work/hushwire.toml" "$tree/etc/hushwire/"
-}
-
 # create_certificate NAMES
 create_certificate() {
   local files='cert_file: /etc/prometheus/cert, key_file: /etc/prometheus/key'

@@ -31,6 +31,25 @@ detach_without_restart() {
   type_in "$(guide_block block:quick-restart-detach)"
 }
 
+# restart_in_order COMMANDS: step 5. Types them on machine1, and then on all other machines at once. They must fail on machine
+# number $broken, and only there. With $terminal_delay, the reader needs that many seconds to reach each next terminal.
+restart_in_order() {
+  local number status terminals=()
+  use_machine 1
+  type_in "$1"
+  for ((number = 2; number <= ${#leaders[@]}; number++)); do
+    sleep "${terminal_delay:-0}"
+    use_machine "$number"
+    reader_shell "$1" "$work/said$number" &
+    terminals[number]=$!
+  done
+  for number in "${!terminals[@]}"; do
+    status=0
+    wait "${terminals[number]}" || status=$?
+    (((status != 0) == (number == ${broken:-0}))) || fail "status $status from the restart on machine$number: $(<"$work/said$number")"
+  done
+}
+
 # Steps 6 and 7. From here on, no payload may use the gossip port.
 finish_quick_restart() {
   reset_capture

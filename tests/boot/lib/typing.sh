@@ -4,11 +4,46 @@
 
 # type_in COMMANDS: runs them on the current machine, and keeps their output.
 type_in() {
-  local commands
+  reader_shell "$1" "$work/said" || fail "machine$machine: $1: $(<"$work/said")"
+}
+
+# type_on NUMBER BLOCK: types a block of a guide on that machine, which becomes the current one.
+type_on() {
+  use_machine "$1"
+  type_in "$(guide_block "$2")"
+}
+
+# type_on_each BLOCK: types it on one machine after the other, and keeps the output of all.
+type_on_each() {
+  local number output=
+  for number in "${!leaders[@]}"; do
+    type_on "$number" "$1"
+    output+=$(<"$work/said")$'\n'
+  done
+  printf %s "$output" >"$work/said"
+}
+
+# type_failing COMMANDS: like type_in, but they must fail.
+type_failing() {
+  ! reader_shell "$1" "$work/said" || fail "machine$machine: $1 succeeded: $(<"$work/said")"
+}
+
+# type_in_terminal COMMANDS: like type_in, but their input and output are a terminal.
+type_in_terminal() {
+  has_terminal=true type_in "$1"
+}
+
+# reader_shell COMMANDS FILE: runs them up to the first failure, and writes their output to the file and the transcript.
+reader_shell() {
+  local commands shell status=0
   [[ $1 ]] || fail 'there is nothing to type'
   commands=$(for_machine "$1")
-  succeeds bash -eo pipefail -c "cd $PROJECT; $commands" </dev/null
-  printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$work/said")" | tee --append "$work/transcript"
+  shell=(bash -eo pipefail -c "cd $PROJECT; $commands")
+  ! "${has_terminal:-false}" || shell=(env SHELL=/bin/bash script --quiet --return --command "${shell[*]@Q}" /dev/null)
+  on "${shell[@]}" </dev/null >"$2" 2>&1 || status=$?
+  sed -i 's/\r*$//' "$2"
+  printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$2")" | tee --append "$work/transcript"
+  return "$status"
 }
 
 # on_workstation COMMANDS: runs them on this host, and keeps their output. Each of them must succeed.
@@ -60,7 +95,8 @@ for_machine() {
 
 # A container does not know the names in its machine's /etc/hosts.
 with_addresses() {
-  sed "s/machine1.example.org:/${HOSTS[1]}:/g; s/machine2.example.org:/${HOSTS[2]}:/g; s/prometheus.example.org/$prometheus/"
+  sed "s/machine1.example.org:/${HOSTS[1]}:/g; s/machine2.example.org:/${HOSTS[2]}:/g; s/machine3.example.org:/${HOSTS[3]}:/g
+    s/prometheus.example.org/$prometheus/"
 }
 
 # type_block NAME: types a block on the workstation, where it must succeed.
