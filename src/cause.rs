@@ -70,6 +70,7 @@ macro_rules! causes {
         ($machine:ident, $peer:ident, $detail:ident)
         $($name:ident = $label:literal, $rank:ident, $section:literal, $pod:ident {
             message: $message:literal $(+ $suffix:literal)?,
+            $(with_detail: $detailed:literal,)?
             fix: $fix:literal,
             $(trouble: $($side:ident $trouble:literal),+;)?
         })+
@@ -125,6 +126,7 @@ macro_rules! causes {
                         $(Self::$name if !$detail.is_empty() => {
                             format!($message) + &format!($suffix)
                         })?
+                        $(Self::$name if !$detail.is_empty() => format!($detailed),)?
                         Self::$name => format!($message),
                     )+
                 }
@@ -245,9 +247,13 @@ causes! {
         trouble: Peer "preshared_key";
     }
     CopiedKey = "copied_key", Identified, "Copied key", PeerBlocks {
-        message: "another machine has the private key of {machine}" + ", at {detail}",
-        fix: "on the copy, remove private.key and run `hushwire init HOST --address ADDRESS --block-only`. Put the \
-            block that it prints into your copy of the file, in place of any old one, and roll that out",
+        // Only a peer that receives authenticated datagrams from both machines knows an address.
+        // The key's owner sees just datagrams that it cannot decrypt, which prove nothing.
+        message: "another machine may have the private key of {machine}",
+        with_detail: "another machine has the private key of {machine}, at {detail}",
+        fix: "look for a clone of {machine}. If there is one, remove private.key on the clone, and run `hushwire init \
+            HOST --address ADDRESS --block-only` there. Put the block that it prints into your copy of the file, in \
+            place of any old one, and roll that out",
         trouble: Observer "our_key_in_use", Peer "key_in_use_at";
     }
     ClockSetBack = "clock_set_back", Identified, "Clock", Same {
@@ -628,5 +634,13 @@ mod tests {
         );
         assert_eq!(message("our_key_changed"), "a uses a public key that is not in the file of b");
         assert_eq!(message("clock_set_back"), "the clock of b was set back");
+    }
+
+    #[test]
+    fn copied_key_is_a_guess_without_the_address_of_the_copy() {
+        let message =
+            |detail| Cause::CopiedKey.message(Context { machine: "a", peer: "b", detail });
+        assert_eq!(message(""), "another machine may have the private key of a");
+        assert_eq!(message("[::1]:1"), "another machine has the private key of a, at [::1]:1");
     }
 }
