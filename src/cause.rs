@@ -1,8 +1,11 @@
 //! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
 //!
-//! Status, log, metrics, doctor and outages take labels, wording and precedence from here. A message states what was
-//! observed. Guesses go into the fix. To add a cause, add a row and its detector, and a paragraph to
-//! hushwire(8) if the section is new.
+//! The status, the log, the metrics, `doctor` and the outage log all take their labels, wording and
+//! precedence from here. A message states what was observed, or says "may" if the evidence is
+//! inconclusive. Possible explanations go into the fix.
+//!
+//! To add a cause, add a row to the table and the code that detects it. If the row names a new
+//! section, add that paragraph to hushwire(8).
 
 use std::cmp::Reverse;
 
@@ -15,7 +18,7 @@ pub(crate) enum Rank {
     Direction,
     /// The tunnel is up, and some packets get no reply.
     Symptom,
-    /// A probe has located the drop. A wrong setting can be behind it.
+    /// A probe or a counter shows where packets are dropped, but not which setting causes that.
     Located,
     /// A wrong key, address or setting is identified.
     Identified,
@@ -25,7 +28,9 @@ pub(crate) enum Rank {
     Process,
 }
 
-/// The kubectl command that replaces a fix in a pod, where there is no shell, no systemd and no file to edit.
+/// Selects the kubectl command that `doctor` advises in a pod, in place of the usual fix.
+///
+/// A pod has no shell, no systemd and no file to edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PodFix {
     /// The fix also holds in a pod.
@@ -47,7 +52,7 @@ pub(crate) enum PodFix {
 pub(crate) struct Context<'a> {
     /// The machine that has the cause.
     pub(crate) machine: &'a str,
-    /// The other machines that it affects.
+    /// The other machines that the cause affects.
     pub(crate) peer: &'a str,
     /// A key, an address or a measurement. Empty if there is none.
     pub(crate) detail: &'a str,
@@ -62,9 +67,11 @@ impl<'a> Context<'a> {
 
 /// Defines [`Cause`] from rows of `Variant = label, rank, manual section, fix in a pod { message, fix, trouble }`.
 ///
-/// The texts are format strings, so the compiler checks their placeholders. The part of a message after `+` is left out
-/// if there is no detail. `trouble` is for causes that the tunnel observes: for each side that can have the cause, its
-/// label in `hushwire_peer_trouble`, `status --json` and the outage log.
+/// The texts are format strings, so the compiler checks their placeholders. If there is a detail,
+/// the text after `+` is appended to the message, or `with_detail` replaces the message.
+///
+/// Only causes that the tunnel observes have `trouble`. It lists each [`Side`] that can have the
+/// cause, with the label for `hushwire_peer_trouble`, `status --json` and the outage log.
 macro_rules! causes {
     (
         ($machine:ident, $peer:ident, $detail:ident)
@@ -87,7 +94,7 @@ macro_rules! causes {
             /// The causes that the tunnel observes, each with its side and its trouble label.
             pub(crate) const TROUBLES: &[(Self, Side, &str)] = &[
                 $($($((Self::$name, Side::$side, $trouble),)+)?)+
-                // Stands for a row that the public `Trouble` lacks.
+                // Lets tests use a symptom for which the public `Trouble` has no variant.
                 #[cfg(test)]
                 (Self::PacketLoss, Side::Observer, "packet_loss"),
             ];
@@ -109,7 +116,9 @@ macro_rules! causes {
                 match self { $(Self::$name => Rank::$rank,)+ }
             }
 
-            /// Returns the paragraph under DIAGNOSIS in hushwire(8). `doctor --json` prints it, so it never changes.
+            /// Returns the title of this cause's paragraph under DIAGNOSIS in hushwire(8).
+            ///
+            /// `doctor --json` prints the title, so it must never change.
             pub(crate) fn section(self) -> &'static str {
                 match self { $(Self::$name => $section,)+ }
             }
@@ -132,7 +141,7 @@ macro_rules! causes {
                 }
             }
 
-            /// Returns what to do, and where. Lines to copy stand on lines of their own.
+            /// Returns what the operator should do, and on which machine.
             pub(crate) fn fix(self, context: Context<'_>) -> String {
                 let Context { machine: $machine, peer: $peer, detail: $detail } = context;
                 match self { $(Self::$name => format!($fix),)+ }
@@ -366,7 +375,8 @@ causes! {
     }
 
     // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.
-    // An egress firewall precedes an ingress firewall, because it also drops the responses to incoming SYNs.
+    // `EgressFirewall` comes first so that it takes precedence: an outbound firewall also drops the
+    // responses to incoming SYNs, and so looks like an inbound firewall too.
     EgressFirewall = "firewall_out", Located, "Host firewall", Mesh {
         message: "a firewall on {machine} drops outbound packets to the tunnel",
         fix: "allow the overlay interface on {machine}",
@@ -552,7 +562,9 @@ causes! {
 }
 
 impl Cause {
-    /// Returns the key by which the greatest of several causes is reported: the higher rank, then the earlier row.
+    /// Returns a sort key: of several causes, the one with the greatest key is reported.
+    ///
+    /// The higher rank wins, and within a rank the earlier row of the table.
     pub(crate) fn precedence(self) -> impl Ord {
         (self.rank(), Reverse(self))
     }
@@ -563,7 +575,7 @@ impl Cause {
     }
 }
 
-/// The end of a tunnel that has a cause.
+/// The end of a tunnel at which a fault lies: the machine that observes it, or its peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Observer,
@@ -613,7 +625,7 @@ mod tests {
         assert_eq!(paragraphs.collect::<BTreeSet<_>>(), sections);
     }
 
-    /// Peers refuse other labels in an outage record.
+    /// Peers reject an outage record whose label is longer, or has other characters.
     #[test]
     fn label_is_short_and_leads_back_to_its_cause() {
         for cause in Cause::ALL {
