@@ -1,6 +1,7 @@
 //! The users and groups of this machine, by name and by id.
 //!
-//! The static binary has no NSS, so `getent` and `id` find dynamic and directory users.
+//! The static binary has no NSS, so it runs `getent` and `id` to find systemd's dynamic users and
+//! the users of a directory service such as LDAP.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +9,8 @@ use std::ops::RangeInclusive;
 
 use crate::sys::command::run;
 
-/// The uids that systemd lends to a service with `DynamicUser=`. The next start may get another one.
+/// The uids that systemd lends to a service with `DynamicUser=`. The service may get a different
+/// uid at each start.
 pub(crate) const DYNAMIC: RangeInclusive<u32> = 61_184..=65_519;
 
 /// The seconds to wait for a directory service. The parent looks up users, and must not stall.
@@ -20,7 +22,7 @@ pub(crate) fn uid(user: &str) -> Option<u32> {
     user.parse().ok().or_else(|| find(user).map(|(_, uid)| uid))
 }
 
-/// Returns the name of a user, or the uid of one without a name.
+/// Returns the name of a user, or the uid as text if the user has no name.
 pub(crate) fn name(uid: u32) -> String {
     find(&uid.to_string()).map_or(uid.to_string(), |(name, _)| name)
 }

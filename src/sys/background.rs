@@ -1,4 +1,4 @@
-//! Daemonizes: the first process exits once the second one is ready or has failed.
+//! Daemonizes: the process forks, and exits once its child is ready or has failed.
 //!
 //! ```text
 //!   started by the user ──fork──> background process, in a session of its own
@@ -52,7 +52,7 @@ pub fn fork() -> io::Result<Fork> {
 
 /// Fails if this process has more than one thread.
 pub(super) fn refuse_threads() -> io::Result<()> {
-    // Without /proc the threads cannot be counted.
+    // Without /proc the threads cannot be counted, and the check passes.
     if std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() > 1) {
         return Err(io::Error::other("threads are running, which do not survive a fork"));
     }
@@ -88,13 +88,16 @@ impl Starter {
 /// The process that keeps running. If it is dropped before it reports anything, the starter fails.
 #[derive(Debug)]
 pub struct Background {
-    /// `None` after the report.
+    /// The pipe to the process that the user started; `None` once success or failure was reported.
     starter: Option<PipeWriter>,
 }
 
 impl Background {
-    /// Reports success, so that the starter exits with 0. Closes standard input first, and output unless `keep_output`: a
-    /// caller that reads the starter's output until EOF would wait forever.
+    /// Reports success, so that the starter exits with 0.
+    ///
+    /// First redirects standard input to /dev/null, and also standard output and error unless
+    /// `keep_output` is set. Otherwise a caller that reads the starter's output until EOF would
+    /// wait forever.
     pub fn ready(&mut self, keep_output: bool) {
         let first_open = if keep_output { 1 } else { 3 };
         if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {

@@ -9,7 +9,8 @@ use rustix::net::{
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 
-/// The most descriptors in one message. A worker gets up to nine, and up to eight TCP ports.
+/// Maximum number of descriptors in one message. A worker gets up to eight TCP listeners, and up to
+/// nine other descriptors.
 const MAX_DESCRIPTORS: usize = 32;
 
 /// Sends a message with descriptors.

@@ -12,7 +12,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 /// Maximum size of a file that hushwire reads. The configuration of 300 machines takes 60,000 bytes.
 pub const MAX_LEN: usize = 1 << 20;
-// The name of version 0.3.
+// The public name that this constant had in version 0.3.
 #[doc(hidden)]
 pub use self::MAX_LEN as MOST;
 /// Maximum wait for a writer on a named pipe.
@@ -25,9 +25,10 @@ const PIPES: i128 = 0x5049_5045;
 /// # Errors
 /// The file is larger, or cannot be read. A named pipe has no writer for 5 s.
 pub fn read(path: &Path, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
-    // Otherwise, opening a pipe blocks until another process opens it.
+    // Without `O_NONBLOCK`, opening a named pipe blocks until another process opens it for writing.
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
-    // An anonymous pipe, as in `--config <(ssh …)`, has a process that will write to it.
+    // An anonymous pipe, as in `--config <(ssh …)`, already has a writer, which may be slow. So the
+    // timeout does not apply to it.
     let has_writer =
         rustix::fs::fstatfs(&file).is_ok_and(|found| i128::from(found.f_type) == PIPES);
     read_stream(TimedReader(file, (!has_writer).then_some(WRITER_TIMEOUT)), max_len)
@@ -41,7 +42,8 @@ pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Ve
     // With this capacity, the buffer does not grow. Growing would leave a copy of a key in memory.
     let mut buffer = Vec::with_capacity(max_len + 1);
     let result = stream.take(max_len as u64 + 1).read_to_end(&mut buffer);
-    // `Zeroizing` wipes the entire capacity, so it gets a copy of the used part.
+    // `Zeroizing` wipes a vector's entire capacity, which is large here. So return a copy of just
+    // the bytes that were read, and wipe those in the buffer.
     let bytes = Zeroizing::new(buffer.clone());
     buffer.as_mut_slice().zeroize();
     result?;
@@ -69,7 +71,8 @@ pub(crate) fn replace_like(path: &Path, content: &[u8], other: &fs::Metadata) ->
 fn replace_as(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>) -> io::Result<()> {
     path.parent().map_or(Ok(()), create_readable_directory)?;
     let new = path.with_extension("hushwire-new");
-    // Never follow a link that another user has put there.
+    // Always create the temporary file anew, so as not to follow a symbolic link that another user
+    // has put at its path.
     let _ = fs::remove_file(&new);
     let mut file = File::options().write(true).create_new(true).mode(mode).open(&new)?;
     let mut write = || {
@@ -86,7 +89,7 @@ fn replace_as(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>)
 ///
 /// hushwire and Alertmanager run as users of their own, which must be able to read the files in it.
 pub(crate) fn create_readable_directory(directory: &Path) -> io::Result<()> {
-    // The first parent of a relative path is the empty path.
+    // The recursion over the parents of a relative path ends at the empty path.
     if directory.as_os_str().is_empty() || directory.is_dir() {
         return Ok(());
     }

@@ -4,7 +4,8 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use super::timed_stream::TimedStream;
 
-/// Enough for a list of some thousand containers, or a large Alertmanager configuration.
+/// Maximum size of a response body: enough for a list of a few thousand containers, or a large
+/// Alertmanager configuration.
 const MAX_BODY_LEN: usize = 16 << 20;
 const MAX_HEAD_LEN: usize = 64 << 10;
 const MAX_HEADERS: usize = 64;

@@ -1,4 +1,5 @@
-//! Runs a child process with the ids and the files of another one, or to ask the kernel what a user may read.
+//! Runs a child process as another user: either with the ids, mounts and working directory of
+//! another process, or just to ask the kernel whether that user may read a file.
 
 use std::ffi::CString;
 use std::fs::File;
@@ -37,7 +38,7 @@ impl Ids {
         let ids = self.clone();
         let ask = move || {
             ids.assume()?;
-            // Root keeps its capabilities otherwise.
+            // Drop the capabilities explicitly, because assuming uid 0 would keep them.
             let none = CapabilitySet::empty();
             let sets = CapabilitySets { effective: none, permitted: none, inheritable: none };
             thread::set_capabilities(None, sets)?;
@@ -59,7 +60,8 @@ impl Ids {
     }
 }
 
-/// The state that a child takes over from the other process. Only root can change the namespace and the ids.
+/// The mount namespace, working directory and ids that a child takes over from another process.
+/// Only root can change the namespace and the ids.
 pub(crate) struct Surroundings {
     pub(crate) mount_namespace: Option<File>,
     pub(crate) directory: File,

@@ -1,6 +1,6 @@
 //! Gives lines on standard error their priority in systemd's journal, as `journalctl -p warning` needs.
 //!
-//! The journal removes the prefix, so the text stays the same.
+//! The priority is a prefix such as `<4>`, which the journal removes from the text.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -9,7 +9,8 @@ use tracing::Level;
 
 /// Returns true if standard error is the journal. The first call must precede any sandbox.
 pub(crate) fn is_standard_error() -> bool {
-    // A process inherits the variable even if its standard error was redirected.
+    // Compare the device and inode in `$JOURNAL_STREAM` with standard error, because a process
+    // inherits the variable even if its standard error was redirected.
     static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
         #[expect(clippy::disallowed_methods, reason = "it describes a descriptor of this process")]
         let Some(stream) = std::env::var_os("JOURNAL_STREAM") else { return false };

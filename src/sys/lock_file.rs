@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
 
-/// An exclusive lock. Its file is deleted with it, and no other user can open that.
+/// An exclusive lock on a file that only its owner can open. Dropping the lock deletes the file.
 pub(crate) struct LockFile {
     path: &'static Path,
     _file: File,
@@ -23,7 +23,8 @@ impl LockFile {
                 flock(&file, FlockOperation::LockExclusive)?;
             }
 
-            // The previous owner may have deleted the file meanwhile.
+            // The previous holder may have deleted the file while we waited. A lock on a deleted
+            // file excludes nobody, so try again in that case.
             if file.metadata()?.nlink() > 0 {
                 return Ok(Self { path, _file: file });
             }
@@ -33,7 +34,7 @@ impl LockFile {
 
 impl Drop for LockFile {
     fn drop(&mut self) {
-        // A file that stays locks nothing.
+        // A failure is harmless: closing the file releases the lock, even if the file remains.
         let _ = fs::remove_file(self.path);
     }
 }

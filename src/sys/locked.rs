@@ -68,7 +68,8 @@ fn map(length: usize) -> Option<NonNull<u8>> {
 fn protect(pointer: NonNull<u8>, length: usize) {
     let pointer = pointer.as_ptr();
     let lock = || {
-        // On fault: a page is locked when it is first used, and most pages of a session never are.
+        // `MLOCK_ONFAULT` locks a page only when it is first used. Most pages of a session are
+        // never used.
         // SAFETY: mlock2 changes how the kernel treats these pages, not their contents.
         checked(unsafe { libc::mlock2(pointer.cast(), length, libc::MLOCK_ONFAULT as _) })
     };
@@ -117,12 +118,12 @@ impl<T> Drop for Locked<T> {
     }
 }
 
-// SAFETY: it owns its value, as a Box does.
+// SAFETY: `Locked` owns its value, as a `Box` does.
 unsafe impl<T: Send> Send for Locked<T> {}
 // SAFETY: as above.
 unsafe impl<T: Sync> Sync for Locked<T> {}
 
-/// Overwrites the part of this thread's stack that returned functions have used.
+/// Overwrites the unused part of this thread's stack, where earlier calls may have left secrets.
 pub fn wipe_stack() {
     zeroize::zeroize_stack::<STACK>();
 }

@@ -1,8 +1,9 @@
 //! The log on standard error, which never blocks on a slow reader.
 //!
-//! A pager, a stopped terminal or a hung process can leave standard error full. Gossip must not stop for that: lines are
-//! buffered, and once the buffer is full, further ones are dropped and counted. Other processes, such as a shell, share
-//! standard error, so its flags stay as they are.
+//! A pager, a stopped terminal or a hung process can leave standard error full. Gossip must not
+//! stop for that: lines are buffered, and once the buffer is full, further ones are dropped and
+//! counted. Other processes, such as a shell, share standard error, so we must not set `O_NONBLOCK`
+//! on it.
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -29,7 +30,8 @@ static LOG: Mutex<Option<Log>> = Mutex::new(None);
 /// Wakes [`keep_writing`] when lines are buffered.
 static IS_WAITING: Notify = Notify::const_new();
 
-/// Opens the log, before hushwire drops the privileges that this can need. A closed standard error gets no log.
+/// Opens the log. Call this before dropping privileges, which may be needed to reopen standard
+/// error. If standard error is closed, nothing is logged.
 pub fn start() {
     journal::is_standard_error();
     let stderr = io::stderr().as_fd().try_clone_to_owned();
@@ -57,7 +59,7 @@ impl Write for Writer {
     }
 }
 
-/// Flushes buffered lines as soon as there is a reader.
+/// Keeps retrying to write buffered lines, so that they appear once standard error is read again.
 pub async fn keep_writing() {
     loop {
         IS_WAITING.notified().await;
@@ -81,7 +83,8 @@ pub fn finish() {
 
 struct Log {
     stderr: OwnedFd,
-    /// The pipe or terminal of `stderr`, reopened with our own flags; `None` without permission to open it.
+    /// The pipe or terminal of `stderr`, reopened in non-blocking mode; `None` without permission
+    /// to open it.
     own: Option<OwnedFd>,
     waiting: Vec<u8>,
     /// The number of lines that were dropped after the buffered ones.
@@ -135,7 +138,8 @@ impl Log {
             Err(Errno::NOTSOCK) => {}
             sent => return sent,
         }
-        // Without a descriptor of our own, this is all that keeps the write from blocking.
+        // If standard error could not be reopened in non-blocking mode, only this check keeps the
+        // write from blocking.
         if !self.is_ready(Duration::ZERO) {
             return Err(Errno::AGAIN);
         }
@@ -143,7 +147,7 @@ impl Log {
         rustix::io::write(self.own.as_ref().unwrap_or(&self.stderr), bytes)
     }
 
-    /// Returns true if there is room for a line within this time.
+    /// Waits up to `limit` for standard error to become writable. Returns false on a timeout.
     fn is_ready(&self, limit: Duration) -> bool {
         let limit = Timespec::try_from(limit).ok();
         poll(&mut [PollFd::new(&self.stderr, PollFlags::OUT)], limit.as_ref()) != Ok(0)

@@ -9,17 +9,17 @@ use std::ptr;
 use crate::net::datagram::Source;
 use crate::net::ip::Ecn;
 
-/// Bytes of the three control messages of a datagram: packet information (IPv6 has the larger form), TOS or
-/// traffic class, and segment size.
+/// Total size of the three control messages of a datagram: packet information (IPv6 has the larger
+/// form), TOS or traffic class, and segment size.
 const CONTROL_LEN: usize = space::<libc::in6_pktinfo>() + 2 * space::<libc::c_int>();
 
-/// Returns the bytes of a control message with a value of this type, with padding.
+/// Returns the size of a control message with a value of this type, with padding.
 const fn space<T>() -> usize {
     // SAFETY: CMSG_SPACE is arithmetic on its argument.
     unsafe { libc::CMSG_SPACE(size_of::<T>() as libc::c_uint) as usize }
 }
 
-/// Bytes of a control message's header.
+/// Size of a control message's header.
 const CONTROL_HEADER_LEN: usize =
     // SAFETY: CMSG_LEN is arithmetic on its argument.
     unsafe { libc::CMSG_LEN(0) } as usize;
@@ -39,15 +39,16 @@ impl Control {
         Self { align: [], bytes: [0; CONTROL_LEN] }
     }
 
-    /// Bytes that the kernel may write.
+    /// Size of the buffer, and so the most that the kernel may write to it.
     pub(super) const LEN: usize = CONTROL_LEN;
 
     /// Adds the packet information that makes a datagram leave from `source`.
     ///
-    /// The interface is set only for a link-local source, whose address is ambiguous without it. For any other it would
-    /// force the datagram out of that interface: the kernel then treats an IPv4 destination without a route as a neighbour
-    /// (net/ipv4/route.c, `ip_route_output_key_hash_rcu`: "Assume, that the destination is on link"), and datagrams would
-    /// vanish after a route has moved. Kernel WireGuard, too, sets the address alone.
+    /// The interface is set only for a link-local source, whose address is ambiguous without it.
+    /// For any other source, setting it would force the datagram out of that interface: the kernel
+    /// then treats an IPv4 destination without a route as a neighbour (net/ipv4/route.c,
+    /// `ip_route_output_key_hash_rcu`: "Assume, that the destination is on link"), and datagrams
+    /// would vanish after a route has moved. Kernel WireGuard, too, sets the address alone.
     pub(super) fn put_source(&mut self, source: &Source, message: &mut libc::msghdr) {
         match source.address {
             IpAddr::V4(address) => {
@@ -89,7 +90,8 @@ impl Control {
         let Some(slot) = self.bytes.get_mut(end..end + space::<T>()) else { return };
         // SAFETY: CMSG_LEN is arithmetic.
         let length = unsafe { libc::CMSG_LEN(size_of::<T>() as libc::c_uint) };
-        // SAFETY: this is a structure of integers. musl's has an additional private one.
+        // SAFETY: `cmsghdr` consists of integers, so all zeros is a valid value. A struct literal
+        // would not compile with musl, which adds a private field.
         let mut header: libc::cmsghdr = unsafe { std::mem::zeroed() };
         header.cmsg_len = length as _;
         header.cmsg_level = level;
@@ -120,11 +122,11 @@ impl Control {
 /// The control messages of a received datagram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ancillary {
-    /// The local address at which it arrived, and the interface.
+    /// The local address and the interface at which the datagram arrived.
     pub(super) source: Option<Source>,
     /// The ECN bits of its IP header.
     pub(super) ecn: Ecn,
-    /// Bytes of each joined datagram but the last; `None` for a single datagram.
+    /// Length of each joined datagram but the last; `None` for a single datagram.
     pub(super) segment_size: Option<usize>,
 }
 

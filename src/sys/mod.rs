@@ -40,7 +40,7 @@ pub mod tun;
 pub mod udp;
 pub(crate) mod watchdog;
 
-// Paths of version 0.3.
+// The public paths that these modules had in version 0.3.
 #[doc(hidden)]
 pub use {crate::compat::history::zone, crate::net::vnet, fd_passing as rights};
 
@@ -52,7 +52,8 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Returns the errno of a system call that has returned -1.
+/// Converts the return value of a system call to a `Result`, with errno as the error if it is
+/// negative.
 fn checked<T: PartialOrd + Default>(result: T) -> std::io::Result<T> {
     if result < T::default() { Err(std::io::Error::last_os_error()) } else { Ok(result) }
 }
@@ -62,7 +63,7 @@ pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Makes a child process exit when the thread that spawned it exits, even on SIGKILL.
+/// Makes the kernel kill a child process when the thread that spawned it exits or is killed.
 pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
     let request = || Ok(set_parent_process_death_signal(Some(Signal::KILL))?);
     // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
@@ -75,7 +76,9 @@ pub(crate) fn readable<T: AsRawFd + Into<OwnedFd>>(fd: T) -> std::io::Result<Asy
     unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }.map_err(Into::into)
 }
 
-/// Discards what a nonblocking descriptor has to read. Returns true if there was anything, or the kernel has dropped some.
+/// Reads and discards the pending input of a non-blocking descriptor.
+///
+/// Returns true if there was any input, or an error such as an overflow of the receive buffer.
 pub(crate) fn discard_input(fd: BorrowedFd<'_>) -> bool {
     let mut buffer = [0; 4096];
     let is_input = |_: &u8| rustix::io::read(fd, &mut buffer) != Err(rustix::io::Errno::AGAIN);

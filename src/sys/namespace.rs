@@ -1,6 +1,7 @@
 //! Network namespaces: opens and compares them, and runs code inside.
 //!
-//! Do not keep one open: the descriptor would keep the namespace alive after its container has exited.
+//! Do not keep a namespace open: the descriptor would keep the namespace alive after its container
+//! has exited.
 
 use std::fs::File;
 use std::io;
@@ -11,7 +12,7 @@ use std::thread;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-// The name of versions 0.3 to 0.10.
+// The public name that `PidFd` had in versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use super::pidfd::PidFd as Process;
 

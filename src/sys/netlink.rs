@@ -18,7 +18,7 @@ use rustix::net::{
 use crate::sys;
 use crate::sys::kernel_structs::{IfInfoMsg, InetDiagMsg};
 
-/// Length of the first header.
+/// Length of `struct nlmsghdr`, the first header of every message.
 const HEADER: usize = size_of::<nlmsghdr>();
 
 /// Length of `struct nfgenmsg`, the second header of nftables.
@@ -27,10 +27,11 @@ pub(crate) const NFGENMSG_LEN: usize = 4;
 /// Length of the longest datagram that the kernel sends.
 const DATAGRAM: usize = 32 << 10;
 
-/// Maximum attempts at a dump that changes while the kernel writes it.
+/// How often to try a dump. The kernel interrupts a dump if the listed objects change meanwhile.
 const LISTINGS: usize = 20;
 
-/// Size of the longest transaction: addresses of 300,000 peers.
+/// Size of the send buffer, which must hold a whole nftables transaction. This is enough for the
+/// addresses of 300,000 peers.
 const SEND_BUFFER: usize = 16 << 20;
 
 /// A netlink socket of the network namespace in which it was opened.
@@ -48,7 +49,8 @@ impl Netlink {
     /// Opens a socket for nftables.
     pub fn netfilter() -> io::Result<Self> {
         let new = Self::open(Some(NETFILTER))?;
-        // Without CAP_NET_ADMIN the buffer stays small, and long tables do not fit.
+        // Enlarging the buffer needs CAP_NET_ADMIN. Without it the socket still works, but a large
+        // transaction does not fit.
         let _ = sockopt::set_socket_send_buffer_size_force(&new.0, SEND_BUFFER);
         Ok(new)
     }
@@ -67,7 +69,8 @@ impl Netlink {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let kind = SocketType::RAW;
         let socket = rustix::net::socket_with(AddressFamily::NETLINK, kind, flags, protocol)?;
-        // Allows listing the routes or addresses of one interface instead of all.
+        // With strict checking, the kernel applies the filter in a dump request, so we can list the
+        // routes or addresses of just one interface.
         sys::set_option(socket.as_fd(), libc::SOL_NETLINK, libc::NETLINK_GET_STRICT_CHK, 1)?;
         Ok(Self(socket))
     }
@@ -107,7 +110,8 @@ impl Netlink {
     }
 
     fn receive(&self) -> io::Result<Option<Vec<u8>>> {
-        // On the stack: musl maps and unmaps a heap buffer of this size for each call.
+        // The buffer is on the stack, because musl would map and unmap a heap buffer of this size
+        // in each call.
         let mut buffer = [MaybeUninit::uninit(); DATAGRAM];
         match rustix::net::recv(&self.0, &mut buffer, RecvFlags::empty()) {
             Ok(((received, _), _)) => Ok(Some(received.to_vec())),
@@ -172,7 +176,8 @@ fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<Answer<'_>>> 
 /// Returns the sequence number of this process's requests. Notifications repeat it, so that the process recognizes its own
 /// changes.
 ///
-/// `nft` counts its requests from 0, and hushwire has PID 1 in a container.
+/// The number is the PID with the top bit set. The PID alone could collide with the numbers of
+/// `nft`, which counts from 0, because hushwire has PID 1 in a container.
 fn own_number() -> u32 {
     1 << 31 | std::process::id()
 }
@@ -356,7 +361,9 @@ impl ChangeMonitor {
     /// Subscribes in the namespace of the calling thread.
     pub fn subscribe() -> io::Result<Self> {
         let netlink = Netlink::route()?;
-        // A router can have thousands of changes a second. The kernel drops those that do not fit, and reports the overflow.
+        // Keep the buffer small: a router can have thousands of changes a second, and we only need
+        // to know that there was one. The kernel drops the notifications that do not fit, and
+        // reports the overflow.
         sockopt::set_socket_recv_buffer_size(&netlink.0, 4096)?;
         let addresses = libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
         let routes = libc::RTMGRP_IPV4_ROUTE | libc::RTMGRP_IPV6_ROUTE;
@@ -391,7 +398,8 @@ pub(crate) fn changed_ipsec_policies() -> io::Result<OwnedFd> {
     Ok(netlink.0)
 }
 
-/// Returns a socket that gets a message for each UDP socket on a port that is closed, as `ss --events` does.
+/// Returns a netlink socket that gets a message whenever a UDP socket with this local port is
+/// closed, as `ss --events` does.
 pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
     use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET};
     /// `SKNLGRP_INET_UDP_DESTROY` and `SKNLGRP_INET6_UDP_DESTROY`, as a mask.
@@ -399,7 +407,8 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
     const PORT: u32 = (HEADER + offset_of!(InetDiagMsg, id.sport)) as u32;
 
     let netlink = Netlink::sockets()?;
-    // Without the filter, each DNS lookup on the host would send a message.
+    // Filter by port in the kernel. Otherwise each DNS lookup on the host would cause a message
+    // when it closes its socket.
     let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
     let mut program = [
         step(BPF_LD | BPF_H | BPF_ABS, 0, PORT),
@@ -421,7 +430,8 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
 fn link(message: &Answer<'_>) -> Option<Link> {
     let is_gone = message.kind == i32::from(libc::RTM_DELLINK);
     let [family] = bytes_at(message.body, offset_of!(IfInfoMsg, family)).ok()?;
-    // A bridge uses the same messages for its ports.
+    // Accept only link messages with `AF_UNSPEC`. A bridge sends the same message types about its
+    // ports, with another family.
     if !is_gone && message.kind != i32::from(libc::RTM_NEWLINK) || family != libc::AF_UNSPEC as u8 {
         return None;
     }

@@ -52,8 +52,9 @@ impl Notifier {
         fd_passing::send(self.0.as_fd(), lines.as_bytes(), &[])
     }
 
-    /// Stores a copy of a descriptor with the manager, in place of the one with the same name. The next start of
-    /// this service gets it, if the manager stores any (`FileDescriptorStoreMax=`).
+    /// Stores a copy of a descriptor with the service manager, replacing any descriptor of the same
+    /// name. The next start of this service inherits it, if the unit sets
+    /// `FileDescriptorStoreMax=`.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! Runs blocking work concurrently. A new thread has the network namespace of the one that starts it.
+//! Runs blocking work concurrently. A new thread has the network namespace of the thread that
+//! starts it.
 
 use std::thread::{self, ScopedJoinHandle};
 

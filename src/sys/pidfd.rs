@@ -1,4 +1,4 @@
-//! A descriptor of another process (pidfd), such as the first one of a container.
+//! A descriptor that refers to another process (pidfd), such as a container's first process.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -14,7 +14,7 @@ use super::namespace::Namespace;
 #[derive(Clone, Debug)]
 pub struct PidFd {
     number: i32,
-    /// Keeps neither the process nor its namespaces alive.
+    /// The pidfd. Holding it keeps neither the process nor its namespaces alive.
     fd: Arc<OwnedFd>,
 }
 
@@ -56,23 +56,27 @@ impl PidFd {
         Ok(rustix::io::retry_on_intr(|| poll(fds, limit))? > 0)
     }
 
-    /// Returns the path of its network namespace, as long as it runs.
+    /// Returns the path of the process's network namespace, which is valid only while the process
+    /// runs.
     pub fn path(&self) -> PathBuf {
         format!("/proc/{}/ns/net", self.number).into()
     }
 
-    /// Opens its network namespace; `None` if it is exiting or has exited.
+    /// Opens the process's network namespace; `None` if the process is exiting or has exited.
     ///
     /// # Errors
     /// `EACCES` without `CAP_SYS_PTRACE`.
     pub fn namespace(&self) -> io::Result<Option<Namespace>> {
         let opened = Namespace::open(&self.path());
-        // An exiting process drops its namespaces before its pidfd becomes readable. A hidden process has no directory.
+        // An exiting process drops its namespaces before its pidfd becomes readable, but still has
+        // its directory in /proc. If that directory is missing too, the process may be running but
+        // hidden from us, which is an error.
         let is_exiting =
             opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
                 && Path::new(&format!("/proc/{}", self.number)).exists();
 
-        // Its PID cannot be reused while it runs, so check after opening the path.
+        // Check for an exit only after opening the path. If the process still runs now, its PID was
+        // not reused, and we have opened the right namespace.
         if is_exiting || self.has_ended() { Ok(None) } else { opened.map(Some) }
     }
 }
@@ -102,7 +106,8 @@ mod tests {
         let running = PidFd::find(process::id().cast_signed()).unwrap();
         assert!(running.namespace().unwrap().is_some());
 
-        // The state between the two steps of an exit: a zombie's files in /proc, and a pidfd that is not readable yet.
+        // Simulate a process in the middle of its exit: a zombie's files in /proc, and a pidfd that
+        // is not readable yet.
         let mut zombie = Command::new("true").spawn().unwrap();
         let number = zombie.id().cast_signed();
         PidFd::find(number).unwrap().wait_for_end().unwrap();

@@ -1,4 +1,5 @@
-//! Detects a system container, where advice for a host or for Docker does not help.
+//! Detects a system container (LXC or systemd-nspawn), in which error messages must suggest other
+//! fixes than on a host or in Docker.
 
 use std::fs;
 
@@ -15,7 +16,8 @@ pub(crate) enum Platform {
 impl Platform {
     /// Reads the name that a container manager passes to PID 1 (<https://systemd.io/CONTAINER_INTERFACE>).
     pub(crate) fn detect() -> Self {
-        // Only root can read the environment, so systemd publishes the value.
+        // Try systemd's copy of the value first, because only root can read the environment of PID
+        // 1.
         let manager = fs::read_to_string("/run/systemd/container").ok().or_else(|| {
             let environment = fs::read("/proc/1/environ").ok()?;
             let mut variables = environment.split(|byte| *byte == 0);

@@ -57,12 +57,13 @@ mod seccomp {
 pub struct Rights {
     /// Names of its capabilities.
     pub capabilities: Vec<String>,
-    /// Names of the capabilities in its bounding set. It cannot regain them, because it gets no new privileges.
+    /// Names of the capabilities in the process's bounding set. `no_new_privs` keeps the process
+    /// from regaining them.
     #[serde(default)]
     pub bounding: Vec<String>,
     /// How far Landlock restricts its access to files.
     pub landlock: Landlock,
-    /// True if system calls are refused.
+    /// True if a seccomp filter restricts the process's system calls.
     #[serde(default)]
     pub seccomp: bool,
 }
@@ -133,13 +134,13 @@ pub fn drop_rights(keep: CapabilitySet) -> Result<(), SandboxError> {
 fn keep_only(keep: CapabilitySet) -> rustix::io::Result<()> {
     thread::clear_ambient_capability_set()?;
     let before = thread::capabilities(None)?;
-    // Otherwise root gets all capabilities of the bounding set with each program that it executes. Changing the set takes
-    // CAP_SETPCAP; a process without it has few capabilities to drop.
+    // Empty the bounding set, or root would regain its capabilities with each program that it
+    // executes. This needs CAP_SETPCAP; a process without that capability has few others to drop.
     if before.permitted.contains(CapabilitySet::SETPCAP) {
         let effective = before.effective | CapabilitySet::SETPCAP;
         thread::set_capabilities(None, CapabilitySets { effective, ..before })?;
         let locked = CapabilitiesSecureBits::NO_ROOT | CapabilitiesSecureBits::NO_ROOT_LOCKED;
-        // A locked bit cannot be changed, which is not an error.
+        // This fails if the secure bits are already locked, which is no reason to stop.
         let _ = thread::set_capabilities_secure_bits(thread::capabilities_secure_bits()? | locked);
         for capability in (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit)) {
             if thread::capability_is_in_bounding_set(capability).unwrap_or(false) {
@@ -206,23 +207,26 @@ pub(crate) fn only_connect_to(paths: &[&str]) -> Result<(), SandboxError> {
 /// # Errors
 /// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not an error.
 pub(crate) fn only_standard_streams() -> Result<(), SandboxError> {
-    // The command's caller may have left descriptors open. Before Linux 5.9 they stay, and the filter denies reading them.
+    // Close the descriptors that the command's caller may have left open. Before Linux 5.9 this
+    // call fails, but the seccomp filter still denies reading them.
     // SAFETY: this process has opened nothing yet, so no value owns one of these descriptors.
     unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, 0) };
-    // The parent has the same capabilities, and needs CAP_KILL to stop a process of another user.
+    // Become `nobody` only if we also have CAP_KILL. Our parent has the same capabilities as we do,
+    // and without CAP_KILL it could not stop a process of another user.
     let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
     drop_rights(needed)?;
     if thread::capabilities(None).is_ok_and(|sets| sets.effective.contains(needed)) {
         become_nobody();
     }
-    // A change of user resets the flag against core dumps, and the signal.
+    // A change of user resets the dumpable flag and the parent-death signal, so set both after it.
     drop_rights(CapabilitySet::empty())?;
     step("its lifetime", set_parent_process_death_signal(Some(Signal::KILL)))?;
     confine(&Files::default())?;
     step("system calls", seccomp::restrict_to_standard_streams()).map(|_| ())
 }
 
-/// Changes to the user and group `nobody`, as far as the user namespace has them.
+/// Changes to the user and group `nobody`. An id that the user namespace does not map stays
+/// unchanged.
 fn become_nobody() {
     const NOBODY: u32 = 65534;
     let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));

@@ -9,14 +9,15 @@ const SHORTEST_SLICE: u64 = 100_000;
 
 /// Gives the calling thread short time slices.
 ///
-/// It gets no more CPU time, but runs as soon as it wakes up, where it would otherwise wait for up to 3 ms until another
-/// process has used its slice. Linux before 6.12 ignores this.
+/// The thread gets no more CPU time in total, but runs as soon as it wakes up. Otherwise it would
+/// wait up to 3 ms for another process to finish its slice. Linux before 6.12 ignores this.
 ///
 /// # Errors
 /// The error of sched_setattr(2), which a sandbox may refuse. Nothing has changed then.
 pub fn take_short_slices() -> io::Result<()> {
     let mut attributes = attributes()?;
-    // The operator has chosen another policy for hushwire, such as `CPUSchedulingPolicy=` in its unit.
+    // Change nothing if the operator has chosen another policy, for example with
+    // `CPUSchedulingPolicy=` in the unit.
     if attributes.sched_policy != libc::SCHED_OTHER as u32 {
         return Ok(());
     }
@@ -52,7 +53,7 @@ mod tests {
             let before = attributes().unwrap();
             take_short_slices().unwrap();
             let after = attributes().unwrap();
-            // 0 before Linux 6.12.
+            // Before Linux 6.12, the kernel always reports a slice of 0.
             let expected = if before.sched_runtime == 0 { 0 } else { SHORTEST_SLICE };
             assert_eq!(after.sched_runtime, expected);
             let priority = |it: &libc::sched_attr| (it.sched_policy, it.sched_nice);

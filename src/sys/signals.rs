@@ -1,6 +1,8 @@
-//! Signals for a process that stands in for another one, or must finish a change before it exits.
+//! Signal handling for a process that supervises a child in its place, or that must finish a change
+//! before it exits.
 //!
-//! They are blocked instead of handled, so that one which arrives just before an exec is not lost.
+//! The signals are blocked instead of handled, so that a signal that arrives just before an exec is
+//! not lost.
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -12,7 +14,8 @@ use rustix::process::Signal;
 
 use super::checked;
 
-/// Signals that stay pending until [`Blocked::wait`] takes them. New threads and child processes inherit that.
+/// Signals that stay pending until [`Blocked::wait`] takes them. New threads and child processes
+/// inherit the signal mask.
 pub(crate) struct Blocked(libc::sigset_t);
 
 impl Blocked {
@@ -66,7 +69,8 @@ pub(crate) fn exit_like(status: ExitStatus) -> ! {
     }
 }
 
-/// Terminates by a signal. PID 1 in a container cannot, and uses the exit code that a shell would report.
+/// Terminates this process by a signal. PID 1 in a container cannot kill itself, so it exits with
+/// 128 plus the signal's number, as a shell would report.
 pub(crate) fn die_of(signal: Signal) -> ! {
     let _ = mask(libc::SIG_UNBLOCK, &set_of([signal]));
     let _ = rustix::process::kill_process(rustix::process::getpid(), signal);

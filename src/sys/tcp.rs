@@ -56,7 +56,8 @@ fn listen_for(family: Family, port: u16, fwmark: u32) -> io::Result<TcpListener>
 /// Opens a socket for a connection.
 ///
 /// # Errors
-/// Fails without the family, or if a `fwmark` is requested without `CAP_NET_ADMIN`.
+/// Fails if the machine lacks this address family, or if a `fwmark` is requested without
+/// `CAP_NET_ADMIN`.
 pub fn open(family: Family, fwmark: u32) -> io::Result<OwnedFd> {
     let domain = match family {
         Family::V4 => AddressFamily::INET,

@@ -21,7 +21,7 @@ pub enum CreateError {
     /// `/dev/net/tun` cannot be opened.
     Device(io::Error),
     /// The driver refused: `EPERM` without `CAP_NET_ADMIN`, `EBUSY` while another process holds the
-    /// interface, `EINVAL` if the interface is not a TUN or has other queues.
+    /// interface, `EINVAL` if the interface is not a TUN or is a multi-queue TUN.
     Interface(io::Error),
 }
 
@@ -37,9 +37,10 @@ pub struct Tun {
 
 /// Where a packet begins in the buffer of [`Tun::recv`], with or without a header before it.
 pub const HEADROOM: usize = VnetHeader::LEN;
-/// The most parts of one packet in [`Tun::send`], not counting its header.
+/// Maximum number of slices that [`Tun::send`] writes for one packet, not counting the virtio
+/// header.
 pub const MAX_PARTS: usize = 64;
-// The name of version 0.3.
+// The public name that this constant had in version 0.3.
 #[doc(hidden)]
 pub use self::MAX_PARTS as MOST_PARTS;
 
@@ -59,7 +60,7 @@ impl Tun {
     ///
     /// # Errors
     ///
-    /// Fails if no descriptor is left.
+    /// Fails if the open file limit is reached.
     pub fn try_clone(&self) -> io::Result<Self> {
         let Self { name, headers, offload, .. } = self;
         let fd = self.fd.try_clone()?;
@@ -88,12 +89,14 @@ impl Tun {
     ///
     /// # Errors
     ///
-    /// Fails if it is not a TUN device with an interface, or if packet information precedes its packets.
+    /// Fails if the descriptor is not a TUN device with an interface, or was opened without
+    /// `IFF_NO_PI`.
     pub fn from_fd(fd: OwnedFd) -> io::Result<Self> {
         let tun = Self::from_claimed(fd)?;
-        // TUNGETIFF does not show IFF_NO_PI: it reports IFF_NOFILTER in the same bit. So write four zeros. With
-        // packet information they are an empty packet; without, a packet of IP version 0, which
-        // drivers/net/tun.c (`tun_get_user`) refuses with EINVAL. The interface counts one dropped packet.
+        // Check for IFF_NO_PI by writing four zero bytes, because TUNGETIFF reports IFF_NOFILTER in
+        // the same bit. Without IFF_NO_PI, the bytes are the packet information of an empty packet.
+        // With it, they are a packet of IP version 0, which drivers/net/tun.c (`tun_get_user`)
+        // refuses with EINVAL. The interface counts one dropped packet.
         match tun.send(&VnetHeader::default(), std::iter::once(&[0; 4][..])) {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(tun),
             _ => Err(invalid(
@@ -102,7 +105,7 @@ impl Tun {
         }
     }
 
-    /// Adopts a descriptor of [`claim`], which never has packet information.
+    /// Adopts a descriptor without checking for `IFF_NO_PI`, which [`claim`] always sets.
     pub(super) fn from_claimed(fd: OwnedFd) -> io::Result<Self> {
         let Interface { name, flags } = interface_of(fd.as_fd())
             .map_err(|error| invalid(format!("not an attached TUN descriptor ({error})")))?;
@@ -157,7 +160,8 @@ impl Tun {
     ) -> io::Result<()> {
         let header = header.to_bytes();
         let header: &[u8] = if self.headers { &header } else { &[] };
-        // A single packet does not need the array of slices for a coalesced one.
+        // For a single packet, avoid initializing the large array of slices that a coalesced packet
+        // needs.
         if parts.len() <= 1 {
             self.write::<2>(header, parts)
         } else {
@@ -191,7 +195,8 @@ impl AsFd for Tun {
 
 /// Opens `/dev/net/tun`, which has no interface yet.
 ///
-/// Separate from [`claim`] because `EPERM` has a different fix in each.
+/// This is separate from [`claim`] because both can fail with `EPERM`, and the operator needs a
+/// different fix for each.
 pub(super) fn open_device() -> io::Result<OwnedFd> {
     // std adds O_CLOEXEC.
     let mut options = OpenOptions::new();
@@ -199,8 +204,8 @@ pub(super) fn open_device() -> io::Result<OwnedFd> {
     Ok(options.open("/dev/net/tun")?.into())
 }
 
-/// Creates the interface of an opened `/dev/net/tun`, or attaches to a persistent one. A header precedes each packet if the
-/// kernel supports it.
+/// Creates the interface of an opened `/dev/net/tun`, or attaches to a persistent one. A virtio
+/// header precedes each packet if the kernel supports it.
 pub(super) fn claim(device: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     match claim_with(device, name, libc::IFF_VNET_HDR) {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => claim_with(device, name, 0),
@@ -210,7 +215,7 @@ pub(super) fn claim(device: BorrowedFd<'_>, name: &str) -> io::Result<()> {
 
 fn claim_with(device: BorrowedFd<'_>, name: &str, flags: libc::c_int) -> io::Result<()> {
     let mut request = empty_request();
-    // The last byte stays 0.
+    // The name must leave room for its terminating NUL.
     if name.is_empty() || name.len() >= request.ifr_name.len() || name.contains('\0') {
         return Err(invalid(format!("an interface name has 1 to 15 bytes, not {name:?}")));
     }
@@ -223,10 +228,12 @@ fn claim_with(device: BorrowedFd<'_>, name: &str, flags: libc::c_int) -> io::Res
         .map(|_| ())
 }
 
-/// Enables segmentation and checksum offload, and returns which packets may be coalesced in turn.
+/// Enables segmentation and checksum offload, and returns which packets we may coalesce when
+/// writing.
 ///
-/// The kernel accepts all feature bits or none. It supports UDP since Linux 6.2, and in a sandbox perhaps none, which is no
-/// reason to fail.
+/// The kernel rejects the whole request if it lacks one feature, so this tries the larger set
+/// first. UDP offload needs Linux 6.2. A sandboxed kernel may have no offload at all, which is not
+/// an error.
 fn offload(fd: BorrowedFd<'_>) -> io::Result<Offload> {
     let length = VnetHeader::LEN as libc::c_int;
     // SAFETY: TUNSETVNETHDRSZ reads one int, which outlives the call; the descriptor is open.
@@ -283,15 +290,17 @@ pub struct Owner {
     pub pid: u32,
     /// Its name, as `/proc/PID/comm` has it.
     pub command: String,
-    /// True if it is in the network namespace of the calling thread; its device then most likely is, too.
+    /// True if the process is in the network namespace of the calling thread. Its TUN device is
+    /// then most likely there too.
     pub here: bool,
 }
 
 /// Finds another process that holds a TUN device of this name, for an error message.
 ///
-/// The kernel names the interface in `/proc/PID/fdinfo` (`iff:`, drivers/net/tun.c), but not its network namespace.
-/// A process in our own is preferred; another one may hold a device of the same name elsewhere. Processes of other
-/// PID namespaces or users are not visible.
+/// The kernel names the interface in `/proc/PID/fdinfo` (`iff:`, drivers/net/tun.c), but not its
+/// network namespace. A process in our own network namespace is preferred, because a process
+/// elsewhere may hold a different device of the same name. Processes of other PID namespaces or
+/// users are not visible.
 pub fn owner(name: &str) -> Option<Owner> {
     let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
     let own = namespace("self");
@@ -321,7 +330,8 @@ pub(crate) fn namespace_held_by(pid: u32, name: &str) -> Option<OwnedFd> {
         fs::read_to_string(descriptor.path()).ok().filter(|info| names_interface(info, name))?;
         let number = descriptor.file_name().to_str()?.parse().ok()?;
         let copy = pidfd_getfd(&process, number, PidfdGetfdFlags::empty()).ok()?;
-        // The process may have reused the number since.
+        // Check the copy: the process may have reused the descriptor number since we read its
+        // fdinfo.
         interface_of(copy.as_fd()).ok().filter(|interface| interface.name == name)?;
         namespace_of(copy.as_fd()).ok()
     })

@@ -22,11 +22,15 @@ mod receive;
 
 pub use receive::Received;
 
-/// Bytes of a socket's receive buffer. The kernel doubles them and charges 2,304 bytes for a full datagram, so 7,200
-/// datagrams fit: all the gossip that is resent after an outage, and what many TCP streams send while the packet loop waits
-/// for a CPU. Gossip waits behind them, so more would do harm on a slow machine.
+/// Size of a socket's receive buffer, in bytes.
+///
+/// The kernel doubles this value and charges 2,304 bytes for a full datagram, so 7,200 datagrams
+/// fit. That is enough for all gossip that is resent after an outage, and for what many TCP streams
+/// send while the packet loop waits for a CPU. A larger buffer would delay gossip on a slow
+/// machine, because gossip queues behind the other datagrams.
 const RECEIVE_BUFFER: libc::c_int = 8 << 20;
-/// Bytes of its send buffer. On a slow uplink, gossip waits behind all that is in it.
+/// Size of a socket's send buffer, in bytes. It is smaller than the receive buffer, because on a
+/// slow uplink gossip queues behind everything in it.
 const SEND_BUFFER: libc::c_int = 2 << 20;
 
 /// Number of free ports to try when the port chosen for IPv4 is taken for IPv6.
@@ -43,9 +47,9 @@ pub const SOCKETS: usize = 2;
 /// The address family of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Family {
-    /// The IPv4 one.
+    /// IPv4.
     V4,
-    /// The IPv6 one.
+    /// IPv6.
     V6,
 }
 
@@ -79,7 +83,8 @@ impl fmt::Display for Family {
 pub enum Sent {
     /// From the requested source.
     AsAsked,
-    /// From another source, because the sticky one or its route is gone: forget it.
+    /// From a source address that the kernel chose, because the requested address or its route is
+    /// gone. The caller should forget the endpoint's sticky source.
     WithoutSource,
 }
 
@@ -92,8 +97,8 @@ pub struct Udp {
 }
 
 impl Udp {
-    /// Opens the sockets in the network namespace of the calling thread, without families that it does not have.
-    /// Port 0 chooses a port that is free in both.
+    /// Opens a socket for each address family that the calling thread's network namespace supports.
+    /// Port 0 chooses a port that is free in both families.
     ///
     /// # Errors
     ///
@@ -184,10 +189,12 @@ impl Udp {
 
     /// Sends datagrams with one system call, or one by one where the path does not support that.
     ///
-    /// The kernel or the network card segments them (`UDP_SEGMENT`, udp(7)). They leave from the endpoint's sticky source,
-    /// or from the source of the route when the kernel refuses that one, as in drivers/net/wireguard/socket.c. The kernel
-    /// refuses a source whose address is gone, but not one whose route has moved. Each repeated handshake therefore forgets
-    /// the source.
+    /// The kernel or the network card segments the datagrams (`UDP_SEGMENT`, udp(7)). They leave
+    /// from the endpoint's sticky source. If the kernel refuses that address, they leave from the
+    /// route's default source, as in drivers/net/wireguard/socket.c.
+    ///
+    /// The kernel refuses a source address that was removed, but still accepts it after its route
+    /// has moved. The tunnel therefore forgets the sticky source whenever it repeats a handshake.
     ///
     /// # Errors
     /// The error of sendmsg(2): `WouldBlock` if the send buffer is full. `Unsupported` without a socket of the
@@ -230,7 +237,8 @@ fn open(family: Family, port: u16, fwmark: u32) -> io::Result<Option<OwnedFd>> {
                  roll that out"
             ),
             Some(libc::EPERM) if fwmark != 0 => "; a fwmark needs CAP_NET_ADMIN".to_owned(),
-            // From bind(2). A running hushwire cannot get the capability.
+            // bind(2) has refused a privileged port. The fix includes a restart, because a running
+            // hushwire cannot gain the capability.
             Some(libc::EACCES) => format!("; {LOW_PORT}"),
             _ => String::new(),
         };
@@ -348,7 +356,8 @@ fn empty_message() -> libc::msghdr {
     unsafe { mem::zeroed() }
 }
 
-/// Returns true if the datagram may be sent from another source.
+/// Returns true if the source address may have caused a send error, so that another source may
+/// work.
 ///
 /// `EINVAL`: the address is gone (`ip_route_output_key_hash_rcu`, `ip6_datagram_send_ctl`); `ENODEV`: the
 /// interface of a link-local address is gone; the others: there is no route from this address, or the interface
@@ -375,14 +384,16 @@ fn refuses_segmentation(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE))
 }
 
-/// Sockets that return path MTUs. Marked sockets are opened by the process that has `CAP_NET_ADMIN`.
+/// Sockets for asking the kernel about path MTUs. Setting a firewall mark needs `CAP_NET_ADMIN`, so
+/// the parent opens the marked sockets for the worker.
 #[derive(Debug, Default)]
 pub struct Paths {
     marked: Vec<UdpSocket>,
 }
 
 impl Paths {
-    /// Opens a socket for each family if there is a mark; other sockets are opened when they are needed.
+    /// Opens a marked socket for each family, unless `fwmark` is 0. Unmarked sockets are opened on
+    /// demand.
     pub fn open(fwmark: u32) -> Self {
         let families = [Family::V4, Family::V6].into_iter().filter(|_| fwmark != 0);
         Self { marked: families.filter_map(|family| probe(family, fwmark).ok()).collect() }

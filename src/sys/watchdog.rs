@@ -1,4 +1,5 @@
-//! A timer that two processes share. One keeps postponing it, and the other sleeps until it expires.
+//! A watchdog timer that two processes share. The supervised process keeps postponing it, and the
+//! supervisor sleeps until it expires.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -7,7 +8,8 @@ use std::time::Duration;
 use rustix::event::Timespec;
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags};
 
-/// The longest time between two calls of [`feed`]. It is above the interval of keepalives, which wake the caller anyway.
+/// The longest time between two calls of [`feed`]. It is longer than the keepalive interval, so
+/// that feeding needs no wakeup of its own.
 pub(crate) const FEED_INTERVAL: Duration = Duration::from_millis(1100);
 /// The time after [`feed`] at which the timer expires.
 const TIMEOUT: Timespec = Timespec { tv_sec: 1, tv_nsec: 500_000_000 };
@@ -20,7 +22,7 @@ pub(crate) fn create() -> io::Result<OwnedFd> {
 /// Starts or postpones the timer.
 pub(crate) fn feed(timer: impl AsFd) {
     let time = Itimerspec { it_interval: Timespec::default(), it_value: TIMEOUT };
-    // It fails only for another kind of descriptor.
+    // This call can fail only if the descriptor is not a timer.
     let _ = time::timerfd_settime(timer, TimerfdTimerFlags::empty(), &time);
 }
 

@@ -36,7 +36,7 @@ pub(super) fn restrict(files: &Files) -> io::Result<Landlock> {
 }
 
 fn build(files: &Files) -> Result<Landlock, Refusal> {
-    // Version 5 restricts truncation (since 3) and ioctl on devices (since 5).
+    // Landlock's ABI 5 also covers truncation (since ABI 3) and ioctl on devices.
     let all = AccessFs::from_all(ABI::V5);
     let ruleset = Ruleset::default().set_compatibility(CompatLevel::BestEffort);
     let mut rules = ruleset.handle_access(all)?.create()?;
@@ -74,8 +74,8 @@ pub(super) fn restrict_writing() -> io::Result<()> {
 
 /// Prevents the calling thread, and what it starts later, from reading the files at or below some paths.
 ///
-/// Landlock can only allow, and name services read files anywhere. So this allows every other entry of each directory
-/// that leads to a hidden path.
+/// Landlock has only allow rules, and NSS modules may read files anywhere. So in each ancestor
+/// directory of a hidden path, this allows all entries that do not lead to a hidden path.
 ///
 /// # Errors
 ///
@@ -89,14 +89,14 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
     let ancestors: BTreeSet<_> = hidden.iter().flat_map(|path| path.ancestors()).collect();
     let directories = ancestors.iter().filter(|directory| !is_hidden(directory));
     let entries = directories.filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
-    // The rule for a symbolic link would apply to its target.
+    // Skip symbolic links: a rule for a link would allow its target, which may be hidden.
     let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| !it.is_symlink()));
     let others = entries.map(|entry| entry.path()).filter(|it| !ancestors.contains(it.as_path()));
     let restrict = || {
         let ruleset = Ruleset::default().set_compatibility(CompatLevel::BestEffort);
         let mut rules = ruleset.handle_access(AccessFs::ReadFile)?.create()?;
         for opened in others.filter_map(|path| PathFd::new(path).ok()) {
-            // Some files take no rule, such as a mounted namespace.
+            // Ignore errors: Landlock refuses rules for some files, such as a mounted namespace.
             let _ = (&mut rules).add_rule(PathBeneath::new(opened, AccessFs::ReadFile));
         }
         rules.restrict_self()?;
@@ -125,8 +125,10 @@ pub(super) fn restrict_sockets(allowed: &[&str]) -> io::Result<()> {
     restrict().map_err(io::Error::other)
 }
 
-/// Allows access to a path and everything below it. A missing path is skipped; one that cannot be opened because of the open
-/// file limit is an error, since it would be missed later.
+/// Allows access to a path and everything below it.
+///
+/// A missing path is skipped. But reaching the open file limit is an error, because the path may
+/// exist, and the process would later be denied access to it.
 fn allow(
     rules: RulesetCreated,
     path: &Path,

@@ -1,8 +1,11 @@
-//! Denies the system calls by which root reaches other processes and root's files without a capability (seccomp(2)).
+//! Denies the system calls with which uid 0, even without capabilities, can interfere with other
+//! processes and with root's files (seccomp(2)).
 //!
-//! This is a deny list. Which calls a process makes depends on the C library and the kernel, and an allow list that
-//! missed one would stop gossip, perhaps months later. A denied call fails with `ENOSYS`, for which C libraries have
-//! fallbacks. Calls newer than the list are denied too. Only the decoder, which does nothing but compute, has an allow list.
+//! This is a deny list. Which calls a process makes depends on the C library and the kernel, and an
+//! allow list that missed one would stop gossip, perhaps months later. A denied call fails with
+//! `ENOSYS`, for which C libraries have fallbacks. Calls newer than the list are denied too. Only
+//! the process that decodes Alertmanager's state, which does nothing but compute, has an allow
+//! list.
 //!
 //! This file is compiled only for the architectures of [`ARCHITECTURE`]; others have no filter.
 
@@ -12,7 +15,8 @@ use libc::{c_long, sock_filter};
 
 use crate::sys::checked;
 
-/// The `AUDIT_ARCH_…` of linux/audit.h. The same kernel numbers the calls of another architecture differently.
+/// This architecture's `AUDIT_ARCH_…` value from linux/audit.h. The filter checks it, because a
+/// kernel may also accept the system calls of another architecture, whose numbers differ.
 const ARCHITECTURE: u32 = {
     const LITTLE_ENDIAN: u32 = 0x4000_0000;
     const BITS_64: u32 = 0x8000_0000;
@@ -27,12 +31,15 @@ const ARCHITECTURE: u32 = {
     };
     LITTLE_ENDIAN | machine
 };
-/// `fchmodat2`, the first call that the list has not reviewed. The calls of x32 have higher numbers too.
+/// The number of `fchmodat2`, the first system call that is newer than the deny list. All calls
+/// from this number on are denied, which includes the x32 ABI.
 const FIRST_UNKNOWN: u32 = 452;
-/// 32-bit ARM has private calls from here on, such as `set_tls`.
+/// The first number of 32-bit ARM's private system calls, such as `set_tls`. They are exempt from
+/// [`FIRST_UNKNOWN`].
 const ARM_PRIVATE: u32 = 0x000f_0000;
 
-// Missing in the `libc` crate for some architectures. The values are the same on all of these.
+// The `libc` crate lacks these constants for some architectures. Their values are the same on all
+// architectures that have this filter.
 const F_SETSIG: u32 = 10;
 const F_SETOWN_EX: u32 = 15;
 const FIOSETOWN: u32 = 0x8901;
@@ -57,14 +64,15 @@ struct Word(u32);
 const NUMBER: Word = Word(0);
 const ARCH: Word = Word(4);
 
-/// Returns the lower half of an argument, counted from 0. For an `int`, the kernel ignores the upper half.
+/// Returns the offset of the lower 32 bits of a system call's argument; `index` counts from 0. For
+/// an `int`, the kernel ignores the upper bits.
 const fn argument(index: u32) -> Word {
     Word(16 + 8 * index)
 }
 
 /// Restricts the calling thread, and the threads and processes that it starts. Returns false if the kernel has no filters.
 ///
-/// An isolated process can neither run a program nor reach a Unix socket.
+/// With `is_isolated`, the process can also neither run a program nor reach a Unix socket.
 ///
 /// # Errors
 /// The error of prctl(2).
@@ -87,7 +95,8 @@ fn install(mut program: Vec<sock_filter>) -> io::Result<bool> {
     let length = program.len().try_into().map_err(io::Error::other)?;
     let filter = libc::sock_fprog { len: length, filter: program.as_mut_ptr() };
     let (mode, address) = (libc::SECCOMP_MODE_FILTER as libc::c_ulong, &raw const filter);
-    // Without this flag, Linux before 5.16 enables slow Spectre mitigations. systemd's own filter may deny the call.
+    // Prefer seccomp(2) with `SPEC_ALLOW`: without that flag, Linux before 5.16 enables slow
+    // Spectre mitigations. systemd's own filter may deny seccomp(2), so fall back to prctl(2).
     let (set, fast) = (libc::SECCOMP_SET_MODE_FILTER, libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW);
     // SAFETY: the kernel copies `len` instructions, which live through the call.
     let result = unsafe { libc::syscall(libc::SYS_seccomp, set, fast, address) };
@@ -107,7 +116,7 @@ fn isolation_rules() -> [Rule; 4] {
     let families = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK];
     [
         (libc::SYS_socket, families.map(|it| Condition::IsNot(argument(0), it as u32)).into()),
-        // A socket of a pair can send to other sockets as well.
+        // Deny socketpair too, because its datagram sockets can send to any other Unix socket.
         (libc::SYS_socketpair, Vec::new()),
         (libc::SYS_execve, Vec::new()),
         (libc::SYS_execveat, Vec::new()),
@@ -119,16 +128,19 @@ fn common_rules(own: u32) -> Vec<Rule> {
     use Condition::{HasBit, Is, IsNot};
     let [first, second, third] = [0, 1, 2].map(argument);
     let mut rules: Vec<Rule> = ALWAYS.iter().map(|&call| (call, Vec::new())).collect();
-    // C libraries abort by sending a signal to their own process. 0 would be its process group.
+    // Allow signals only to our own PID, which C libraries need in order to abort. PID 0 is denied
+    // too, because it means the whole process group.
     for call in [libc::SYS_kill, libc::SYS_tkill, libc::SYS_tgkill] {
         rules.push((call, vec![IsNot(first, own)]));
     }
-    // The limits of another process may be read: the pointer to the new ones is null. 0 is the caller.
+    // Deny changing the limits of another process (PID 0 is the caller). Reading them is allowed:
+    // then the third argument, the pointer to the new limits, is null in both of its halves.
     for half in [third, Word(third.0 + 4)] {
         rules.push((libc::SYS_prlimit64, vec![IsNot(first, 0), IsNot(first, own), IsNot(half, 0)]));
     }
     rules.push((libc::SYS_sched_setattr, vec![IsNot(first, 0)]));
-    // The kernel signals the owner of an asynchronous descriptor. That of a terminal is its foreground process group.
+    // Deny signal-driven I/O, with which the kernel would signal another process for us: the owner
+    // of the descriptor or, for a terminal, its foreground process group.
     for &call in FCNTL {
         for command in [libc::F_SETOWN as u32, F_SETOWN_EX, F_SETSIG] {
             rules.push((call, vec![Is(second, command)]));
@@ -137,7 +149,8 @@ fn common_rules(own: u32) -> Vec<Rule> {
         rules.push((call, vec![Is(second, libc::F_SETFL as u32), is_async]));
     }
     let for_owner = [FIOSETOWN, SIOCSPGRP, libc::FIOASYNC as u32];
-    // Input and signals for the terminal from which root has started hushwire.
+    // These ioctls could inject input or signals into the terminal from which root has started
+    // hushwire.
     let for_terminal = [libc::TIOCSTI, libc::TIOCLINUX, libc::TIOCSPGRP, libc::TIOCSWINSZ];
     for request in for_owner.into_iter().chain(for_terminal.map(|it| it as u32)).chain([TIOCSIG]) {
         rules.push((libc::SYS_ioctl, vec![Is(second, request)]));
@@ -172,7 +185,7 @@ const FCNTL: &[c_long] = &[
 ];
 
 const ALWAYS: &[c_long] = &[
-    // No filter sees the calls that io_uring makes.
+    // Operations that are submitted through io_uring bypass seccomp.
     libc::SYS_io_uring_setup,
     libc::SYS_io_uring_enter,
     libc::SYS_io_uring_register,
@@ -230,11 +243,12 @@ const ALWAYS: &[c_long] = &[
     libc::SYS_removexattr,
     libc::SYS_lremovexattr,
     libc::SYS_fremovexattr,
-    // Landlock restricts this only since Linux 6.2.
+    // Landlock restricts truncation only since Linux 6.2.
     libc::SYS_truncate,
 ];
 
-/// Returns the rules as a classic BPF program. With `only`, it also denies the calls that are not among those.
+/// Compiles the rules to a classic BPF program. `only` is an optional allow list: all calls outside
+/// it are denied too.
 fn compile(rules: &[Rule], only: Option<&[c_long]>) -> Vec<sock_filter> {
     let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let load = |Word(offset)| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
@@ -252,7 +266,8 @@ fn compile(rules: &[Rule], only: Option<&[c_long]>) -> Vec<sock_filter> {
     for (call, conditions) in rules {
         let mut block = Vec::new();
         for (done, condition) in conditions.iter().enumerate() {
-            // A condition that does not hold skips the others and `deny`.
+            // If a condition does not hold, jump over the rule's remaining conditions and its
+            // `deny`.
             let skip = 2 * (conditions.len() - done) as u8 - 1;
             block.extend(match *condition {
                 Condition::Is(word, value) => [load(word), jump(libc::BPF_JEQ, value, 0, skip)],

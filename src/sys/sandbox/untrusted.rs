@@ -15,7 +15,8 @@ pub(super) fn mark() -> rustix::io::Result<()> {
     setrlimit(Resource::Locks, Rlimit { current: Some(0), maximum: Some(0) })
 }
 
-/// Returns true if the process that connected to a socket is marked, or has handed the connection to another one.
+/// Returns true if the process that connected to a socket is marked as the resolver, or has exited.
+/// A process that has exited may have passed its connection to a marked process.
 ///
 /// `pid` is 0 for a process outside of our PID namespace.
 pub(crate) fn is_untrusted(pid: i32) -> bool {
@@ -28,9 +29,10 @@ pub(crate) fn is_untrusted(pid: i32) -> bool {
         Ok(limit.rlim_max)
     };
     match hard_limit(pid) {
-        // An operator may have set this limit for all processes.
+        // If our own limit is 0 too, it is no mark: an operator has set it for all processes.
         Ok(limit) => limit == 0 && hard_limit(0).is_ok_and(|own| own != 0),
-        // The other error occurs for a process of another user.
+        // `ESRCH` means that the process has exited. `EPERM` means that it belongs to another user,
+        // and so is not the resolver.
         Err(error) => error.raw_os_error() == Some(libc::ESRCH),
     }
 }

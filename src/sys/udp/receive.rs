@@ -17,18 +17,18 @@ use crate::net::ip::Ecn;
 /// A received datagram, or several of one sender that the kernel has coalesced.
 #[derive(Debug)]
 pub struct Received<'a> {
-    /// The sender, and the local address at which they arrived.
+    /// The sender, and the local address at which the datagrams arrived.
     pub from: Endpoint,
     /// The ECN bits of their IP headers.
     pub ecn: Ecn,
     /// Their bytes, back to back.
     contents: &'a [u8],
-    /// Bytes of each datagram but the last, which may be shorter.
+    /// Length of each datagram but the last, which may be shorter.
     segment_size: usize,
 }
 
 impl<'a> Received<'a> {
-    /// Returns the bytes of all datagrams.
+    /// Returns the total length of all datagrams.
     pub fn len(&self) -> usize {
         self.contents.len()
     }
