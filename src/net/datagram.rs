@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::ip::Ecn;
 
-/// A peer's underlay address, and the local address that it reaches.
+/// A peer's underlay address, and the local address at which the peer reaches this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Endpoint {
     /// The peer's address and port.
@@ -17,11 +17,11 @@ pub struct Endpoint {
     pub stream: Option<Stream>,
 }
 
-/// The number of a TCP connection with a peer. It is not reused.
+/// Identifies a TCP connection with a peer. The numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stream(pub u32);
 
-/// A local address, and the interface at which it was reached (`IP_PKTINFO`, `IPV6_PKTINFO`).
+/// The local address and interface at which a datagram arrived (`IP_PKTINFO`, `IPV6_PKTINFO`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Source {
     /// The local address.
@@ -39,7 +39,7 @@ impl From<SocketAddr> for Endpoint {
 /// Datagrams to send with one system call.
 #[derive(Clone, Copy, Debug)]
 pub struct Transmit<'a> {
-    /// Their destination, and their local address.
+    /// The destination of the datagrams, and the local address to send them from.
     pub to: Endpoint,
     /// The ECN bits of their IP headers.
     pub ecn: Ecn,

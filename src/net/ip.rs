@@ -63,7 +63,7 @@ impl Headers {
         Some(headers)
     }
 
-    /// Reads an IPv4 header. Also returns true unless the packet is a later fragment.
+    /// Reads an IPv4 header. The boolean is true for an unfragmented packet or a first fragment.
     #[inline]
     fn v4(packet: &[u8]) -> Option<(Self, bool)> {
         let [first, _, l0, l1, _, _, f0, f1, _, protocol, _, _, s0, s1, s2, s3, d0, d1, d2, d3] =
@@ -78,7 +78,7 @@ impl Headers {
             protocol,
             transport,
             length,
-            // More fragments follow, or some came before.
+            // The mask covers the "more fragments" flag and the fragment offset.
             is_fragment: fragment & 0x3fff != 0,
             ports: None,
         };
@@ -126,7 +126,7 @@ impl Headers {
         packet.get(self.transport + header..self.length).unwrap_or_default()
     }
 
-    /// Returns true if this is, or may be, a UDP datagram to this port.
+    /// Returns true for a UDP datagram to this port, or a UDP fragment whose ports are unknown.
     pub fn may_be_udp_to(&self, port: u16) -> bool {
         self.protocol == UDP && self.ports.is_none_or(|(_, destination)| destination == port)
     }
@@ -182,8 +182,9 @@ impl Ecn {
     /// Returns the ECN bits of a packet after decapsulation; `outer` are those of the datagram (RFC 6040 section
     /// 4.2, figure 4).
     ///
-    /// The figure drops a packet without ECN support in a congested datagram. Some paths mark every datagram, and no
-    /// gossip would pass. So it is delivered, as kernel WireGuard does (receive.c, `wg_packet_consume_data_done`).
+    /// The RFC drops a `Not-ECT` packet that arrives in a datagram marked `CE`. But some paths mark
+    /// every datagram, so no gossip would pass. We deliver the packet, as kernel WireGuard does
+    /// (receive.c, `wg_packet_consume_data_done`).
     pub fn after_tunnel(self, outer: Ecn) -> Ecn {
         match (self, outer) {
             (Ecn::NotCapable, _) => Ecn::NotCapable,
@@ -221,7 +222,7 @@ impl Ecn {
 pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {
     let length = u16::try_from(body.len()).ok()?;
     let [high, low] = length.to_be_bytes();
-    // Without fragments, 64 hops.
+    // The IP header has a hop limit of 64 and, for IPv4, the "don't fragment" flag.
     let (mut header, addresses) = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
             let [high, low] = length.checked_add(20)?.to_be_bytes();
@@ -233,7 +234,8 @@ pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) 
         }
         _ => return None,
     };
-    // The zero completes an odd length, and is ignored otherwise.
+    // The final zero pads a body of odd length to whole 16-bit words. After a body of even length,
+    // `checksum` ignores that byte.
     let sum = checksum(&[&addresses[..], &[0, protocol, high, low], &body, &[0]].concat());
     let (at, sum) = match (protocol, sum) {
         // In UDP, 0 means that there is no checksum.
@@ -275,7 +277,7 @@ mod tests {
         packet
     }
 
-    /// The same from fd00::1 to fd00::2.
+    /// A UDP datagram from fd00::1 to port 9094 of fd00::2.
     fn v6() -> Vec<u8> {
         let mut packet = vec![0; 48];
         (packet[0], packet[5], packet[6]) = (0x60, 8, UDP);

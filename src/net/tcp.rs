@@ -27,7 +27,8 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Reads the segment in an IP packet; `None` if that has another protocol. Data and most flags are ignored.
+    /// Reads the TCP header of an IP packet; `None` if the packet is not TCP. Ignores the data, and
+    /// all flags but SYN, RST and ACK.
     pub fn of(headers: &Headers, packet: &[u8]) -> Option<Self> {
         let (source, destination) = headers.ports.filter(|_| headers.protocol == TCP)?;
         let segment = packet.get(headers.transport..)?;
@@ -51,7 +52,7 @@ impl Segment {
         Self { from, to, sequence: 0, acknowledged, flags: RST | ACK }
     }
 
-    /// Returns the IP packet with this segment. Both addresses must be of one family, or there is none.
+    /// Returns the IP packet with this segment; `None` if the addresses are of different families.
     pub fn to_packet(&self) -> Option<Vec<u8>> {
         let (window, options) = match self.flags {
             SYN => (WINDOW, &MSS_OPTION[..]),

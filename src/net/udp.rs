@@ -6,7 +6,7 @@ use super::ip::{self, UDP};
 
 const HEADER: usize = 8;
 
-/// Returns the IP packet with a datagram. Both addresses must be of one family, or there is none.
+/// Returns the IP packet with a UDP datagram; `None` if the addresses are of different families.
 pub(crate) fn packet(from: SocketAddr, to: SocketAddr, payload: &[u8]) -> Option<Vec<u8>> {
     let length = u16::try_from(HEADER + payload.len()).ok()?;
     let header = [from.port(), to.port(), length, 0].map(u16::to_be_bytes);

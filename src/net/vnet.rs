@@ -23,7 +23,7 @@ pub const GSO_ECN: u8 = 0x80;
 /// The packets that a TUN reads and writes in coalesced form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Offload {
-    /// None.
+    /// No packets are coalesced.
     #[default]
     None,
     /// TCP segments.
@@ -39,7 +39,8 @@ pub struct VnetHeader {
     pub flags: u8,
     /// A `GSO_` type, perhaps with [`GSO_ECN`].
     pub gso_type: u8,
-    /// Bytes of the IP and transport headers. After reading, this is a hint and may be larger.
+    /// Length of the IP and transport headers. In a packet from the kernel, this is only a hint,
+    /// and may exceed their real length.
     pub hdr_len: u16,
     /// Payload bytes of each segment but the last.
     pub gso_size: u16,

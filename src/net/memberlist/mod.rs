@@ -27,7 +27,8 @@ const LABEL: u8 = 244;
 const STATE_ALIVE: u64 = 0;
 const STATE_SUSPECT: u64 = 1;
 
-/// Returns what precedes each datagram and request in a cluster with this label, which may be empty.
+/// Returns the header that precedes each datagram and request in a cluster with this label. An
+/// empty label has no header.
 pub(crate) fn label_header(label: &[u8]) -> Vec<u8> {
     match u8::try_from(label.len()) {
         Ok(length @ 1..) => [&[LABEL, length], label].concat(),
@@ -51,7 +52,7 @@ pub(crate) fn leave(label: &[u8], name: &[u8], incarnation: u32) -> Vec<u8> {
         .concat()
 }
 
-/// Returns the request that only the member with this name acknowledges.
+/// Returns a memberlist ping, which only the member with this name acknowledges.
 pub(crate) fn ping_request(label: &[u8], name: &[u8]) -> Vec<u8> {
     [&label_header(label), &[PING, 0x82][..], b"\xa5SeqNo\x01\xa4Node", &string(name)].concat()
 }
@@ -139,7 +140,8 @@ impl StateHeader {
 pub(crate) struct Node {
     pub(crate) name: Vec<u8>,
     pub(crate) address: SocketAddr,
-    /// Increases whenever the member refutes its death. A message with a lower number is ignored.
+    /// The version of the member's state. The member increases it to refute a report of its death,
+    /// and memberlist ignores messages with a lower number.
     pub(crate) incarnation: u32,
     state: u64,
 }

@@ -44,7 +44,9 @@ impl<R: BufRead> Read for Lzw<R> {
     }
 }
 
-/// The head of a value in either encoding. False and nil count as 0, strings and nested messages as bytes.
+/// A MessagePack or protobuf value: a number, or the extent of bytes that are still to be read.
+///
+/// False and nil are the number 0. Strings and nested messages are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     Number(u64),
@@ -104,7 +106,7 @@ impl<R: BufRead> Reader<R> {
         self.chunks(end, |_| {})
     }
 
-    /// Returns the first [`MAX_STRING_LEN`] of the bytes up to `end`, and skips the rest.
+    /// Reads the bytes up to `end`, and returns at most the first [`MAX_STRING_LEN`] of them.
     pub(crate) fn string(&mut self, end: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let prefix_end = end.min(self.position.saturating_add(MAX_STRING_LEN));
@@ -178,7 +180,7 @@ impl<R: BufRead> Reader<R> {
             small @ ..0x80 => return Ok(Value::Number(small.into())),
             0xc0 | 0xc2 => return Ok(Value::Number(0)),
             0xc3 => return Ok(Value::Number(1)),
-            // Signed or unsigned: memberlist sends no negative number.
+            // Signed integers are read as unsigned, because memberlist sends no negative number.
             head @ 0xcc..=0xd3 => return self.big_endian(1 << (head & 3)).map(Value::Number),
             short @ 0xa0..0xc0 => u64::from(short & 0x1f),
             0xc4 | 0xd9 => self.big_endian(1)?,

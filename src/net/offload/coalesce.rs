@@ -33,7 +33,7 @@ impl<'a> Joined<'a> {
         self.parts.len()
     }
 
-    /// Returns the bytes in parts that follow each other.
+    /// Returns the slices that make up the packet, in order, for a vectored write.
     pub fn parts(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let bytes = self.bytes;
         self.parts.iter().map(|part| bytes.get(part.clone()).unwrap_or_default())
@@ -46,13 +46,14 @@ pub struct Joiner {
     offload: Offload,
     bytes: Vec<u8>,
     used: usize,
-    /// The entire first packet of each group, then the payloads of the others.
+    /// The ranges of `bytes` to write: for each group, its entire first packet and then the
+    /// payloads of its other packets.
     parts: Vec<Range<usize>>,
     groups: Vec<Group>,
     next: usize,
 }
 
-/// Packets that are joined.
+/// Consecutive packets of one flow, which are written to the TUN as one packet.
 #[derive(Clone, Copy, Debug)]
 struct Group {
     headers: Headers,
@@ -62,7 +63,7 @@ struct Group {
     /// Index of the first part, and the number of parts.
     part: usize,
     packets: usize,
-    /// Payload of each packet but the last.
+    /// Payload length of each packet but the last, which may be shorter.
     size: usize,
     length: usize,
     next_sequence: u32,
@@ -97,8 +98,8 @@ impl Joiner {
 
     /// Queues the packet in the buffer that [`Joiner::reserve`] returned last.
     ///
-    /// The kernel does not verify the checksum of a joined packet. It is intact, because Poly1305 has
-    /// authenticated it.
+    /// The kernel does not verify the checksum of a joined packet. Poly1305 has already shown that
+    /// the packet was not changed between the peer and this machine.
     pub fn push(&mut self, headers: &Headers) {
         let begin = self.used;
         self.used = (begin + headers.length).min(self.bytes.len());
@@ -128,7 +129,7 @@ impl Joiner {
         self.parts.push(begin..self.used);
     }
 
-    /// Returns the next packet to write. An empty queue reuses its buffer.
+    /// Returns the next packet to write. Once the queue is empty, resets the buffer for reuse.
     pub fn poll(&mut self) -> Option<Joined<'_>> {
         let Some(group) = self.groups.get(self.next) else {
             (self.used, self.next) = (0, 0);
@@ -157,7 +158,7 @@ impl Group {
         let transport = headers.transport;
         let pair = Pair(packet, first);
         let ip_is_alike = if headers.source.is_ipv4() {
-            // Everything but length, identification and checksum.
+            // Compare every field of the IPv4 header except length, identification and checksum.
             pair.is_alike::<2>(0) && pair.is_alike::<4>(6) && pair.is_alike::<8>(12)
         } else {
             pair.is_alike::<4>(0) && pair.is_alike::<2>(6) && pair.is_alike::<32>(8)
@@ -231,7 +232,8 @@ impl Group {
 struct Pair<'a>(&'a [u8], &'a [u8]);
 
 impl Pair<'_> {
-    /// Returns true if both have the same `N` bytes at an offset. With a constant length, that needs no call of `memcmp`.
+    /// Returns true if both packets have the same `N` bytes at an offset. The constant length lets
+    /// the compiler avoid a call of `memcmp`.
     #[inline]
     fn is_alike<const N: usize>(&self, at: usize) -> bool {
         chunk::<N>(self.0, at) == chunk::<N>(self.1, at)
@@ -256,7 +258,8 @@ impl Offload {
 fn payload_of(headers: &Headers, packet: &[u8]) -> Option<usize> {
     let transport = packet.get(headers.transport..)?;
     let length = if headers.protocol == UDP {
-        // A joined datagram gets a checksum, so one without must stay single.
+        // Do not join a datagram that has no checksum (0), because joining would give it a
+        // checksum.
         let [_, _, _, _, l0, l1, c0, c1, ..] = *transport else { return None };
         let is_whole = usize::from(u16::from_be_bytes([l0, l1])) == transport.len();
         (is_whole && [c0, c1] != [0, 0]).then_some(8)
@@ -268,7 +271,8 @@ fn payload_of(headers: &Headers, packet: &[u8]) -> Option<usize> {
     Some(headers.transport + length?).filter(|payload| *payload < headers.length)
 }
 
-/// Returns true for a TCP segment with PSH: the receiver delivers its data at once, so none is joined after it.
+/// Returns true for a TCP segment with PSH. Its data must be delivered at once, so no further
+/// segment is appended to it.
 fn is_pushed(packet: &[u8], headers: &Headers) -> bool {
     let flags = packet.get(headers.transport + 13);
     headers.protocol == TCP && flags.is_some_and(|flags| flags & PSH != 0)

@@ -26,11 +26,12 @@ pub struct Segments<'a> {
     transport: usize,
     /// Offset of the payload.
     payload: usize,
-    /// Payload of each segment but the last.
+    /// Payload length of each segment but the last, which may be shorter.
     size: usize,
     /// Offset of the checksum to complete; `None` if it is complete.
     checksum: Option<usize>,
-    /// Payload bytes of earlier segments; `None` after the last one.
+    /// The number of payload bytes that earlier segments have carried; `None` after the last
+    /// segment.
     done: Option<usize>,
 }
 
@@ -87,7 +88,8 @@ impl<'a> Segments<'a> {
         let payload = rest.get(..self.size).unwrap_or(rest);
         let length = self.payload + payload.len();
         let segment = out.get_mut(..length)?;
-        // Sum before copying: a packet that has waited is not in the cache, and the additions hide the misses.
+        // Sum the payload before copying it. A packet that was queued is no longer in the CPU
+        // cache, and the additions can run while the CPU waits for memory.
         let covered = payload.get(self.transport.saturating_sub(self.payload)..);
         let payload_sum = self.checksum.and(covered).map_or(0, sum);
         let (headers, payload_out) = segment.split_at_mut_checked(self.payload)?;
@@ -101,15 +103,17 @@ impl<'a> Segments<'a> {
             self.write_headers(segment, begin, is_last)?;
         }
         if let Some(at) = self.checksum {
-            // The kernel has put the sum of the pseudo-header into the field. It contains the length of all segments:
-            // replace that with the length of this one.
+            // The kernel has put the sum of the pseudo-header into the checksum field. That sum
+            // includes the length of the unsegmented packet, so subtract that length and add this
+            // segment's.
             let (before, after) = (self.packet.len(), segment.len());
             let length = u64::from(!fold((before - self.transport) as u64))
                 + (after - self.transport) as u64;
             let length = if self.payload > 0 { length } else { 0 };
             let header_sum = segment.get(self.transport..self.payload).map_or(0, sum);
             let checksum = !fold(length + header_sum + payload_sum);
-            // For UDP, 0 means that there is no checksum (RFC 768). In other protocols, both values are equal.
+            // Write a checksum of 0 as 0xffff, because in UDP 0 means "no checksum" (RFC 768).
+            // Other protocols treat the two values as equal.
             let checksum = if checksum == 0 { 0xffff } else { checksum };
             segment.get_mut(at..at + 2)?.copy_from_slice(&checksum.to_be_bytes());
         }
