@@ -1,4 +1,5 @@
-//! The FNV-1a hash of a text. Files, firewall rules and metrics keep such hashes, so they must never change.
+//! The FNV-1a hash of a text. Files, firewall rules and metrics contain these hashes, so the
+//! algorithm must never change.
 
 pub(crate) fn hash32(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))

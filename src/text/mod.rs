@@ -7,7 +7,7 @@ pub mod wrap;
 
 use std::fmt::Display;
 
-/// Returns items as a sentence has them: `a, b and c`.
+/// Joins items into an English list: `a, b and c`.
 pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     let mut items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
     let last = items.pop().unwrap_or_default();

@@ -12,7 +12,8 @@ const DAY: i64 = 86_400;
 const MONTHS: &str =
     "january february march april may june july august september october november december";
 const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday";
-/// Common abbreviations, with their offsets in minutes. CST and IST each stand for several zones.
+/// Common time zone abbreviations, with their UTC offsets in minutes. CST and IST are omitted,
+/// because each stands for several zones.
 #[rustfmt::skip]
 const ABBREVIATIONS: &[(&str, i32)] = &[
     ("WET", 0), ("WEST", 60), ("BST", 60), ("CET", 60), ("CEST", 120), ("EET", 120), ("EEST", 180),
@@ -41,15 +42,16 @@ pub(crate) enum TimeArg {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Day {
-    /// The latest day on which the time has passed.
+    /// No date was given: use the most recent day on which this time of day is in the past.
     Latest,
     DaysAgo(i8),
-    /// The month and day, in the latest year in which the time has passed.
+    /// A month and a day without a year: use the most recent year in which they are in the past.
     OfYear(i8, i8),
     On(Date),
 }
 
-/// Returns the Unix times that a text stands for: one second, or a whole minute.
+/// Parses a time into a range of Unix times: one second, or a whole minute if the text has no
+/// seconds.
 pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclusive<u64>, String> {
     let (time, zone_name) = TimeArg::parse(text)?;
     let named = zone_name.map(|name| named_zone(name, now, local)).transpose()?;
@@ -58,7 +60,8 @@ pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclu
     Ok(at..=if is_minute { at + 59 } else { at })
 }
 
-/// Returns a Unix time as time of day. It adds the date and the zone where they differ from those at `context`.
+/// Formats a Unix time as a time of day. Adds the date or the zone if it differs from the date or
+/// zone of the reference time `context`.
 pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
     let [at, context] = [unix, context].map(|it| timestamp(it.cast_signed()));
     let (local, info) = (zone.to_datetime(at), zone.to_offset_info(at));
@@ -100,16 +103,17 @@ pub(crate) fn format_range(from: u64, to: u64, zone: &TimeZone) -> String {
     )
 }
 
-/// Converts a Unix time. One outside the years -9999 to 9999 becomes 1970.
+/// Converts a Unix time. A time outside the years -9999 to 9999 becomes 1970.
 pub(crate) fn timestamp(unix: i64) -> Timestamp {
     Timestamp::from_second(unix).unwrap_or_default()
 }
 
 impl TimeArg {
-    /// Parses a time, and returns it with the name of its zone, if it has one and no offset.
+    /// Parses a time. Also returns the zone name in the text, unless the text has a UTC offset too.
     pub(crate) fn parse(text: &str) -> Result<(Self, Option<&str>), String> {
         let words = text.split(|c: char| c.is_whitespace() || ",\"'[]()".contains(c));
-        // Go appends the monotonic clock as `m=+1.5`. A log puts a key such as `ts=` in front.
+        // Ignore the monotonic clock that Go appends (`m=+1.5`), and a log's key before the time
+        // (`ts=`).
         let words = words.filter(|word| !word.starts_with("m="));
         let words: Vec<_> = words.filter_map(|word| word.rsplit('=').next()).collect();
         let words: Vec<_> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -128,7 +132,7 @@ impl TimeArg {
         Ok((fields.finish().ok_or(INVALID)?, zone_name))
     }
 
-    /// Returns the Unix time. A time without an offset is one in `zone`.
+    /// Returns the Unix time. A time without an offset is interpreted in `zone`.
     pub(crate) fn resolve(self, now: u64, zone: &TimeZone) -> Result<u64, String> {
         let now = now.cast_signed();
         let candidates = match self {
@@ -169,7 +173,8 @@ impl TimeArg {
 
 /// Returns the zone for an abbreviation such as `CET`, or a name such as `Europe/Berlin`.
 fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String> {
-    // The local zone comes first, in each season.
+    // Prefer the local zone's own abbreviations. Sample four times of the year, to find both its
+    // standard time and its daylight saving time.
     let seasons = (0..4).map(|quarter| timestamp(now.cast_signed() - quarter * 91 * DAY));
     let mut infos = seasons.map(|at| local.to_offset_info(at));
     let own = infos.find(|it| it.abbreviation().eq_ignore_ascii_case(name)).map(|it| it.offset());
@@ -241,7 +246,7 @@ impl<'a> Fields<'a> {
             return self.add_numeric(word);
         }
         if let Some(offset) = parse_offset(&lower) {
-            // Go repeats the offset of a zone without a name.
+            // Accept the same offset twice: Go prints `-0300 -03` for a zone without a name.
             return (*self.offset.get_or_insert(offset) == offset).then_some(());
         }
         match (lower.as_str(), position(MONTHS)) {
@@ -289,7 +294,7 @@ impl<'a> Fields<'a> {
 
     fn finish(self) -> Option<TimeArg> {
         let day = match (self.days_ago, self.year, self.month, self.day) {
-            // A weekday is only accepted where it repeats the date.
+            // A weekday is accepted only beside a full date, and is then ignored.
             (_, _, None, _) if self.weekday.is_some() => return None,
             (None, None, None, None) => Day::Latest,
             (Some(days), None, None, None) => Day::DaysAgo(days),
@@ -297,7 +302,7 @@ impl<'a> Fields<'a> {
                 Day::On(Date::new(year, month, day).ok()?)
             }
             (None, None, Some(month), Some(day)) => {
-                // In a leap year, every day exists.
+                // Validate the day against a leap year, so that 29 February is accepted.
                 Date::new(2000, month, day).ok().map(|_| Day::OfYear(month, day))?
             }
             _ => return None,
@@ -367,7 +372,7 @@ mod tests {
         TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
     }
 
-    /// Returns a time in Berlin as one in UTC, or the error.
+    /// Parses a time with Berlin as the local zone. Returns it in UTC, or the error.
     fn read(text: &str, now: u64) -> String {
         let at = parse(text, now, &berlin());
         at.map_or_else(|error| error, |at| format(*at.start(), 0, &TimeZone::UTC))
@@ -465,12 +470,12 @@ mod tests {
     #[test]
     fn daylight_saving_time_skips_an_hour_or_repeats_it() {
         assert_eq!(read("2026-03-29 02:30", NOW), SKIPPED);
-        // On the evening of that day, the latest one was the day before.
+        // On the evening of the day that skipped 02:30, the most recent 02:30 was a day earlier.
         assert_eq!(read("02:30", 1_774_810_000), "2026-03-28 01:30:00");
         assert_eq!(read("03:12", 1_774_810_000), "2026-03-29 01:12:00");
         assert_eq!(read("2026-10-25 02:30", NOW), "2026-10-25 01:30:00");
         assert_eq!(read("2026-10-25 02:30 CEST", NOW), "2026-10-25 00:30:00");
-        // Between the two, the first one.
+        // Between the two occurrences of 02:30, only the first is in the past.
         assert_eq!(read("02:30", 1_792_890_600), "2026-10-25 00:30:00");
     }
 

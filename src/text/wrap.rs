@@ -16,7 +16,7 @@ pub fn flow(first: String, indent: usize, separator: &str, items: &[impl Display
     for (index, item) in items.iter().enumerate() {
         let item = item.to_string();
         let length = item.chars().count();
-        // A separator may follow the item on the same line.
+        // Leave room for the separator that may follow the item at the end of the line.
         let comma = separator.trim_end().len();
         if index > 0 && column + separator.len() + length + comma > WIDTH {
             text += separator.trim_end();
