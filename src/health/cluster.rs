@@ -1,7 +1,7 @@
 //! What the machines of a cluster know of each other, for `hushwire status` and `hushwire doctor`.
 //!
-//! A running hushwire queries its peers through the tunnel, and forwards their reports over the control socket. A report is
-//! shown, and changes nothing else.
+//! A running hushwire queries its peers through the tunnel, and forwards their reports over the
+//! control socket. Reports are only displayed, and never affect the tunnel.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -10,16 +10,17 @@ use serde_json::Value;
 pub use crate::tunnel::GossipPort;
 use crate::tunnel::Trouble;
 
-/// The seconds within which a tunnel comes up or has a cause. The tunnel calls a peer silent after about 3 s.
+/// The number of seconds within which a new tunnel either comes up or has a known cause for being
+/// down. The tunnel reports a peer as silent after about 3 s.
 const CONNECT_TIMEOUT: f64 = 5.0;
 
-/// All machines of the configuration in its order, including the querying one.
+/// All machines, including the querying machine, in the order of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub machines: Vec<Machine>,
 }
 
-/// One machine, and its own view.
+/// One machine of the cluster, with the report that it has sent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
     /// The name in the configuration of the querying machine.
@@ -28,11 +29,13 @@ pub struct Machine {
     pub public_key: String,
     /// The public key of the machine that relayed the report. None if it came directly.
     pub through: Option<String>,
-    /// None if the machine has not responded in time, or cannot: then its state is unknown.
+    /// The machine's report; `None` if it did not respond in time or cannot respond, so that its
+    /// state is unknown.
     pub report: Option<Report>,
 }
 
-/// The view of one machine. Its clock may differ from ours, so it has no time of day.
+/// What one machine reports about itself and its peers. It contains durations instead of
+/// timestamps, because that machine's clock may differ from ours.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     pub version: String,
@@ -44,7 +47,7 @@ pub struct Report {
     pub peers: Vec<PeerReport>,
 }
 
-/// The state of a connection between the machine of a report and one of its peers.
+/// The state of the tunnel between the reporting machine and one of its peers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PeerReport {
     /// The public key, in base64.
@@ -55,7 +58,8 @@ pub struct PeerReport {
     pub trouble: Option<Trouble>,
 }
 
-/// Reads a value; `None` if it was added to its type later than the reader knows.
+/// Deserializes a value, or returns `None` for an unknown one, such as a variant that a newer
+/// version has added.
 pub(super) fn known<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
@@ -83,14 +87,17 @@ impl Cluster {
 }
 
 impl Machine {
-    /// Returns whether datagrams of another machine reach this one. None if neither has reported it.
+    /// Returns whether datagrams from `sender` reach this machine; `None` if their reports do not
+    /// tell.
     pub fn hears(&self, sender: &Machine) -> Option<bool> {
-        // Its own report takes precedence, so that no other machine can falsify it.
+        // Prefer the receiver's own report to the sender's, so that no other machine can falsify
+        // the result.
         if self.is_connecting_to(sender) {
             return None;
         }
         if let Some(view) = self.view_of(sender) {
-            // A peer that receives nothing from this machine still reaches it.
+            // `Deaf` means that only the opposite direction fails: the sender receives nothing from
+            // this machine, but its own datagrams arrive here.
             return Some(view.down_for.is_none() || view.trouble == Some(Trouble::Deaf));
         }
         if self.lacks(sender) {
@@ -100,7 +107,8 @@ impl Machine {
         let view = sender.view_of(self)?;
         match view.trouble {
             _ if view.down_for.is_none() => Some(true),
-            // Only the return path may fail.
+            // The sender gets no responses. Its datagrams may still arrive, if only the return path
+            // is broken.
             None | Some(Trouble::Silent) => None,
             Some(_) => Some(false),
         }
@@ -121,10 +129,11 @@ impl Machine {
         self.report.as_ref()?.peers.iter().find(|peer| peer.public_key == other.public_key)
     }
 
-    /// Returns true if the configuration of this machine has no such key.
+    /// Returns true if this machine's configuration lacks the public key of `other`.
     pub fn lacks(&self, other: &Machine) -> bool {
         let (Some(own), Some(report)) = (&self.report, &other.report) else { return false };
-        // With the same file, the other machine has two keys, and uses its second one.
+        // The files must differ. If they are equal, `other` is missing from the report only because
+        // it has two keys and uses the second.
         own.configuration != report.configuration && self.view_of(other).is_none()
     }
 }
@@ -157,7 +166,7 @@ pub(crate) mod tests {
         healthy(&(1..=count).map(|number| format!("machine{number}")).collect::<Vec<_>>())
     }
 
-    /// Sets what a machine says of another one. Both are numbers from 1.
+    /// Makes machine `by` report a trouble with machine `about`. Machines are numbered from 1.
     pub(crate) fn say(cluster: &mut Cluster, by: usize, about: usize, trouble: Trouble) {
         let key = cluster.machines[about - 1].public_key.clone();
         let peers = &mut cluster.machines[by - 1].report.as_mut().unwrap().peers;

@@ -26,7 +26,7 @@ impl Diagnosis {
         Self { kind, at: at.to_vec(), others: BTreeSet::new(), detail: None }
     }
 
-    /// Returns a diagnosis for a pair, of which either machine may be wrong.
+    /// Returns a diagnosis for two machines, when it is unknown which of them needs the fix.
     fn mutual(kind: Cause, one: usize, other: usize) -> Self {
         Self::new(kind, &[one.min(other), one.max(other)])
     }
@@ -72,7 +72,7 @@ pub fn diagnose(cluster: &Cluster) -> Vec<Diagnosis> {
     diagnoses(&cluster.clone().into())
 }
 
-/// Like [`diagnose`], with the symptoms of which the public reports have no view.
+/// Like [`diagnose`], but also uses the symptoms that the public [`Cluster`] cannot represent.
 pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
     let machines = &cluster.machines;
     let mut all = Vec::new();
@@ -103,7 +103,8 @@ pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
     all
 }
 
-/// Adds a diagnosis, or extends an equal one.
+/// Adds a diagnosis, or merges it into an existing diagnosis with the same cause and the same
+/// machines to fix.
 pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
     let Some(same) = all.iter_mut().find(|it| it.kind == new.kind && it.at == new.at) else {
         all.push(new);
@@ -118,7 +119,7 @@ pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
     same.detail = same.detail.take().or(new.detail);
 }
 
-/// Returns a machine that receives from all `senders`. It is none of them, and not `except`.
+/// Returns a third machine that receives from all `senders`, other than the senders and `except`.
 pub(crate) fn witness<'a>(
     cluster: &'a Cluster,
     senders: &[usize],
@@ -159,7 +160,8 @@ fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diag
     Some(match cause {
         _ if cause.is_silence() => return None,
         Cause::ConnectionsUnanswered if accepts_connections(cluster, there, here) => return None,
-        // A machine without its interface answers nothing, and has a diagnosis of its own.
+        // Unanswered connections are expected if the peer's interface is not up, which is diagnosed
+        // separately.
         Cause::ConnectionsUnanswered
             if there.report.as_ref().is_some_and(|report| !report.attached) =>
         {
@@ -228,7 +230,10 @@ fn is_isolated(cluster: &Cluster, index: usize) -> bool {
 
 /// Returns the diagnosis if `owner` uses a key that the file of `other` lacks.
 fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diagnosis {
-    // If a third machine knows the key, the file without it is outdated. A report lists only keys that are known here.
+    // If a third machine knows the key, the file of `other` is outdated. We see only those peers of
+    // a report whose keys are in our own file. So if our file has this key, a third machine knows
+    // it if it lists `owner`. If our file has another key for `owner`, we take a third machine that
+    // does not list `owner` to have the new key.
     let machine = cluster.machines.get(owner);
     let is_listed = machine.is_some_and(|machine| machine.public_key == key);
     let knows_key = |third: &Machine| {
@@ -261,7 +266,10 @@ fn config_hash(cluster: &Cluster, index: usize) -> Option<u64> {
     Some(cluster.machines.get(index)?.report.as_ref()?.configuration)
 }
 
-/// Replaces the diagnoses that several pairs share by one for the machine that is in most of them.
+/// Blames a single machine if it is part of several pairs with this cause.
+///
+/// The diagnoses of those pairs are replaced by one for that machine, beginning with the machine
+/// that is in the most pairs.
 fn attribute_to_outlier(machines: usize, all: &mut Vec<Diagnosis>, cause: Cause) {
     let involves =
         |it: &Diagnosis, index| it.kind == cause && it.at.len() == 2 && it.at.contains(&index);
@@ -339,7 +347,7 @@ mod tests {
                 "a firewall on machine2 drops inbound packets from the tunnel",
             ),
             (
-                // No process has connected to it yet.
+                // Only machine 2's own probe has found the firewall: no peer has connected yet.
                 |it| it.machines[1].report.as_mut().unwrap().gossip_port = GossipPort::Dropped,
                 "a firewall on machine2 drops inbound packets from the tunnel",
             ),
@@ -431,7 +439,7 @@ mod tests {
         };
         assert_eq!(messages_on(&truth, 0), expected("machine1 and machine3"));
         assert_eq!(messages_on(&truth, 2), expected("machine1 and machine3"));
-        // It knows itself by its new key.
+        // In its own view, machine 2 has its new key.
         truth.machines[1].public_key = key().to_string();
         assert_eq!(messages_on(&truth, 1), expected("machine1 and machine3"));
 
@@ -469,7 +477,8 @@ mod tests {
     fn machine_that_has_just_started_is_not_blamed() {
         for (down_for, expected) in [
             (0.7, vec![]),
-            // Without an endpoint for its peer, a machine sends nothing and so never has a trouble.
+            // A machine without an endpoint for its peer sends nothing, so it never reports a
+            // trouble. After 12 s, it must no longer count as connecting.
             (12.0, vec!["machine1 and machine2 cannot reach each other, but both reach machine3"]),
         ] {
             let mut truth = numbered(3);

@@ -8,6 +8,6 @@ pub mod status;
 pub(crate) mod warning;
 pub mod wire;
 
-// The path of versions 0.4 to 0.10.
+// The public path that the outage records had in versions 0.4 to 0.10.
 #[doc(hidden)]
 pub use crate::compat::history::in_health as history;

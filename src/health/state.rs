@@ -1,9 +1,12 @@
-//! The typed state of a running hushwire and of its cluster, by which commands and metrics decide.
+//! The state of a running hushwire and of its cluster, as types. Commands and metrics base their
+//! decisions on these types, not on message texts.
 //!
-//! The public [`Status`] and [`Cluster`] cannot grow. They hold the measurements, and their fields `trouble` and
-//! `conflicts` are views of the state here. New state is a field here, with `#[serde(default)]`.
+//! The public [`Status`] and [`Cluster`] hold the measurements, but cannot gain fields without
+//! breaking the API. Their fields `trouble` and `conflicts` are derived from the types here. Add
+//! new state as a field here, with `#[serde(default)]`.
 //!
-//! The JSON is that of the public type with further fields, which commands of earlier versions ignore.
+//! Each type serializes as its public counterpart plus further fields, which commands of earlier
+//! versions ignore.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,7 +21,8 @@ use super::warning::Warning;
 use crate::cause::Cause;
 use crate::tunnel::Symptom;
 
-/// The time without a connection after which the fallback counts as down. It covers a dial that times out.
+/// How long the TCP fallback may have no connection before it counts as down. This is long enough
+/// for one connection attempt to time out.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The symptoms that one machine observes, by the public key of each peer in base64.
@@ -31,7 +35,8 @@ pub(crate) struct DaemonState {
     pub(crate) status: Status,
     pub(crate) warnings: Vec<Warning>,
     pub(crate) symptoms: Symptoms,
-    /// By the public key of each peer that has a TCP endpoint.
+    /// The state of the TCP fallback to each peer that has a TCP endpoint, by the peer's public
+    /// key.
     pub(crate) fallbacks: BTreeMap<String, Fallback>,
     /// The number of Alertmanagers in the configuration; `None` for a bare device.
     #[serde(default)]
@@ -60,7 +65,8 @@ impl DaemonState {
     /// Returns the state of a peer in words, such as `down for 12 s: it does not answer`.
     pub(crate) fn describe(&self, peer: &PeerStatus) -> String {
         let symptom = self.symptom(peer);
-        // Without an address, nothing was sent that the peer could have answered.
+        // If the peer's host name did not resolve, say so instead of calling the peer silent:
+        // nothing was sent that it could have answered.
         if peer.endpoint.is_none()
             && symptom.is_some_and(|it| it.cause == Cause::Silent)
             && let Some(name) = peer.udp_endpoints().find(|it| it.parse::<SocketAddr>().is_err())
@@ -79,20 +85,23 @@ impl Deref for DaemonState {
     }
 }
 
-/// The state of the TCP fallback to a peer, which matters before UDP fails. `status --json` prints it.
+/// The state of the TCP fallback to a peer. `status --json` prints it, so that a broken fallback
+/// can be noticed before UDP fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Fallback {
     Up,
-    /// There is no connection, and there has been no time to dial one.
+    /// There is no connection, but an attempt to connect may still be under way.
     Connecting,
     Down,
 }
 
 impl Fallback {
-    /// Returns the state for a peer that has had no connection for this time; `None` if it has no TCP endpoint.
+    /// Returns the state of a peer's fallback; `None` if the peer has no TCP endpoint.
+    /// `unconnected_for` is the time without a connection, or `None` while connected.
     ///
-    /// Our own TCP endpoints do not count: a peer with another WireGuard never connects to them.
+    /// Our own TCP endpoints do not count: a peer that runs another WireGuard implementation never
+    /// connects to them.
     pub(crate) fn of(peer: &PeerStatus, unconnected_for: Option<Duration>) -> Option<Self> {
         if !peer.configured_endpoints.iter().any(|endpoint| endpoint.starts_with("tcp:")) {
             return None;
@@ -111,7 +120,7 @@ impl Fallback {
 pub(crate) struct ClusterState {
     #[serde(flatten)]
     pub(crate) cluster: Cluster,
-    /// By the public key of the machine that has reported them.
+    /// The symptoms that each machine has reported, by that machine's public key.
     pub(crate) symptoms: BTreeMap<String, Symptoms>,
     /// The other machines that report an Alertmanager outside the overlay, for the log.
     #[serde(skip)]

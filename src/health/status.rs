@@ -1,7 +1,8 @@
 //! The status of a running hushwire, as JSON on the control socket.
 //!
-//! `status`, `wait`, `doctor` and the metrics all show it. Scripts read `status --json`: the names of the fields are an
-//! interface. Times are Unix times, in seconds. These types cannot grow: [`super::state`] has the rest.
+//! `status`, `wait`, `doctor` and the metrics all show it. Scripts read `status --json`: the names
+//! of the fields are an interface. Times are Unix times, in seconds. These public types cannot gain
+//! fields, so newer state is in [`super::state`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,20 +31,21 @@ pub struct Status {
     /// The process that reads keys and packets. For a bare device, this equals `pid`.
     #[serde(default)]
     pub worker_pid: u32,
-    /// The time of this status.
+    /// The time at which this status was taken.
     pub time: f64,
     /// The time at which the process with the keys has started.
     pub started: f64,
     pub interface: InterfaceStatus,
-    /// None for a bare device.
+    /// The configuration in use; `None` for a bare device, which has no configuration file.
     pub configuration: Option<ConfigurationStatus>,
     /// The privileges of the process that reads keys and packets.
     pub rights: Rights,
-    /// None for a bare device.
+    /// The parent process; `None` for a bare device, which runs as a single process.
     pub parent: Option<ParentStatus>,
     /// The peers, in the order of the configuration.
     pub peers: Vec<PeerStatus>,
-    /// Dropped packets that belong to no peer, by reason. Every reason is present, from zero.
+    /// Dropped packets that belong to no peer, by reason. Every reason is present, even with a
+    /// count of zero.
     pub drops: BTreeMap<String, u64>,
 }
 
@@ -72,7 +74,8 @@ pub struct InterfaceStatus {
     pub missing: Vec<IpNet>,
     /// The UDP port on the underlay, as configured.
     pub listen_port: u16,
-    /// The UDP port in use, if it is not the configured one: that one is taken, or no peer responds on it.
+    /// The UDP port in use, if it differs from `listen_port`. That happens when the configured port
+    /// is taken, or no peer responds on it.
     #[serde(default)]
     pub other_port: Option<u16>,
     /// The MTU of the TUN device, in bytes.
@@ -84,7 +87,8 @@ pub struct InterfaceStatus {
     /// The state of the gossip port for connections that arrive through the tunnel.
     #[serde(default)]
     pub gossip_port: GossipPort,
-    /// The network namespace of the interface, as in the configuration. None if it is that of hushwire.
+    /// The network namespace of the interface, as in the configuration. `None` means hushwire's own
+    /// namespace.
     pub netns: Option<String>,
     /// True if the interface exists, has its addresses and is up.
     pub attached: bool,
@@ -97,7 +101,7 @@ pub struct InterfaceStatus {
 pub struct ConfigurationStatus {
     /// The path of the file.
     pub path: PathBuf,
-    /// The reason why hushwire runs with another configuration than the file had at the last reload.
+    /// Why the configuration in use differs from what the file contained at the last reload.
     pub problem: Option<String>,
     /// A hash of the text in use, which is the same on machines with the same file.
     pub hash: u64,
@@ -105,7 +109,8 @@ pub struct ConfigurationStatus {
     pub reload_successful: bool,
     /// The reason why the last reload was refused, on one line. None if it was not.
     pub refusal: Option<String>,
-    /// The reason why a start with an invalid file would not find the configuration in use. None if it would.
+    /// Why the configuration in use was not saved as the last good copy, to which a start falls
+    /// back if the file is invalid. `None` if it was saved.
     pub unsaved: Option<String>,
     /// The warnings in words, such as addresses, names and ports of the configuration that other processes use.
     #[serde(default)]
@@ -119,9 +124,9 @@ pub struct ConfigurationStatus {
 pub struct ParentStatus {
     pub pid: u32,
     pub capabilities: Vec<String>,
-    /// How often it has replaced a worker that had exited or was unresponsive.
+    /// How often the parent has replaced a worker that had exited or was unresponsive.
     pub worker_restarts: u64,
-    /// How often it has corrected the overlay, because another process had changed it.
+    /// How often the parent has corrected the overlay, because another process had changed it.
     pub corrections: u64,
 }
 
@@ -148,9 +153,9 @@ pub struct PeerStatus {
     pub allow: Option<Vec<String>>,
     /// True if packets pass in both directions.
     pub up: bool,
-    /// The time since which they do not. None if the peer is up.
+    /// The time since which the peer has been down; `None` if it is up.
     pub down_since: Option<f64>,
-    /// The reason, as far as it is known.
+    /// What is wrong with the peer's tunnel, as far as that is known.
     #[serde(default, deserialize_with = "known")]
     pub trouble: Option<Trouble>,
     #[serde(default)]
@@ -169,7 +174,7 @@ pub struct PeerStatus {
     pub tcp: Tcp,
     #[serde(flatten)]
     pub counters: Counters,
-    /// Dropped packets of this peer, by reason. Every reason is present, from zero.
+    /// Dropped packets of this peer, by reason. Every reason is present, even with a count of zero.
     pub drops: BTreeMap<String, u64>,
 }
 
@@ -179,9 +184,9 @@ impl PeerStatus {
         self.name.as_deref().unwrap_or(&self.public_key)
     }
 
-    /// Returns its endpoints for UDP in the configuration.
+    /// Returns the peer's configured UDP endpoints.
     pub fn udp_endpoints(&self) -> impl Iterator<Item = &str> {
-        // An earlier version that is still running reports the first one alone.
+        // A daemon of an earlier version reports only the first endpoint, in `configured_endpoint`.
         let all = match &self.configured_endpoints[..] {
             [] => self.configured_endpoint.as_slice(),
             all => all,
@@ -191,7 +196,7 @@ impl PeerStatus {
         all.iter().map(String::as_str).filter(is_udp)
     }
 
-    /// Returns true if its first handshake has had no time to complete or fail.
+    /// Returns true if the peer's first handshake has had no time to complete or fail.
     pub(crate) fn is_connecting(&self, time: f64) -> bool {
         is_connecting(self.down_since.map(|since| time - since), self.trouble)
     }

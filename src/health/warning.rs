@@ -1,6 +1,7 @@
-//! The problems of this machine that hushwire keeps running with.
+//! Warnings: problems on this machine that do not stop hushwire from running.
 //!
-//! Readers decide by the [`Kind`] of a warning. Its text is only shown, and another version may word it differently.
+//! Code must check the [`Kind`] of a warning. The text is only for display, and another version may
+//! word it differently.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -13,10 +14,11 @@ use crate::config::model::Config;
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
 pub(crate) const SIDECAR_ADVICE: &str =
     "For rootless Docker or podman, use the sidecar instead: /usr/share/doc/hushwire/pod/README.md";
-/// How a member moves to the overlay, for the daemon, which does not know what runs it.
+/// The daemon's advice for moving a member to the overlay. It covers both services and containers,
+/// because the daemon does not know how Alertmanager is run.
 pub(crate) const HOW_TO_MOVE: &str =
     "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
-/// The advice for a live cluster that meets `strict`.
+/// The advice for a live cluster in which `strict` was enabled before all members had moved.
 pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \
     /usr/share/doc/hushwire/migration/README.md";
 const PORT_ON_HOST: &str =
@@ -41,9 +43,10 @@ pub(crate) enum Kind {
     Outside(Outside),
     /// The kernel does not list sockets, so the parent cannot follow Alertmanager.
     NoSocketList,
-    /// Docker names no process for the configured container. Only commands find this, so it is never sent.
+    /// Docker names no process for the configured container. Only commands detect this; the daemon
+    /// never reports it.
     NoContainer,
-    /// No reader needs to tell this one from others.
+    /// Any warning that no code needs to recognize.
     Other,
 }
 
@@ -51,13 +54,15 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outside {
-    /// The local one has its gossip port there, and `strict` refuses its connections.
+    /// The local Alertmanager has its gossip port outside the overlay, and `strict` refuses its
+    /// connections.
     CutOff,
-    /// The local one has its gossip port there, and no rule of `strict` covers it.
+    /// The local Alertmanager has its gossip port outside the overlay, and no rule of `strict`
+    /// covers it.
     Plaintext,
-    /// The local one listens on a former overlay address.
+    /// The local Alertmanager listens on a former overlay address.
     OutdatedAddress,
-    /// The local one gossips to a member there.
+    /// The local Alertmanager gossips to a member outside the overlay.
     StrayMember,
 }
 
@@ -81,13 +86,15 @@ impl Warning {
         Self::new(Kind::NoSocketList, format!("{}; {}", cause.message(context), cause.fix(context)))
     }
 
-    /// Returns the notice for an Alertmanager that was there before hushwire, and has no gossip for `strict` to block.
+    /// Returns the notice for an Alertmanager that was running before hushwire and is not attached
+    /// yet, but has no gossip that `strict` would block.
     pub(crate) fn not_attached_yet() -> Self {
         let text = "Alertmanager is not on the overlay yet; until it is, strict keeps its gossip port closed";
         Self::new(Kind::Outside(Outside::CutOff), text)
     }
 
-    /// Returns the warning for a gossip port of Alertmanager's user that is not the configured one.
+    /// Returns the warning that Alertmanager's user has opened a gossip port other than the
+    /// configured port.
     pub(crate) fn other_port(address: SocketAddr) -> Self {
         let text = format!(
             "Alertmanager's user has a gossip port open outside the overlay, on {address}, where strict does not \
@@ -96,7 +103,8 @@ impl Warning {
         Self::new(Kind::Outside(Outside::Plaintext), text)
     }
 
-    /// Returns the warning for a gossip port on the host, while the member that belongs into a container is missing.
+    /// Returns the warning that a gossip port is open on the host, while the member that should run
+    /// in a container is missing.
     pub(crate) fn port_on_host(address: SocketAddr) -> Self {
         let text = format!(
             "{PORT_ON_HOST}, on {address}: if the old container is back, it gossips in plaintext; \
@@ -105,7 +113,8 @@ impl Warning {
         Self::new(Kind::Outside(Outside::Plaintext), text)
     }
 
-    /// Returns true for a [`Self::port_on_host`] of this process.
+    /// Returns true if [`Self::port_on_host`] created this warning. This compares the text, so it
+    /// is reliable only for warnings from this process.
     pub(crate) fn is_port_on_host(&self) -> bool {
         self.text.starts_with(PORT_ON_HOST)
     }

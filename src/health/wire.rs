@@ -1,7 +1,8 @@
 //! The wire format of requests to other machines, and of their reports.
 //!
-//! It is JSON. A machine ignores unknown fields, and does not respond to an unknown request. A response is as short as
-//! possible, because the request is padded to its length, and names peers by a prefix of their keys.
+//! The format is JSON. A machine ignores unknown fields, and does not respond to an unknown
+//! request. A request must be padded to the length of its response, so responses are kept short:
+//! they name each peer by a prefix of its key.
 //!
 //! At an MTU of 1420, a report holds 130 peers that are up, or 35 in trouble. It omits the others, and their state is
 //! shown as unknown.
@@ -17,11 +18,11 @@ use super::cluster::{GossipPort, PeerReport, Report, known};
 use super::state::Symptoms;
 use crate::tunnel::{Symptom, Trouble};
 
-/// Characters of a key that tell the machines of a cluster apart.
+/// Length of the prefix of a base64 public key that identifies a machine on the wire.
 pub const SHORT: usize = 6;
 /// The maximum length of a version.
 const MAX_VERSION_LEN: usize = 32;
-/// The bytes of a report without peers, and those of a peer in trouble.
+/// The encoded size of a report without peers, and the size that each peer in trouble adds.
 const REPORT_LEN: usize = 120;
 const PEER_LEN: usize = 34;
 
@@ -48,7 +49,7 @@ impl Request {
     }
 }
 
-/// A report, with what the public [`Report`] has no field for.
+/// A [`Report`], with the data for which that public type has no fields.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct FullReport {
     pub(crate) report: Report,
@@ -72,7 +73,8 @@ struct WireReport {
     outside: bool,
 }
 
-/// A peer that is down or in trouble: the prefix of its key, the seconds since which it is down, and its symptom.
+/// A peer that is down or in trouble: the prefix of its key, the seconds for which it has been
+/// down, and its symptom.
 #[derive(Serialize, Deserialize)]
 struct TroubledPeer(String, Option<f64>, Value);
 
@@ -90,12 +92,13 @@ impl WireReport {
     }
 }
 
-/// Returns the bytes that the report of one of these machines needs.
+/// Returns the number of bytes to reserve for a report in a cluster of this many machines.
 pub fn max_report_len(machines: usize) -> usize {
     REPORT_LEN + PEER_LEN * machines
 }
 
-/// Returns a report of at most `max_len` bytes. Peers that do not fit are left out, those that are up first.
+/// Encodes a report in at most `max_len` bytes. If not all peers fit, healthy peers are omitted
+/// first.
 pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
     let full =
         FullReport { report: report.clone(), symptoms: report.symptoms(), is_outside: false };
@@ -138,12 +141,14 @@ pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>
     }
 }
 
-/// Reads a report. `machines` are all public keys in base64: its peers have their order, and others are left out.
+/// Decodes a report. `machines` has all known public keys, in base64. The report's peers are
+/// returned in that order, and unknown peers are omitted.
 pub fn read_report(text: &[u8], machines: &[String]) -> Option<Report> {
     decode_report(text, machines).map(|full| full.report)
 }
 
-/// Like [`read_report`], with the symptoms. It leaves out those that a later version has added.
+/// Like [`read_report`], but also returns the symptoms, except those that only a newer version
+/// knows.
 pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<FullReport> {
     let wire: WireReport = serde_json::from_slice(text).ok()?;
     if !wire.is_valid() {
@@ -243,7 +248,7 @@ mod tests {
 
     #[test]
     fn report_in_one_packet_has_130_peers_or_35_in_trouble() {
-        // IPv6 headers and those of a request take 82 bytes.
+        // The IPv6 header and the headers of a query take 82 bytes of the MTU.
         let max_len = 1420 - 82;
         for (count, trouble) in [(130, None), (35, Some(Trouble::FirewallThere))] {
             let report = report((0..count).map(|n| peer(n, None, trouble)).collect());

@@ -5,8 +5,10 @@
 //! 7 1798206729 1798206900 3 silent zo06…= machine2 0+5 100+12 50+4:no_route
 //! ```
 //!
-//! The words after the name give the exact times of several outages, in seconds from the end of the previous one.
-//! Version 0.3 neither reads nor writes them. Without them, only the first start and the last end are known.
+//! If a line has several outages, each word after the name describes one of them. GAP is the number
+//! of seconds since the previous outage ended, and REASON appears when the reason changes. Version
+//! 0.3 neither reads nor writes these words. Without them, only the first start and the last end
+//! are known.
 
 use std::str::FromStr;
 
@@ -17,16 +19,18 @@ use super::record::Outage;
 pub(super) const MAX_ENTRIES: usize = SLOTS - FIRST_ENTRY_SLOT;
 /// The longest name in the file. A longer one is truncated.
 const MAX_NAME_LEN: usize = 100;
-/// Bytes by which a line can grow when its last outage ends, or gets another reason.
+/// The number of bytes kept free in a line, which grows when its last outage ends or gets another
+/// reason.
 const RESERVE: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Counts the entries of a log, and determines the slot.
+    /// The entry's sequence number in the log, which determines its slot in the file.
     pub(super) number: u64,
     /// All outages as one, from the first start to the last end.
     pub(super) summary: Outage,
-    /// The words after the name. They stay text, because a full log has tens of thousands.
+    /// The `GAP+LENGTH[:REASON]` words of the line. They are kept unparsed to save memory, because
+    /// a full log has tens of thousands.
     details: String,
 }
 
@@ -73,7 +77,7 @@ impl Entry {
         (entry.text().len() + RESERVE <= MAX_TEXT_LEN).then_some(entry)
     }
 
-    /// Returns the single outages, or the summary if their times are unknown.
+    /// Returns the individual outages, or the summary if their times are unknown.
     pub(super) fn outages(&self) -> Vec<Outage> {
         self.unpack().unwrap_or_else(|| vec![self.summary.clone()])
     }

@@ -1,7 +1,8 @@
 //! The outage log of this machine: when gossip with a peer failed and why, and when hushwire did not run.
 //!
-//! It records what was observed, with exact times: another reason starts another outage, and nothing is recorded for a
-//! time in which hushwire did not run. A thread does all file I/O, because a disk that hangs must not stop gossip.
+//! The log records only what was observed, with exact times. A change of reason starts a new
+//! outage, and nothing is recorded about the peers for a time in which hushwire did not run. A
+//! separate thread does all file I/O, because a disk that hangs must not stop gossip.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -21,16 +22,17 @@ use crate::tunnel::{PublicKey, Trouble};
 
 /// The shortest outage that is recorded. Alertmanager does not notice a shorter one.
 pub(super) const MIN_OUTAGE: u64 = 3;
-/// Interval of heartbeats in the file. The last one dates a crash.
+/// How often the current time is written to the file as a heartbeat. After a crash, the last
+/// heartbeat tells when hushwire stopped running.
 const HEARTBEAT_INTERVAL: u64 = 2;
-/// A longer time between two samples means that the machine was paused.
+/// If two samples are further apart than this, the machine is considered to have been paused.
 const PAUSE_THRESHOLD: u64 = 5;
 /// The time that the tunnel may need to find out why a peer is silent.
 const DIAGNOSIS_DELAY: u64 = 10;
-/// The time for NTP to correct a clock that is behind the log after a boot.
+/// How long to wait for NTP after a start, if the clock is earlier than the log's last heartbeat.
 const CLOCK_SYNC_TIMEOUT: u64 = 300;
-/// A peer with this many entries within [`FLAP_WINDOW`] is flapping. Its next outages share an entry, so that they do
-/// not evict those of last night.
+/// A peer with this many entries within [`FLAP_WINDOW`] is flapping. Its next outages share an
+/// entry, so that they do not evict older outages from the log.
 const FLAP_THRESHOLD: usize = 3;
 const FLAP_WINDOW: u64 = 1800;
 
@@ -48,7 +50,8 @@ pub(crate) struct Sample {
 pub(crate) struct Fault {
     pub(crate) peer: PublicKey,
     pub(crate) name: Option<String>,
-    /// The Unix time at which it began; `None` if a probe has found it, and its start is unknown.
+    /// The Unix time at which the fault began; `None` if that is unknown, as for a fault that a
+    /// probe has found.
     pub(crate) since: Option<u64>,
     pub(crate) reason: &'static str,
 }
@@ -87,7 +90,8 @@ impl OutageLog {
         drop(guard);
 
         if is_dirty {
-            // The lock is free for the writer now. If the channel is full, it wakes up anyway.
+            // Wake the writer thread only after releasing the lock. If the channel is full, a
+            // wakeup is already pending.
             let _ = self.wake_writer.try_send(());
         }
     }
@@ -120,11 +124,12 @@ fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
 struct Entries {
     /// The log is complete from this time on.
     since: u64,
-    /// The oldest first.
+    /// The entries, oldest first.
     entries: VecDeque<Entry>,
-    /// The number of the entry with the ongoing outage of each peer.
+    /// For each peer with an ongoing outage, the number of the entry that holds the outage.
     ongoing: BTreeMap<PublicKey, u64>,
-    /// The last heartbeat of the previous worker, until the clock allows comparing with it.
+    /// The last heartbeat of the previous worker. It is `Some` only while recording is suspended,
+    /// because the wall clock is still earlier than this heartbeat.
     previous: Option<Heartbeat>,
     heartbeat: u64,
     last_sample: SampleTime,
@@ -136,7 +141,8 @@ struct Entries {
     failed: Vec<usize>,
 }
 
-/// The time of a [`Sample`] on both clocks. They diverge when the wall clock is set.
+/// The time of a [`Sample`] on the wall clock and on the monotonic clock. They diverge when the
+/// wall clock is set.
 #[derive(Clone, Copy, Default)]
 struct SampleTime {
     now: u64,
@@ -158,7 +164,8 @@ impl Entries {
 
         let first_start = entries.first().map(|entry| entry.summary.from);
         let mut since = since.or(first_start).unwrap_or(now);
-        // A missing number is an entry that was evicted, damaged or never written.
+        // A gap in the sequence numbers means that an entry was evicted, damaged or never written.
+        // The log is complete only after the last gap.
         let mut expected = 0;
         for entry in &entries {
             if entry.number != expected {
@@ -192,13 +199,15 @@ impl Entries {
                 None => Some(number),
             };
             if let Some(ended) = ended {
-                // Its end was never written, so only its start is known.
+                // This outage is over, but its end was never written. Passing 0 gives it the
+                // minimum length of one second.
                 self.end(ended, 0);
             }
         }
     }
 
-    /// Records the time between the previous worker and this one.
+    /// Starts recording, and accounts for the time between the previous worker's last heartbeat and
+    /// this worker's start.
     fn resume(&mut self, now: u64, uptime: u64) {
         let start = now.saturating_sub(uptime);
         self.last_sample = SampleTime { now, uptime };
@@ -212,7 +221,8 @@ impl Entries {
         self.beat(now);
     }
 
-    /// Records the time from the previous worker's last sign of life to `start`, unless that is short.
+    /// Records downtime from the previous worker's last sign of life to `start`, unless the gap is
+    /// too short to count.
     fn record_gap(&mut self, previous: Heartbeat, start: u64) {
         let (min_gap, reason) = match previous.state {
             RunState::Stopped => (MIN_OUTAGE, STOPPED),
@@ -220,7 +230,8 @@ impl Entries {
             RunState::Replaced => (PAUSE_THRESHOLD, KILLED),
         };
 
-        // An entry can be newer than the heartbeat, and proves as well that hushwire ran.
+        // An entry that is newer than the last heartbeat proves that hushwire was still running at
+        // that later time.
         let times = self.entries.iter().map(|entry| entry.summary.to.unwrap_or(entry.summary.from));
         let last_alive = times.filter(|time| *time <= start).fold(previous.at, u64::max);
         if start >= last_alive.saturating_add(min_gap) {
@@ -231,7 +242,8 @@ impl Entries {
     fn record(&mut self, sample: &Sample) {
         let Sample { now, uptime, ref faults } = *sample;
         if let Some(previous) = self.previous {
-            // A machine without a hardware clock boots in the past.
+            // A machine without a hardware clock boots with a time in the past. Record nothing
+            // until NTP has corrected the clock, or the timeout has passed.
             if now < previous.at && uptime < CLOCK_SYNC_TIMEOUT {
                 return;
             }
@@ -267,7 +279,8 @@ impl Entries {
     }
 
     fn record_fault(&mut self, fault: &Fault, now: u64) {
-        // A new worker also finds every peer down for a moment, which changes nothing.
+        // Ignore a fault that is still too short to count. A new worker finds every peer down for a
+        // moment, which must neither start nor change an outage.
         if fault.since.is_some_and(|since| now < since + MIN_OUTAGE) {
             return;
         }
@@ -280,7 +293,8 @@ impl Entries {
                 return;
             }
 
-            // The same silence, whose cause has been identified meanwhile.
+            // If the tunnel has just identified the cause of a recent silence, relabel the ongoing
+            // outage instead of starting a new one.
             if ongoing.reason == Trouble::Silent.label()
                 && fault.since.is_some_and(|since| since <= ongoing.from + 1)
                 && now <= ongoing.from + DIAGNOSIS_DELAY
@@ -309,7 +323,8 @@ impl Entries {
         self.ongoing.insert(fault.peer, number);
     }
 
-    /// Records a time in which hushwire did not run. What happened to ongoing outages meanwhile is unknown.
+    /// Records a time in which hushwire did not run. Ongoing outages end at its start, because
+    /// their further course is unknown.
     fn add_downtime(&mut self, from: u64, to: u64, reason: &str) {
         self.end_all(from);
         let reason = reason.to_owned();
@@ -395,7 +410,7 @@ impl Entries {
         }
     }
 
-    /// Ends the last outage of an entry. It lasted for a second at least.
+    /// Ends the last outage of an entry at `to`, but at least one second after its start.
     fn end(&mut self, number: u64, to: u64) {
         self.edit_last(number, |outage| outage.to = Some(to.max(outage.from + 1)));
     }
@@ -463,7 +478,7 @@ impl Entries {
         }
 
         let entries = self.entries.iter().filter(|entry| entry.summary.overlaps(from, to));
-        // A step of the clock can leave an empty one.
+        // Skip outages of zero length, which the correction after a step of the clock can leave.
         let is_wanted = |it: &Outage| it.overlaps(from, to) && it.to != Some(it.from);
         let mut outages: Vec<_> = entries.flat_map(Entry::outages).filter(is_wanted).collect();
         outages.sort_by_key(|outage| outage.from);
@@ -497,7 +512,7 @@ mod tests {
             Self { file, entries, now, uptime: 0 }
         }
 
-        /// Returns the next worker. Without a state, this one is killed.
+        /// Simulates a restart, and returns the new worker. A `state` of `None` simulates a crash.
         fn restart(&self, state: Option<RunState>, now: u64) -> Self {
             if let Some(state) = state {
                 Heartbeat { state, at: self.now }.write(&self.file).unwrap();

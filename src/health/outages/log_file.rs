@@ -9,9 +9,10 @@ use std::os::unix::fs::FileExt;
 
 use crate::text::fnv;
 
-/// Bytes of a slot. A disk sector, which is written atomically, has 512 or more.
+/// Size of a slot, in bytes. A slot fits into a disk sector (512 bytes or more), which is written
+/// atomically.
 const SLOT_LEN: usize = 256;
-/// Bytes of text in a slot. A space, the checksum and a newline follow.
+/// Maximum length of the text in a slot. A space, the checksum and a newline follow.
 pub(super) const MAX_TEXT_LEN: usize = SLOT_LEN - 10;
 /// The number of slots, which makes 512 KiB.
 pub(super) const SLOTS: usize = 2048;

@@ -12,24 +12,26 @@ use crate::cause::Cause;
 use crate::health::wire::SHORT;
 use crate::tunnel::PublicKey;
 
-/// hushwire was stopped, and started again later.
+/// The reason for an outage in which hushwire was stopped, and later started again.
 pub const STOPPED: &str = Cause::Stopped.label();
-/// hushwire was killed, or its machine has failed. The outage begins with its last heartbeat.
+/// The reason for an outage in which hushwire was killed or its machine failed. Such an outage
+/// begins at the last heartbeat.
 pub const KILLED: &str = Cause::Killed.label();
-/// The whole machine has paused, or its clock was set ahead.
+/// The reason for an outage in which the whole machine was paused, or its clock was set ahead.
 pub const PAUSED: &str = Cause::Paused.label();
 
 /// A time in which a machine could not gossip with a peer, or in which its hushwire did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
-    /// None if hushwire itself did not run.
+    /// The peer that could not be reached; `None` if hushwire itself did not run.
     pub peer: Option<PublicKey>,
     /// The name that the peer had in the configuration.
     pub name: Option<String>,
     pub from: u64,
-    /// None if it has not ended.
+    /// The end of the outage; `None` if it is ongoing.
     pub to: Option<u64>,
-    /// The number of outages in this time. Only version 0.3 records several as one, without their times.
+    /// The number of outages between `from` and `to`. It exceeds 1 only for a series that version
+    /// 0.3 has recorded without the individual times.
     pub times: u32,
     /// The label of a [`Trouble`](crate::tunnel::Trouble), of another cause, or one of the constants above.
     pub reason: String,
@@ -42,12 +44,12 @@ impl Outage {
     }
 }
 
-/// The record of one machine about some time.
+/// The outages that one machine has recorded within a time range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The record is complete from this time on.
     pub since: u64,
-    /// The oldest first.
+    /// The outages, oldest first.
     pub outages: Vec<Outage>,
     /// The number of outages that did not fit into the response of a peer.
     #[serde(default)]
@@ -73,13 +75,13 @@ pub struct MachineRecord {
 
 /// The maximum length of a reason.
 const MAX_REASON_LEN: usize = 24;
-/// The bytes of the shortest outage on the wire.
+/// The minimum length of an encoded outage, in bytes.
 const MIN_OUTAGE_LEN: usize = r#"["",0,0,1,""],"#.len();
 
 /// A [`Record`] on the wire.
 #[derive(Serialize, Deserialize)]
 struct WireRecord {
-    /// The times of the request.
+    /// The time range of the request that this record responds to.
     asked: (u64, u64),
     since: u64,
     outages: Vec<WireOutage>,
@@ -104,7 +106,8 @@ impl WireOutage {
     fn into_outage(self, machines: &[PublicKey], now: u64) -> Option<Outage> {
         let Self(prefix, started_ago, ended_ago, times, reason) = self;
 
-        // The reason is shown on a terminal.
+        // The reason comes from a peer and is printed on a terminal, so allow only harmless
+        // characters.
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
         if reason.len() > MAX_REASON_LEN
             || !reason.bytes().all(is_plain)
@@ -125,14 +128,16 @@ impl WireOutage {
     }
 }
 
-/// Returns a record of at most `max_len` bytes. The last outages that do not fit are only counted.
+/// Encodes a record in at most `max_len` bytes. If not all outages fit, the newest are omitted and
+/// counted in `more`.
 pub fn write_record(
     record: &Record,
     asked: (u64, u64),
     now: u64,
     max_len: usize,
 ) -> Option<Vec<u8>> {
-    // Each attempt is linear in the number of outages, and a peer can request thousands.
+    // Start with no more outages than could possibly fit. The loop below encodes the whole record
+    // again for each outage that it removes, and a peer can request thousands.
     let candidates = record.outages.iter().take(max_len / MIN_OUTAGE_LEN);
     let outages: Vec<_> = candidates.map(|outage| WireOutage::new(outage, now)).collect();
     let more = record.outages.len() - outages.len();

@@ -23,12 +23,13 @@ const MAX_HEARTBEAT_AGE: u64 = 120;
 /// The end of an outage that is ongoing.
 const ONGOING: u64 = u64::MAX;
 
-/// The time that a report is about.
+/// The time range that a report covers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
     pub(crate) from: u64,
     pub(crate) to: u64,
-    /// The time in question. If no log reaches back to it, the report cannot be healthy.
+    /// The moment that the user asked about. If no log reaches back to it, the report cannot be
+    /// healthy.
     pub(crate) at: u64,
     /// True if `to` is the present.
     pub(crate) is_current: bool,
@@ -44,7 +45,8 @@ pub(crate) struct OutageReport {
     #[serde(rename = "whole")]
     pub(crate) is_healthy: bool,
     pub(crate) outages: Vec<ReportedOutage>,
-    /// Series of outages that began before the window and ended after it, and whose single times are unknown.
+    /// Series of outages that began before the window and ended after it, and whose individual
+    /// times are unknown.
     pub(crate) undated: Vec<ReportedOutage>,
     /// Machines that have not responded.
     pub(crate) missing: Vec<String>,
@@ -81,7 +83,8 @@ impl OutageReport {
         let logs = fetch(range.start, range.end)?;
 
         let wider = widen_to_crashes(range.clone(), &logs);
-        // The first logs still answer the question if this request fails, or its longer responses are cut off.
+        // Fetch the wider range too. Fall back to the first logs if that request fails, or if more
+        // of its responses are truncated.
         if wider != range
             && let Ok(wider_logs) = fetch(wider.start, wider.end)
             && count_complete(&wider_logs) >= count_complete(&logs)
@@ -91,7 +94,7 @@ impl OutageReport {
         Ok(Self::join(&logs, range, window))
     }
 
-    /// Joins logs that have all outages within `fetched`.
+    /// Joins logs into a report. `fetched` is the time range for which the logs were requested.
     pub(crate) fn join(logs: &[MachineRecord], fetched: Range<u64>, window: Window) -> Self {
         let logs = Logs { logs, fetched };
         let machine_outages = logs.machine_outages();
@@ -135,7 +138,9 @@ impl OutageReport {
     }
 }
 
-/// Extends a range to the times at which the crashes in it can have happened. The peers know the exact ones.
+/// Extends a range to cover every time at which a crash in these logs can have happened.
+///
+/// A machine knows only its last heartbeat before a crash. Its peers' logs have the exact time.
 fn widen_to_crashes(mut range: Range<u64>, logs: &[MachineRecord]) -> Range<u64> {
     for crash in logs.iter().flat_map(outages).filter(|outage| outage.reason == KILLED) {
         let latest = span(crash).end.min(crash.from + MAX_HEARTBEAT_AGE);
@@ -157,7 +162,7 @@ struct Claim {
     machines: Vec<String>,
     span: Range<u64>,
     may_start_later: bool,
-    /// `None` for the reason of a later version.
+    /// The cause; `None` if the log has a reason that only a newer version knows.
     cause: Option<Cause>,
     message: String,
 }
@@ -168,7 +173,8 @@ impl Claim {
         let observation = Observation::from_label(&outage.reason);
         let cause = observation.as_ref().map(|observation| observation.cause);
 
-        // The log has a missing interface once for each peer.
+        // A missing interface is logged once for each peer, but is an outage of the observer alone.
+        // Drop the peer, so that these claims merge.
         let peer = peer.filter(|_| cause != Some(Cause::NoInterface));
         let mut machines: Vec<_> = peer.into_iter().chain([observer]).map(str::to_owned).collect();
         machines.sort();
@@ -197,9 +203,9 @@ impl Claim {
     }
 }
 
-/// A peer's records about a machine, for a gap in that machine's own log.
+/// What a peer has recorded about a machine during a gap in that machine's own log.
 struct Testimony {
-    /// The end of the last time within the gap in which the peer received from the machine.
+    /// The last moment within the gap at which the peer was still receiving from the machine.
     last_heard: Option<u64>,
     /// The starts of the peer's outages with the machine.
     lost_at: Vec<u64>,
@@ -233,7 +239,8 @@ impl Logs<'_> {
 
     /// Shortens a gap in a machine's log to the time in which no peer received from it; `None` if nothing is left.
     ///
-    /// The gap of a crash starts at the last heartbeat on disk, and a step of the clock leaves one too.
+    /// A gap can overstate the downtime. After a crash it starts at the last heartbeat on disk, and
+    /// setting the clock ahead leaves a gap without any downtime.
     fn corroborate(&self, log: &MachineRecord, mut gap: Claim) -> Option<Claim> {
         let name = label(log);
         let peers = self.logs.iter().filter(|peer| peer.public_key != log.public_key);
@@ -261,7 +268,7 @@ impl Logs<'_> {
             let rank = Observation::from_label(&outage.reason).map(|seen| seen.cause.rank());
             let is_tunnel_up = matches!(rank, Some(Rank::Symptom | Rank::Located));
             match outage.peer {
-                // The peer did not run itself.
+                // The peer's own hushwire was not running, so it received nothing.
                 None => unheard.push(span(outage)),
                 Some(key) if !is_tunnel_up && self.name(&key) == machine => {
                     lost_at.push(outage.from);
@@ -273,7 +280,8 @@ impl Logs<'_> {
 
         let start = gap.start.max(record.since).max(self.fetched.start);
         let watched = start..gap.end.min(self.fetched.end);
-        // A short time without an outage proves nothing, because a log has none that is shorter than this.
+        // A short span between two outages does not prove that the peer received anything, because
+        // outages shorter than `MIN_OUTAGE` are not logged.
         let is_proof = |heard: &Range<u64>| heard.start == gap.start || length(heard) > MIN_OUTAGE;
         let heard = subtract(watched, &unheard).into_iter().filter(is_proof);
 
@@ -313,7 +321,8 @@ impl Logs<'_> {
         Claim::new(&label(log), peer.as_deref(), outage)
     }
 
-    /// Returns the series in the window that version 0.3 has recorded as one entry, with only one of their reasons.
+    /// Returns the series of outages in the window. Version 0.3 has recorded each series as one
+    /// entry, without the individual times and reasons.
     fn series(&self, window: Window) -> Vec<ReportedOutage> {
         let mut found: Vec<ReportedOutage> = Vec::new();
         for log in self.logs {
@@ -340,7 +349,8 @@ impl Logs<'_> {
         let since = |log| exact_record(log).map_or(ONGOING, |record| record.since);
         let mut starts: Vec<_> = self.logs.iter().map(since).collect();
         starts.sort_unstable();
-        // Its peers cover the machine whose log begins last.
+        // Take the second-latest start: the tunnels of the machine whose log begins last are
+        // covered by its peers' logs.
         starts.get(starts.len().saturating_sub(2)).copied()
     }
 
@@ -356,10 +366,12 @@ impl Logs<'_> {
     }
 }
 
-/// Joins the claims of both ends of a tunnel. `explained` are the outages of either whole machine.
+/// Joins the claims of both ends of a tunnel. `explained` has the times in which either machine was
+/// down altogether, which are omitted from the result.
 fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
     claims.extend(mutual_silences(&claims));
-    // The order does not depend on the querying machine.
+    // Higher ranks take precedence. The other sort keys make the result the same on whichever
+    // machine the report is requested.
     claims.sort_by_key(|claim| (Reverse(claim.rank()), claim.span.start, claim.message.clone()));
 
     let mut outages: Vec<Claim> = Vec::new();
@@ -367,7 +379,8 @@ fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
         let taken = explained.iter().chain(outages.iter().map(|outage| &outage.span));
         let taken: Vec<_> = taken.cloned().collect();
         for rest in subtract(claim.span.clone(), &taken) {
-            // A peer notices a stopped machine at once, but may take a while to reconnect.
+            // Tolerate less skew before a machine's downtime than elsewhere: a peer notices a
+            // stopped machine at once, but may take a while to reconnect.
             let precedes_downtime = explained.iter().any(|downtime| downtime.start == rest.end);
             let skew = if precedes_downtime { MIN_OUTAGE } else { MAX_SKEW };
             if rest == claim.span || length(&rest) > skew {
@@ -375,7 +388,8 @@ fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
                 continue;
             }
 
-            // One end noticed the same outage a little earlier, or longer.
+            // The short remainder means that one end saw the same outage begin a little earlier or
+            // end a little later. Extend that outage instead of adding another.
             let is_same = |outage: &&mut Claim| {
                 let touches = outage.span.start == rest.end || outage.span.end == rest.start;
                 touches && !intersect(&outage.span, &claim.span).is_empty()
@@ -395,7 +409,8 @@ fn mutual_silences(claims: &[Claim]) -> Vec<Claim> {
     let mut mutual = Vec::new();
     for one in silences() {
         let [first, second] = &one.machines[..] else { continue };
-        // The two ends have different messages, so their order takes each pair once.
+        // The two ends have different messages. Comparing the messages therefore pairs only claims
+        // of opposite ends, and visits each pair once.
         for other in silences().filter(|other| one.message < other.message) {
             let span = intersect(&one.span, &other.span);
             if !span.is_empty() {
@@ -447,7 +462,7 @@ fn length(span: &Range<u64>) -> u64 {
     span.end.saturating_sub(span.start)
 }
 
-/// Returns the time of an outage. One that began and ended in the same second lasts for that second.
+/// Returns the time span of an outage, which is at least one second long.
 fn span(outage: &Outage) -> Range<u64> {
     outage.from..outage.to.map_or(ONGOING, |to| to.max(outage.from.saturating_add(1)))
 }
@@ -559,7 +574,7 @@ mod tests {
         let one = log(1, &[(2, 1100, 1200, "firewall_there"), (2, 1200, 1402, "silent")]);
         let expected = ["m1+m2 1100-1200 connections_unanswered", "m1+m2 1200-1402 silent"];
         assert_eq!(lines(&[one.clone(), missing(2)]), expected);
-        // The heartbeat on its disk was half a minute old.
+        // When m2 crashed, the last heartbeat on its disk was half a minute old.
         let two = log(2, &[(1, 1100, 1170, "firewall_in"), (0, 1170, 1400, KILLED)]);
         let lines = lines(&[one, two]);
         assert_eq!(lines[0], "m1+m2 1100-1170 firewall_in");
@@ -590,11 +605,11 @@ mod tests {
         assert_eq!(lines(&[log(1, &[lost]), killed.clone()]), ["m2 1146-1398 killed"]);
         let earlier = log(1, &[(2, 1095, 1110, "silent"), lost]);
         assert_eq!(lines(&[earlier, killed.clone()])[1], "m2 1146-1398 killed");
-        // Another peer had been cut off from it before.
+        // m3 had already lost m2 before the crash.
         let cut_off = log(3, &[(2, 900, 1400, "silent")]);
         let expected = ["m2+m3 900-1146 silent", "m2 1146-1398 killed"];
         assert_eq!(lines(&[log(1, &[lost]), killed.clone(), cut_off]), expected);
-        // It was back before anybody noticed.
+        // m2 was back before its peer noticed the crash.
         assert_eq!(lines(&[log(1, &[]), killed]), [""; 0]);
     }
 
