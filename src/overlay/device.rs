@@ -1,4 +1,5 @@
-//! Interfaces without a declared overlay: that of a bare device, and those of other programs.
+//! Interfaces that no declared overlay manages: the TUN of a bare device, and other programs'
+//! interfaces.
 
 use std::io;
 use std::path::Path;
@@ -38,7 +39,8 @@ pub fn interface_state(tun: &Tun) -> io::Result<Option<InterfaceState>> {
         Ok(there) if !there.is(&Namespace::open(Path::new(namespace::OWN))?) => {
             there.inside(|| read(false))?
         }
-        // Linux before 5.2 or a missing capability: try this namespace.
+        // The interface is in our namespace. Also assume so if the kernel cannot tell, as before
+        // Linux 5.2 or without the capability.
         _ => read(true),
     }
 }
@@ -54,7 +56,7 @@ pub fn name_conflict(interface: &str) -> Option<Error> {
             error: io::Error::from_raw_os_error(libc::EINVAL),
         });
     }
-    // hushwire takes over a TUN that no process has open.
+    // A TUN is a conflict only while another program holds it. hushwire takes over an unused TUN.
     let owner = tun::owner(interface).filter(|owner| owner.here && owner.command != "hushwire")?;
     Some(Error::Busy { interface: name, owner: Some(owner) })
 }

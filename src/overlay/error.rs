@@ -73,7 +73,8 @@ impl Error {
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::NoTunDevice(_) | Self::NotPermitted { .. } | Self::Ipv6Disabled { .. } => true,
-            // `ip netns add` first creates the file and then mounts the namespace there.
+            // The namespace may be about to appear: `ip netns add` first creates the file (ENOENT
+            // until then), and then mounts the namespace on it (EINVAL until then).
             Self::Namespace { error, .. } => {
                 !matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL))
             }
@@ -107,7 +108,7 @@ fn namespace_fix(error: &io::Error) -> &'static str {
             "CAP_SYS_ADMIN is needed to enter it: the service gets it from the drop-in \
              hushwire.service.d/container.conf"
         }
-        // A file in /proc needs ptrace access to that process, even for root.
+        // Opening /proc/PID/ns/net needs ptrace access to that process, even for root.
         Some(libc::EACCES) => "name a file that hushwire may open, such as /run/netns/NAME",
         _ => "name the file of a network namespace, such as /run/netns/NAME",
     }
@@ -119,7 +120,8 @@ fn describe_firewall_error(error: &io::Error) -> String {
             "cannot change the firewall table without CAP_NET_ADMIN: {}",
             Platform::detect().net_admin_fix()
         ),
-        // Filtered dumps (NETLINK_GET_STRICT_CHK) are the newest kernel feature that has no fallback.
+        // The kernel lacks NETLINK_GET_STRICT_CHK (Linux 4.20), the newest feature for which
+        // hushwire has no fallback.
         Some(libc::ENOPROTOOPT) => {
             "this kernel is too old: hushwire needs Linux 4.20 or later; install a newer kernel"
                 .to_owned()

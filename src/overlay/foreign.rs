@@ -15,7 +15,7 @@ use crate::sys::netlink::{
     Netlink, attribute, bytes_at, message, number, octets, parse_text, put_at, value,
 };
 
-// The name of version 0.3.
+// The public name that this function had in version 0.3.
 #[doc(hidden)]
 pub use misrouted as astray;
 
@@ -24,8 +24,8 @@ const RTM_F_FIB_MATCH: u32 = 0x2000;
 
 /// Returns the addresses of other interfaces that are up.
 ///
-/// Loopback and dummy interfaces are omitted, because no packet arrives through them. `is_own` gets the name and group
-/// of an interface.
+/// Loopback and dummy interfaces are omitted, because no packet arrives through them. So are the
+/// interfaces for whose name and group `is_own` returns true.
 pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     interface::all(&kernel)
@@ -88,7 +88,7 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
         if !IpNet::new(address, length).is_ok_and(|prefix| is_specific(&prefix)) {
             return Ok(false);
         }
-        // A multipath route has no single interface.
+        // `egress` is `None` for a multipath route, which then counts as another interface's route.
         let egress = egress_interface(&kernel, &route);
         Ok::<_, io::Error>(!egress.is_some_and(|(_, its_group)| is_in(its_group, overlay)))
     };
@@ -105,7 +105,8 @@ pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
     find().is_some_and(|(_, its_group)| is_hushwires(overlay, its_group))
 }
 
-/// Returns the addresses that are routed through another interface than the overlay's, each with its name.
+/// Returns the addresses that are not routed through the overlay, each with the name of the
+/// interface that it uses instead.
 pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     let find = |address| {
@@ -145,7 +146,7 @@ fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
     Some((name, number(attributes, libc::IFLA_GROUP)?))
 }
 
-/// Returns true if the group is that of one of these interfaces.
+/// Returns true if `its_group` is the interface group of one of these overlay interfaces.
 fn is_in(its_group: u32, interfaces: &[String]) -> bool {
     interfaces.iter().any(|name| is_hushwires(name, its_group))
 }

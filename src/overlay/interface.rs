@@ -24,8 +24,9 @@ const IFLA_TUN_MULTI_QUEUE: u16 = 7;
 /// The IDs of the per-interface settings `disable_xfrm` and `disable_policy`.
 const WITHOUT_IPSEC: [u16; 2] = [15, 16];
 
-/// The length of the interface's transmit queue, in packets. The kernel's default of 500 lasts 4 ms in a flood of small
-/// packets, and a busy scheduler can delay the packet loop for longer.
+/// The length of the interface's transmit queue, in packets. The kernel's default of 500 fills
+/// within 4 ms in a flood of small packets, and a busy scheduler can delay the packet loop for
+/// longer.
 const QUEUE: u32 = 4096;
 
 /// The maximum segments per GSO packet. Encrypted, they stay just below 64 KiB and are sent with one system call.
@@ -36,7 +37,8 @@ const MAX_SEGMENTS: u32 = 44;
 struct Route {
     /// The first bytes of its netlink header.
     header: [u8; 8],
-    /// The number of its routing table, of which the header has only the last byte.
+    /// The number of the route's table. The header has only one byte for it, which is too small for
+    /// our own table.
     table: u32,
     network: Vec<u8>,
     metric: u32,
@@ -111,11 +113,13 @@ impl<'k> Interface<'k> {
         self.flags & libc::IFF_UP != 0
     }
 
-    /// Returns true if hushwire can adopt it: a single-queue TUN. The kernel reports a TAP device as `tun` too.
+    /// Returns true if hushwire can adopt the interface, which must be a single-queue TUN. The
+    /// kernel reports a TAP device as `tun` too.
     pub fn is_tun(&self) -> bool {
         let info = value(&self.attributes, libc::IFLA_LINKINFO).unwrap_or_default();
         let data = value(info, libc::IFLA_INFO_DATA).unwrap_or_default();
-        // Linux before 4.17 lacks these two attributes.
+        // Accept a missing attribute: Linux before 4.17 reports neither the TUN's type nor whether
+        // it is multi-queue.
         let is = |setting, wanted| {
             value(data, setting).and_then(<[u8]>::first).is_none_or(|found| *found == wanted)
         };
@@ -190,7 +194,7 @@ impl<'k> Interface<'k> {
             }
         };
 
-        // IPv4 works without it.
+        // Ignore errors: only IPv6 needs the IPsec bypass policies, and IPv4 must still come up.
         let _ = ipsec::correct(overlay);
         let wanted = self.wanted_routes(overlay)?;
         let mut present = BTreeSet::new();
@@ -203,7 +207,7 @@ impl<'k> Interface<'k> {
             add(*network, &|| self.change(&message))?;
         }
         for old in present.iter().filter(|old| !wanted.contains_key(old)) {
-            // Another program may have deleted it in the meantime.
+            // Ignore errors: another program may have deleted the route in the meantime.
             let _ = self.change(&self.route_message(libc::RTM_DELROUTE, old));
         }
 
@@ -238,7 +242,8 @@ impl<'k> Interface<'k> {
                 .map_err(|error| self.refused("add its routing rule", error))?;
             let Some(has_changed) = corrected else { continue };
             self.has_changed.set(self.has_changed() | has_changed);
-            // Subnet routes stay in the main table, where a longer prefix of another interface takes precedence.
+            // Only host routes go into our own table. Subnet routes stay in the main table, where a
+            // longer prefix of another interface takes precedence.
             let singles = overlay.routes.iter().filter(|route| is_single(route));
             let singles = singles.filter(|it| family(it.addr()) == its);
             let table = policy_rules::table(&overlay.interface);
@@ -261,7 +266,8 @@ impl<'k> Interface<'k> {
             .and_then(|families| value(families, inet))
             .and_then(|ipv4| value(ipv4, IFLA_INET_CONF))
             .unwrap_or_default();
-        // The kernel lists all settings, starting with ID 1.
+        // The kernel lists the settings as an array of 32-bit values, starting with ID 1. A value
+        // of 0 means that IPsec is not disabled.
         let is_on = |setting: &u16| {
             bytes_at(present, 4 * (usize::from(*setting) - 1)).is_ok_and(|off| off == [0; 4])
         };
@@ -282,7 +288,8 @@ impl<'k> Interface<'k> {
             .and_then(|()| self.correct_number(libc::IFLA_TXQLEN, QUEUE))
             .and_then(|()| self.correct_address_mode())
             .map_err(|error| self.refused("change its settings", error))?;
-        // An old kernel keeps its own limit, which costs one more system call per large packet.
+        // Ignore errors: an old kernel cannot change this limit, which only costs one more system
+        // call per large packet.
         let _ = self.correct_number(libc::IFLA_GSO_MAX_SEGS, MAX_SEGMENTS);
         Ok(())
     }
@@ -338,7 +345,8 @@ impl<'k> Interface<'k> {
 
     fn route_message(&self, kind: u16, route: &Route) -> Vec<u8> {
         let network = match route.network.as_slice() {
-            // The kernel rejects an empty destination.
+            // Omit the destination of a default route, because the kernel rejects an empty
+            // attribute.
             [] => Vec::new(),
             network => attribute(libc::RTA_DST, network),
         };
@@ -370,7 +378,8 @@ impl<'k> Interface<'k> {
 
     fn delete_address(&self, old: &Address) -> io::Result<()> {
         match self.change(&self.address_message(libc::RTM_DELADDR, old)) {
-            // The kernel has deleted it along with an earlier one, or another program has.
+            // The address is already gone: the kernel has deleted it along with its primary
+            // address, or another program has deleted it.
             Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(()),
             deleted => deleted,
         }
@@ -392,7 +401,7 @@ impl<'k> Interface<'k> {
 
 /// Returns the route to a network, for a routing table.
 fn route(network: &IpNet, table: u32) -> Route {
-    // Metric 1 takes precedence over a route from a router advertisement, which has 256.
+    // For IPv6, metric 1 takes precedence over a route from a router advertisement, which has 256.
     let (scope, metric) = match network {
         IpNet::V4(_) => (libc::RT_SCOPE_LINK, 0),
         IpNet::V6(_) => (libc::RT_SCOPE_UNIVERSE, 1),
@@ -413,7 +422,7 @@ fn addresses(kernel: &Netlink, index: [u8; 4]) -> io::Result<Vec<([u8; 4], Addre
             let ipv6 = bytes_at::<16>(ip, 0).map(IpAddr::from);
             ipv6.or_else(|_| bytes_at::<4>(ip, 0).map(IpAddr::from)).ok()
         };
-        // The kernel omits one of the two if they are equal.
+        // The kernel may omit IFA_LOCAL or IFA_ADDRESS if the two are equal.
         let (local, other_end) = (ip(libc::IFA_LOCAL), ip(libc::IFA_ADDRESS));
         let local = local.or(other_end).ok_or(io::ErrorKind::InvalidData)?;
         let net = IpNet::new(local, length).map_err(io::Error::other)?;

@@ -12,7 +12,7 @@ mod interface;
 mod reconciler;
 mod routing;
 
-// Paths of version 0.3.
+// The public paths that these items had in version 0.3.
 #[doc(hidden)]
 pub use {
     self::NetnsTarget as Place,
@@ -48,7 +48,8 @@ use crate::text::fnv;
 /// The declared state of one overlay interface and its firewall.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlay {
-    /// Name of a new interface. The firewall still works after a rename.
+    /// The name with which the interface is created. The firewall still works if the interface is
+    /// renamed.
     pub interface: String,
     pub mtu: u16,
     /// Overlay addresses of this machine, each with its prefix length.
@@ -71,7 +72,7 @@ pub struct Overlay {
 
 /// Returns the interface group that the firewall matches: a hash of the declared name.
 fn group(interface: &str) -> u32 {
-    // Other interfaces have group 0.
+    // Set the lowest bit, so that the result is never 0, the default group of all other interfaces.
     fnv::hash32(interface) >> 8 | 1
 }
 
@@ -87,12 +88,14 @@ pub enum NetnsTarget {
     Docker { sandbox: PathBuf, routes: BTreeSet<IpNet> },
     /// The network namespace of a process, and the reason to report once it has exited.
     Of(PidFd, String),
-    /// No namespace: no container needs the interface.
+    /// No namespace, because no container needs the interface.
     Nowhere,
-    /// No namespace, for this reason: the interface's container is not running.
+    /// No namespace, because the interface's container is not running. The string is the reason to
+    /// report.
     Absent(String),
-    /// The namespace is unknown, for this reason; `None` while a request to Docker is pending. An interface in another
-    /// namespace than hushwire's stays there, because its container may be running.
+    /// The namespace is unknown. The string is the reason, or `None` while a request to Docker is
+    /// pending. An interface that is already outside hushwire's own namespace stays there, because
+    /// its container may still be running.
     Unknown(Option<String>),
 }
 
@@ -105,7 +108,8 @@ pub enum State {
     WithDocker,
     /// No container needs the interface.
     NoContainer,
-    /// The interface's container is not running or is unknown, for this reason; `None` while a request to Docker is pending.
+    /// The interface's container is not running or is unknown. The string is the reason, or `None`
+    /// while a request to Docker is pending.
     Waiting(Option<String>),
     /// The machine is not as declared, for this reason.
     Down(Error),

@@ -27,7 +27,8 @@ const MAX_PASSES: usize = 4;
 #[derive(Debug)]
 pub struct Reconciler {
     overlay: Overlay,
-    /// Addresses of no peer that are routed into the interface as well. The firewall does not know of that.
+    /// Addresses that belong to no peer, but are also routed into the interface. They do not affect
+    /// the firewall rules.
     extra_routes: BTreeSet<IpNet>,
     place: NetnsTarget,
     tun: Option<Tun>,
@@ -37,7 +38,8 @@ pub struct Reconciler {
     /// True if the TUN has changed since the last [`Reconciler::has_new_tun`].
     is_new_tun: bool,
     own_firewall: Firewall,
-    /// The firewall in the interface's namespace, if that is another one.
+    /// The firewall in the interface's namespace. It is used only if that is not hushwire's own
+    /// namespace.
     firewall: Firewall,
 }
 
@@ -79,13 +81,14 @@ impl Reconciler {
         }
     }
 
-    /// Declares the rules of `strict` for hushwire's own namespace, and for the interface's if that is another one.
+    /// Declares the rules of `strict` for hushwire's own namespace, and for the interface's
+    /// namespace if the two differ.
     pub(crate) fn confine(&mut self, [here, there]: [Option<Confined>; 2]) {
         self.own_firewall.confine(here);
         self.firewall.confine(there);
     }
 
-    /// Declares the addresses of no peer that are routed into the interface.
+    /// Declares the addresses that belong to no peer, but are also routed into the interface.
     pub(crate) fn set_extra_routes(&mut self, routes: BTreeSet<IpNet>) {
         self.is_settled &= routes == self.extra_routes;
         self.extra_routes = routes;
@@ -155,7 +158,8 @@ impl Reconciler {
         self.corrected.clear();
         let state = self.correct().unwrap_or_else(State::Down);
         if !std::mem::replace(&mut self.is_settled, matches!(state, State::Up)) {
-            // The state had not been reached before, so these changes were not another program's.
+            // The declared state had not been reached before this call. So the changes were part of
+            // the setup, and did not undo another program's changes.
             self.corrected.clear();
         }
         state
@@ -242,7 +246,7 @@ impl Reconciler {
         let Self { overlay, extra_routes, tun, firewall, corrected, .. } = self;
         let extended = (!extra_routes.is_empty())
             .then(|| Overlay { routes: &overlay.routes | extra_routes, ..overlay.clone() });
-        // A container can use the host network.
+        // Compare the namespaces themselves, because a container on the host network shares ours.
         let is_own = target.is(&open_namespace(Path::new(namespace::OWN))?);
         let mut correct = || {
             with_interface(tun.as_ref(), |interface| {
@@ -297,7 +301,8 @@ impl Reconciler {
     fn is_in(&self, namespace: &Namespace) -> bool {
         match self.tun.as_ref().map(Tun::namespace) {
             Some(Ok(present)) => Namespace::from(present).is(namespace),
-            // Linux before 5.2 cannot return the namespace.
+            // Linux before 5.2 cannot return a TUN's namespace (EINVAL), so assume that it is the
+            // right one.
             Some(Err(error)) => error.raw_os_error() == Some(libc::EINVAL),
             None => false,
         }
@@ -307,7 +312,7 @@ impl Reconciler {
     fn discard_tun(&mut self) {
         self.remove_rules();
         let delete = || with_interface(self.tun.as_ref(), |interface| interface.delete());
-        // Usually, the interface has already been deleted.
+        // Ignore errors: usually the interface has already been deleted.
         let _ = self.in_its_namespace(delete);
         self.is_new_tun |= self.tun.take().is_some();
     }
@@ -317,7 +322,8 @@ impl Reconciler {
         self.firewall.renew();
     }
 
-    /// Returns the peers' overlay addresses that are routed through another interface, each with its name.
+    /// Returns the peers' overlay addresses that are routed through another interface, each with
+    /// that interface's name.
     pub fn misrouted(&self) -> Vec<(IpAddr, String)> {
         let singles = self.overlay.routes.iter().filter(|route| is_single(route)).map(IpNet::addr);
         self.in_its_namespace(|| foreign::misrouted(singles, &self.overlay.interface))
@@ -370,7 +376,8 @@ impl Reconciler {
 
 /// Creates a TUN in the calling thread's namespace, and moves it to `target`.
 ///
-/// A TUN created inside a container's namespace would keep that alive after the container has exited.
+/// A TUN created inside a container's namespace would keep the namespace alive after the container
+/// has exited.
 fn create(interface: &str, target: &Namespace) -> Result<Tun, Error> {
     let tun = Tun::create(interface).map_err(|error| Error::of_tun(interface, error))?;
     if !target.is(&open_namespace(Path::new(namespace::OWN))?) {

@@ -31,7 +31,8 @@ use crate::config::Rule;
 use crate::net::ip::is_single;
 use crate::overlay::Overlay;
 
-/// The sets of UDP requests that left through the interface, and how long a reply is accepted.
+/// The name of the sets that remember UDP requests sent through the interface, and how long a reply
+/// to such a request is accepted.
 const ASKED: &str = "asked";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -42,21 +43,21 @@ const ECHO_REPLIES: &IcmpTypes = &[(ICMP, 0..=0), (ICMP6, 129..=129)];
 /// Destination unreachable, packet too big, time exceeded and parameter problem.
 const ERRORS: &IcmpTypes = &[(ICMP, 3..=3), (ICMP, 11..=12), (ICMP6, 1..=4)];
 
-/// All ports, for hosts that may only reply.
+/// `Rule::All`, spelled out for each protocol, so that rules for replies can be derived from it.
 const EVERYTHING: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
 
 /// How the table recognises the reply to a UDP request. Gossip does not depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UdpReplies {
-    /// By a dynamic set, in which Linux before 5.4 refuses lookups.
+    /// By a dynamic set of recent requests. Linux before 5.4 refuses lookups in such a set.
     Set,
     /// By connection tracking, which costs throughput.
     Conntrack,
-    /// Not at all: they are dropped.
+    /// Replies are not recognised, and are dropped.
     Dropped,
 }
 
-/// Adds the chain `gossip` and its dependencies. `clear` must already exist.
+/// Adds the chain `gossip` and its dependencies. The chain `clear` must already exist.
 pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], replies: UdpReplies) {
     add_request_chains(table, group, replies);
     if !overlay.networks.is_empty() {
@@ -79,7 +80,8 @@ fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     // `answers`: accepts only replies to allowed traffic.
     add_chain(table, overlay, "answers", |_| {}, allow_replies);
 
-    // `host`: returns for a packet from an overlay address. A host in a subnet gets `answers`.
+    // `host`: returns for a packet from an overlay address. A packet from any other host in a
+    // subnet goes to `answers`, which accepts only replies.
     table.chain("host", None);
     table.rules_for(SADDR, members.clone(), RETURN);
     table.rule(&[], goto("answers"));
@@ -90,7 +92,8 @@ fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     table.rule(&[], jump("clear"));
 }
 
-/// Adds a chain with the filter's rules, and one for each group of peers with their own.
+/// Adds a chain with the rules of `[filter]`, and a further chain for each group of peers that has
+/// rules of its own.
 ///
 /// `begin` adds the rules that precede all others.
 fn add_chain(
@@ -135,9 +138,9 @@ fn add_request_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     }
     table.rule(&[], ACCEPT);
 
-    // `answer`: accepts a UDP reply that leaves, or whose request has left.
+    // `answer`: accepts any outgoing UDP reply, and an incoming reply if we have sent its request.
     table.chain("answer", None);
-    // The peer tracks its own requests.
+    // An outgoing reply needs no check here: the peer's firewall matches it with the request.
     table.rule(&[leaves], ACCEPT);
     match replies {
         UdpReplies::Set => {
@@ -220,7 +223,8 @@ fn allow_udp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
 /// Accepts ICMP errors, which path MTU discovery always needs.
 fn allow_errors(table: &mut Table) {
     allow_icmp(table, ERRORS);
-    // Only the first fragment has ports, and the others are useless without it.
+    // Accept all IPv6 fragments after the first. They have no ports to check, and cannot be
+    // reassembled unless the first fragment passes the rules.
     table.rule(&[is_later_fragment()], ACCEPT);
 }
 

@@ -70,7 +70,10 @@ impl Features {
     }
 }
 
-/// Returns the table for `overlay`. Without `fib` expressions, it also blocks addresses that another interface has.
+/// Returns the table for `overlay`.
+///
+/// Without `fib` expressions, the rules cannot tell that another interface has an overlay address
+/// too, and block that address there as well.
 pub(super) fn table(
     name: &str,
     overlay: &Overlay,
@@ -118,7 +121,8 @@ fn closed_networks(overlay: &Overlay, present: &[IpNet]) -> BTreeSet<IpNet> {
     let mut closed = overlay.closed.clone();
     closed.extend(present.iter().chain(&overlay.addresses).map(single));
 
-    // Until the machine's network is up, it is unknown which of the subnets will be local.
+    // An overlay without addresses is installed before the machine's network is up. Block only the
+    // peers' single addresses then, because a routed subnet may turn out to be local.
     let is_up = !overlay.addresses.is_empty();
     closed.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
     closed
@@ -130,20 +134,24 @@ struct Builder<'a> {
     /// The addresses that the interface has now, including former ones.
     present: &'a [IpNet],
     features: Features,
-    /// The interface's group, as a rule compares it.
+    /// The interface's group, in the byte order in which a rule compares it.
     group: [u8; 4],
     ours: Vec<IpNet>,
     closed: BTreeSet<IpNet>,
 }
 
 impl Builder<'_> {
-    /// Adds `enter` and `exit`. They drop instead of rejecting: an error would quote the packet, perhaps unencrypted.
+    /// Adds the chains `enter` and `exit`, which check the packets of all other interfaces.
+    ///
+    /// They drop instead of rejecting, because an ICMP error would quote the packet, perhaps
+    /// unencrypted.
     fn add_checks_of_other_interfaces(&self, table: &mut Table) {
         let Self { overlay, present, ours, closed, .. } = self;
         let has_fib = self.features.has_fib;
         let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
 
-        // `beside`: accepts a packet that is not for the overlay, and so ends the check. Returns for one that is.
+        // `beside`: accepts a packet whose destination is outside the overlay. A packet for the
+        // overlay returns to the calling chain for further checks.
         table.chain("beside", None);
         table.rules_to(closed.iter().copied(), RETURN);
         table.rule(&[], ACCEPT);
@@ -161,18 +169,21 @@ impl Builder<'_> {
         table.chain("onward", None);
         table.rules_to(overlay.routes.iter().copied().filter(is_single), ACCEPT);
 
-        // `enter`: checks a packet from another interface. One for the overlay passes only if that interface has its address.
+        // `enter`: checks a packet that arrives on another interface. A packet for an overlay
+        // address passes if it is not gossip and that interface has the address too.
         table.chain("enter", None);
         table.rule(&[], jump("beside"));
         table.rule(&[], jump("clear"));
         if has_fib {
             table.rule(&[is(DADDR_OF_IIF, &local)], ACCEPT);
         }
-        // Replies bound for the overlay, which `forward` checks.
+        // Also pass packets from a subnet behind this machine to a peer. The chain `forward` checks
+        // later that they are replies.
         table.rules_for(SADDR, self.behind(), jump("onward"));
         table.rule(&[], DROP);
 
-        // `own`: drops a packet from our overlay address, unless it is no gossip and its interface has that address too.
+        // `own`: drops a packet from our overlay address, unless it is not gossip and the outgoing
+        // interface has that address too.
         table.chain("own", None);
         table.rule(&[], jump("clear"));
         if has_fib {
@@ -180,7 +191,8 @@ impl Builder<'_> {
         }
         table.rule(&[], DROP);
 
-        // `home`: accepts a packet whose source is an address of its interface, in a subnet that overlaps the overlay.
+        // `home`: accepts a packet whose source address belongs to the outgoing interface. This
+        // keeps a local subnet usable that overlaps the overlay.
         table.chain("home", None);
         if has_fib {
             table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
@@ -203,8 +215,9 @@ impl Builder<'_> {
         table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
         table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
 
-        // `deliver`: the input hook. Repeats `enter`, and lets in from the tunnel only what `gossip` accepts.
-        // Source routing and NAT change the destination after `arrive`.
+        // `deliver`: the input hook. From the tunnel, it lets in only what `gossip` accepts. For
+        // other interfaces it repeats `enter`, because source routing and NAT can change the
+        // destination after `arrive`.
         table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
         table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
         table.rule(&[is_not(IIFGROUP, group)], ACCEPT);
@@ -220,7 +233,8 @@ impl Builder<'_> {
         table.chain("inward", None);
         table.rules_to(self.behind(), jump("gossip"));
         table.rules_to(self.behind(), DROP);
-        // Docker forwards a published port from every address, also from ours. Silence would look like a host firewall.
+        // If Docker publishes the gossip port, it also forwards connections to our overlay address.
+        // Reset those, because a silent drop would be misdiagnosed as a host firewall.
         if self.features.can_reject {
             for port in &overlay.gossip_ports {
                 table.reset(&[is(L4PROTO, &[TCP as u8]), is(DPORT, &port.to_be_bytes())].concat());
@@ -228,14 +242,15 @@ impl Builder<'_> {
         }
         table.rule(&[], DROP);
 
-        // `outward`: forwards into the tunnel only from those subnets.
+        // `outward`: forwards into the tunnel only from the subnets behind this machine.
         table.chain("outward", None);
         // Keep neighbours from spoofing this machine's overlay addresses.
         table.rules_for(SADDR, ours.iter().copied(), DROP);
         table.rules_for(SADDR, self.behind(), jump("gossip"));
         table.rule(&[], DROP);
 
-        // `forward`: the forward hook. Chooses one of the two by the direction.
+        // `forward`: the forward hook. Sends packets from the tunnel to `inward`, and packets into
+        // the tunnel to `outward`.
         table.chain("forward", Some(libc::NF_INET_FORWARD));
         table.rule(&[is(IIFGROUP, group)], jump("inward"));
         table.rule(&[is(OIFGROUP, group)], jump("outward"));
@@ -244,13 +259,15 @@ impl Builder<'_> {
     fn add_outgoing_hook(&self, table: &mut Table) {
         let group = &self.group;
 
-        // `leave`: the postrouting hook, unrelated to the leave message. Applies `exit` to other interfaces, `gossip` to ours.
-        // Not in the `output` hook: after it, a mark can still choose another interface.
+        // `leave`: the postrouting hook, unrelated to the leave message. Applies `exit` to other
+        // interfaces, and `gossip` to ours. The output hook would be too early, because a firewall
+        // mark can still reroute a packet after it.
         table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
         table.rule(&[is_not(OIFGROUP, group), is_not(OIF, LOOPBACK)], jump("exit"));
         table.rule(&[is_not(OIFGROUP, group)], ACCEPT);
         table.rule(&[], jump("gossip"));
-        // The kernel sends multicast reports on every interface: not worth counting.
+        // Drop multicast without counting it as refused: the kernel sends multicast reports on
+        // every interface.
         table.rules_to(multicast(), DROP);
         table.rule(&[counter(REFUSED_OUT)], DROP);
     }

@@ -1,7 +1,7 @@
 //! The firewall rules for gossip that local sockets send outside the tunnel.
 //!
-//! They are in the `output` hook, because `reject` is not available later. A reset stays on this machine and quotes no
-//! payload.
+//! The rules are in the `output` hook, because `reject` is not available in `postrouting`.
+//! Rejecting with a TCP reset is safe: the reset stays on this machine, and quotes no payload.
 //!
 //! ```text
 //! chain stray     { udp sport 9094 counter name stray drop }
@@ -25,7 +25,7 @@ use super::strict::{self, Confined};
 /// The inputs of the rules for outgoing gossip.
 pub(crate) struct Egress<'a> {
     pub(crate) port: u16,
-    /// The interface's group, as a rule compares it.
+    /// The interface's group, in the byte order in which a rule compares it.
     pub(crate) group: &'a [u8],
     /// This machine's overlay addresses.
     pub(crate) ours: &'a [IpNet],
@@ -43,7 +43,8 @@ impl Egress<'_> {
         table.chain("stray", None);
         table.rule(&[self.has_gossip_port(UDP, SPORT), counter(STRAY)], DROP);
 
-        // `outside`: picks the gossip from our overlay address to an address outside the overlay.
+        // `outside`: sends a packet to `stray` if it goes from our overlay address to an address
+        // outside the overlay.
         table.chain("outside", None);
         table.rules_to(self.closed.iter().copied(), RETURN);
         table.rules_for(SADDR, self.ours.iter().copied(), jump("stray"));
@@ -52,7 +53,8 @@ impl Egress<'_> {
             confined.add_chains(table, self.port, self.closed, self.can_reject);
         }
 
-        // `send`: the output hook. Passes what takes neither the tunnel nor loopback to `outside`, then to `strict_out`.
+        // `send`: the output hook. Accepts packets for the tunnel and for loopback. Other packets
+        // go to `outside` if they use the gossip port, and then to `strict_out`.
         table.chain("send", Some(libc::NF_INET_LOCAL_OUT));
         table.rule(&[is(OIFGROUP, self.group)], ACCEPT);
         table.rule(&[is(OIF, LOOPBACK)], ACCEPT);

@@ -1,8 +1,11 @@
-//! The firewall rules that keep a starting Alertmanager from waiting 10 s for each peer while no hushwire serves it.
+//! The firewall rules that let Alertmanager start quickly while hushwire is not running. Without
+//! them, its join would wait 10 s for the connection to each peer.
 //!
-//! A running worker resets the unanswered connections of a join by itself. Without the interface, the table does so at
-//! once. For an interface that nobody reads, the launcher starts a timer in the table, which a live daemon cancels.
-//! That timer cannot tell a slow start from a dead daemon, so it is only for an Alertmanager that retries each second.
+//! A running worker resets the unanswered connections of a join itself. If the interface is
+//! missing, the table resets them at once. If the interface exists but no process reads it, the
+//! table resets them when a timer expires. The launcher starts that timer, and a running daemon
+//! cancels it. The timer cannot tell a slow daemon from a dead one, so it is used only for an
+//! Alertmanager that retries its join each second.
 //!
 //! ```text
 //! chain signal    { "starting" update @starting, @patient for 2.9 s; "watching" update @patient; drop }
@@ -25,11 +28,13 @@ use super::nftables::{
 };
 use super::probe::{UDP_HEADER_LEN, encode};
 
-/// The time for peers that boot together to come up. Every Linux retransmits a SYN after 3 s.
+/// How long a starting member's SYNs pass before the table resets them, so that peers that boot
+/// together can come up. It ends just before 3 s, when every Linux retransmits a SYN.
 const GRACE_PERIOD: Duration = Duration::from_millis(2900);
-/// How long a start counts as under way.
+/// How long after a signal the table treats the member as starting.
 const START_TIMEOUT: Duration = Duration::from_secs(7);
-/// After connection tracking, which would otherwise mark the reset as invalid, for a host firewall to drop it.
+/// The priority of the chain `dial`: after connection tracking. Otherwise connection tracking would
+/// mark our reset as invalid, and a host firewall might drop it.
 const PRIORITY: i32 = libc::NF_IP_PRI_CONNTRACK + 10;
 /// The length of the word that precedes the member's address in a signal.
 const MARK_LEN: usize = 8;
@@ -39,18 +44,19 @@ const MARK_LEN: usize = 8;
 pub(crate) enum JoinSignal {
     /// The launcher is about to start the member.
     Starting,
-    /// The daemon has seen it start, and takes care of its join.
+    /// The daemon has seen the member start, and will itself reset its unanswered connections.
     Watching,
 }
 
 impl JoinSignal {
-    /// Sends it as a datagram on loopback, which the table of the member's overlay consumes.
+    /// Sends the signal as a datagram on loopback, which the table of the member's overlay
+    /// consumes.
     pub(crate) fn send(self, member: SocketAddr) {
         let datagram = [self.mark().as_slice(), &encode(member.ip())].concat();
 
-        // Without the signal, a start is only slower.
+        // Ignore errors: without the signal, Alertmanager only starts more slowly.
         let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) else { return };
-        // The kernel reports the table's drop as an error.
+        // An error is expected: the table drops the datagram, and the kernel reports that to us.
         let _ = socket.send_to(&datagram, (Ipv4Addr::LOCALHOST, member.port()));
     }
 
@@ -62,7 +68,8 @@ impl JoinSignal {
     }
 }
 
-/// Adds the chains. `has_sets` is false before Linux 5.4, which has no timer.
+/// Adds the chains. `has_sets` is false before Linux 5.4, which lacks the dynamic sets that
+/// implement the timer.
 pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool) {
     let [tcp, udp] = [TCP, UDP].map(|protocol| is(L4PROTO, &[protocol as u8]));
     let has_timer = has_sets && egress.can_reject;
@@ -84,9 +91,10 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.rule(&rule, DROP);
     }
 
-    // `no_tunnel`: resets a connection to a peer that does not take the interface.
-    // A connection opened while the interface existed succeeds by retransmission once it is back. One opened without it
-    // has another source address, which the peer will never accept.
+    // `no_tunnel`: resets a connection to a peer that is not routed through the interface.
+    // A connection from our overlay address is spared: it was opened while the interface existed,
+    // and recovers by retransmission once the interface is back. Any other connection has a source
+    // address that the peer will never accept.
     table.chain("no_tunnel", None);
     table.rules_for(SADDR, egress.ours.iter().copied(), ACCEPT);
     if egress.can_reject {
@@ -101,7 +109,8 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.reset(&[tcp.clone(), is_remembered_port("starting")].concat());
     }
 
-    // `connect`: chooses one of the two for a connection to a peer's gossip port.
+    // `connect`: sends a connection to a peer's gossip port to `unserved` if it is routed through
+    // the interface, and to `no_tunnel` otherwise.
     table.chain("connect", None);
     table.rule(&[is(OIFGROUP, egress.group)], goto("unserved"));
     table.rules_to(egress.closed.iter().copied(), goto("no_tunnel"));

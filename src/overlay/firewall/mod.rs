@@ -74,7 +74,8 @@ impl Firewall {
 
     /// Installs the table unless it is intact, and deletes stale ones. Returns true if another program had changed it.
     ///
-    /// `present` returns the addresses of the interface: a former overlay address stays blocked while it is assigned.
+    /// `present` returns the interface's current addresses. A former overlay address stays
+    /// protected for as long as the interface has it.
     ///
     /// # Errors
     /// The kernel's error.
@@ -97,7 +98,7 @@ impl Firewall {
                 self.generation = None;
                 return Ok(false);
             }
-            // A table that was deleted cannot be listed.
+            // A listing error counts as "not intact", because that is how a deleted table shows.
             listing => was_there && listing.ok() == self.installed,
         };
 
@@ -130,7 +131,8 @@ impl Firewall {
             let listing = nftables::listing(kernel, &self.table);
             let generation = nftables::generation(kernel)?;
 
-            // The listing is valid only if no other program has changed a table in the meantime.
+            // Keep the listing as the reference only if ours was the sole transaction. Otherwise it
+            // may already include another program's change.
             if generation == before.wrapping_add(1) {
                 (self.installed, self.generation) = (Some(listing?), Some(generation));
                 break;
@@ -175,7 +177,8 @@ fn install_best(kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Resu
     for features in Features::all() {
         result = table(features).install(kernel);
 
-        // The errors for an expression that the kernel lacks, and for a set that it rejects.
+        // Retry with fewer features only if the kernel lacks an expression (ENOENT) or rejects a
+        // set (EOPNOTSUPP).
         let code = result.as_ref().err().and_then(io::Error::raw_os_error);
         if !matches!(code, Some(libc::ENOENT | libc::EOPNOTSUPP)) {
             break;
@@ -210,7 +213,8 @@ pub fn remove(
         };
         match deleted {
             Ok(()) => {}
-            // The table of a running hushwire 0.2 has an owner.
+            // EPERM comes from `is_managed` above, or from the kernel if a running hushwire 0.2
+            // owns the table.
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
                 let message =
                     format!("inet {table} belongs to a running hushwire; stop that first");
@@ -234,7 +238,8 @@ pub fn is_old(table: &str) -> bool {
 
 /// Returns the name of an interface's table.
 ///
-/// `nft` cannot parse `=` and `+` in it, so they are escaped with `/`, which no interface name contains.
+/// `nft` cannot parse `=` and `+` in a table name, so they are escaped with `/`, which no interface
+/// name contains.
 pub fn table_name(interface: &str) -> String {
     format!("{PREFIX}{}", interface.replace('=', "/e").replace('+', "/p"))
 }
@@ -245,7 +250,8 @@ pub fn interface_of(table: &str) -> String {
     name.unwrap_or_default().replace("/e", "=").replace("/p", "+")
 }
 
-/// Returns the overlay addresses of this machine, or of all machines if its block is unknown.
+/// Returns the overlay addresses of this machine, or of all machines if its `[[peer]]` block is
+/// unknown.
 pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
     if overlay.addresses.is_empty() {
         return overlay.routes.iter().copied().filter(is_single).collect();

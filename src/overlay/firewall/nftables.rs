@@ -16,7 +16,8 @@ use crate::sys::netlink::{
     value,
 };
 
-/// The priority of the chains: before defragmentation, which reassembles fragments across interfaces.
+/// The priority of the chains. They run before defragmentation, which would combine fragments that
+/// arrived on different interfaces.
 const PRIORITY: i32 = -450;
 
 const IPV4: u8 = libc::NFPROTO_IPV4 as u8;
@@ -28,7 +29,7 @@ const REGISTER: i32 = 1;
 /// The first 32-bit register, which aliases the start of [`REGISTER`]. The others follow it.
 const FIRST_WORD: i32 = 8;
 
-/// The type of a counter among the named objects.
+/// `NFT_OBJECT_COUNTER`, the object type of a named counter.
 const COUNTER: i32 = 1;
 
 /// The maximum number of elements in a dynamic set, which is `nft`'s default.
@@ -44,7 +45,7 @@ const TYPE_PORT: i32 = 13;
 const NFTA_LIST_ELEM: u16 = 1;
 const NFTA_TABLE_NAME: u16 = 1;
 const NFTA_TABLE_FLAGS: u16 = 2;
-/// Also `NFTA_CHAIN_TABLE`.
+/// `NFTA_CHAIN_TABLE` has the same value, so this constant serves for chains too.
 const NFTA_RULE_TABLE: u16 = 1;
 const NFTA_RULE_EXPRESSIONS: u16 = 4;
 const NFTA_SET_NAME: u16 = 2;
@@ -100,7 +101,7 @@ pub const ACCEPT: Verdict<'_> = (libc::NF_ACCEPT, None);
 pub const DROP: Verdict<'_> = (libc::NF_DROP, None);
 /// Continues with the next rule.
 pub(super) const CONTINUE: Verdict<'_> = (libc::NFT_CONTINUE, None);
-/// Continues after the jump to this chain.
+/// Returns to the calling chain, and continues after its jump.
 pub const RETURN: Verdict<'_> = (libc::NFT_RETURN, None);
 
 /// Returns the verdict that continues in another chain and returns after its end.
@@ -211,7 +212,7 @@ impl Table {
         let size = list(&[&number(elements.len() as i32)]);
         self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &size, &id]);
 
-        // An attribute holds less than 64 KiB.
+        // Send the elements in chunks, because a netlink attribute holds less than 64 KiB.
         for chunk in elements.chunks(1000) {
             let mut elements = Vec::new();
             for value in chunk {
@@ -228,7 +229,8 @@ impl Table {
             let name = text(&of_family(name, is_ipv6));
             let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
 
-            // An element is an address and two ports. Its type has 6 bits for each.
+            // An element is an address and two ports. `nft` encodes the type of such a
+            // concatenation with 6 bits for each part.
             let (address, width) = if is_ipv6 { (TYPE_IPV6, 16) } else { (TYPE_IPV4, 4) };
             let kind = number(address << 12 | TYPE_PORT << 6 | TYPE_PORT);
             let (width, id) = (number(width + 8), self.next_set_id());
@@ -256,13 +258,15 @@ impl Table {
     /// The kernel's error; the old rules stay.
     pub fn install(&self, kernel: &Netlink) -> io::Result<()> {
         let name = &self.name;
-        // The table has no owner (flag 0x2): a saved ruleset with an owned table could not be restored.
+        // Do not set the owner flag (0x2): a saved ruleset that contains an owned table cannot be
+        // restored.
         let add = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name, &number(0)]);
         let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[name]);
         let empty = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
         let refilled = [&add[..], &empty, &self.messages].concat();
 
-        // Refilling fails if another program has changed a chain's hook. Recreating the table resets its counters.
+        // Prefer refilling the table, which keeps its counters. That fails if another program has
+        // changed a chain's hook, so fall back to deleting and recreating the table.
         let plain = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
         let renewed = [&plain[..], &delete, &add, &self.messages].concat();
         commit(kernel, &refilled).or_else(|_| commit(kernel, &renewed))
@@ -341,21 +345,23 @@ pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// `tcp flags & (syn | ack) != syn`
+/// Returns the expressions that match any TCP segment but an initial SYN:
+/// `tcp flags & (syn | ack) != syn`.
 pub fn opens_no_connection() -> Vec<u8> {
     const SYN: u8 = 0x02;
     const ACK: u8 = 0x10;
     [load(TCP_FLAGS), and(&[SYN | ACK]), cmp(libc::NFT_CMP_NEQ, &[SYN])].concat()
 }
 
-/// `frag frag-off != 0`
+/// Returns the expressions that match any IPv6 fragment but the first: `frag frag-off != 0`.
 pub fn is_later_fragment() -> Vec<u8> {
     let header = [libc::IPPROTO_FRAGMENT as u8];
     let offset = expression("exthdr", &[&number(REGISTER), &header, &number(2), &number(2)]);
     [is(NFPROTO, &[IPV6]), offset, and(&[0xff, 0xf8]), cmp(libc::NFT_CMP_NEQ, &[0, 0])].concat()
 }
 
-/// Returns the expressions that add a UDP packet's address and ports to a set. They match unless it is full.
+/// Returns the expressions that add a UDP packet's address and ports to a set. They match unless
+/// the set is full.
 pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
     let (set, update) = (text(&of_family(set, is_ipv6)), number(libc::NFT_DYNSET_OP_UPDATE));
     let update = expression("dynset", &[&set, &[], &update, &number(FIRST_WORD)]);
@@ -385,7 +391,7 @@ pub(super) fn is_remembered_port(set: &str) -> Vec<u8> {
 fn load_flow(is_ipv6: bool, [ipv4, ipv6]: Address, [one, other]: [Field; 2]) -> Vec<u8> {
     let (family, address, words) = if is_ipv6 { (IPV6, ipv6, 4) } else { (IPV4, ipv4, 1) };
     let port = FIRST_WORD + words;
-    // `nft list` needs the protocol to name the ports.
+    // Match the protocol too, because `nft list` needs it to print the fields as UDP ports.
     [
         is(NFPROTO, &[family]),
         is(L4PROTO, &[libc::IPPROTO_UDP as u8]),
@@ -434,7 +440,7 @@ fn expression(name: &str, values: &[&[u8]]) -> Vec<u8> {
     attribute(NFTA_LIST_ELEM, &list(&[&text(name), &list(values)]))
 }
 
-/// Returns attributes numbered from 1.
+/// Encodes values as netlink attributes numbered from 1. An empty value skips its number.
 fn list(values: &[&[u8]]) -> Vec<u8> {
     let numbered = (1..).zip(values).filter(|(_, value)| !value.is_empty());
     numbered.flat_map(|(place, value)| attribute(place, value)).collect()
@@ -449,14 +455,15 @@ fn number(value: i32) -> [u8; 4] {
 pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let table = text(table);
     let about = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
-    // The lowest bit of the flags. The others depend on whether the owner's socket is open.
+    // Keep only the dormant flag, the lowest bit. The other flags depend on whether the socket of
+    // the table's owner is open.
     let is_dormant =
         value(&about, NFTA_TABLE_FLAGS).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
 
     let mut listing = vec![vec![is_dormant]];
     for kind in [libc::NFT_MSG_GETCHAIN, libc::NFT_MSG_GETRULE] {
         let answers = request(kernel, &nft_message(kind, libc::NLM_F_DUMP, &[&table]))?;
-        // The kernel lists the chains of all tables.
+        // Filter by table, because the kernel lists the chains of all tables.
         listing.extend(
             answers.into_iter().filter(|values| value(values, NFTA_RULE_TABLE) == Some(&table)),
         );
@@ -486,7 +493,7 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Returns `None` for another kind of expression.
+    /// Parses a `cmp` expression; `None` for any other expression.
     fn parse(expression: &[u8]) -> Option<Self> {
         if value(expression, NFTA_EXPR_NAME)? != b"cmp\0" {
             return None;

@@ -1,7 +1,9 @@
-//! Lets a process without privileges see whether a firewall table protects an address, in its network namespace and now.
+//! Lets an unprivileged process check whether a firewall table currently protects an address in its
+//! network namespace.
 //!
-//! The process sends itself a datagram that names the address. The table drops it, and the kernel reports that to the
-//! sender. Nothing leaves the machine. Launchers and tables of different versions meet, so the datagram never changes.
+//! The process sends itself a datagram that names the address. The table drops it, and the kernel
+//! reports that to the sender. Nothing leaves the machine. A launcher may probe the table of
+//! another version, so the datagram's format must never change.
 //!
 //! ```text
 //! chain probe { hook output; oif "lo" udp @th,64,64 "hushwire" @th,128,128 { every overlay address } drop }
@@ -45,7 +47,8 @@ pub(crate) fn protects(addresses: impl IntoIterator<Item = IpAddr>) -> bool {
 fn open_probe_socket() -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     socket.connect(socket.local_addr()?)?;
-    // This datagram must pass, or another firewall causes the errors.
+    // First send a datagram that our table does not drop. If even that fails, another firewall is
+    // dropping datagrams, and a failed probe would prove nothing.
     socket.send(MARK)?;
     Ok(socket)
 }

@@ -12,7 +12,7 @@ use crate::control::uapi;
 use crate::overlay::{Overlay, interface, is_hushwires};
 use crate::sys::netlink::{Netlink, octets};
 
-/// Deletes stale tables, keeping that of `overlay`. Returns true if none is left.
+/// Deletes stale tables, but not the table of `overlay`. Returns true if none is left.
 ///
 /// # Errors
 /// The tables cannot be listed.
@@ -21,9 +21,10 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
     for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
         let name = interface_of(table);
         let is_stale = is_old(table) || blocks(kernel, table, overlay)?;
-        // Another running hushwire would reinstall its table endlessly.
+        // Spare the table of another running hushwire, which would only reinstall it each time.
         if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
-            // An `nft` process that loads a version 0.2 table owns it until it exits.
+            // Deleting can fail for a moment: an `nft` process that restores a table of version 0.2
+            // owns that table until it exits.
             is_done &= nftables::delete(kernel, table).is_ok();
         }
     }
@@ -33,7 +34,8 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
 /// Returns true if a table blocks overlay addresses for an interface that is not in this namespace.
 fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> {
     let name = interface_of(table);
-    // Without addresses, this table only prepares a later start, and the other one does no harm.
+    // An overlay without addresses only prepares the firewall for a later start. It has no traffic
+    // yet that another table could block.
     if name == overlay.interface || overlay.addresses.is_empty() {
         return Ok(false);
     }

@@ -1,8 +1,12 @@
 //! The firewall rules of `strict`, which block gossip outside the tunnel and must never block a notification.
 //!
-//! A receiver can have any TCP port, so a connection is refused only by its first bytes, or if Alertmanager is seen to
-//! hold the port. No receiver uses UDP. A packet without an owner, as from a closed socket, counts as Alertmanager's.
-//! Loki, Mimir, Consul and Grafana begin their streams with the same bytes, so no rule applies beyond the gossip port.
+//! A notification receiver can listen on any TCP port, including the gossip port. So a connection
+//! is refused only if its first bytes are gossip, or if Alertmanager is seen to listen on the port.
+//! UDP needs no such care, because no receiver uses it. A packet without an owning user, as from a
+//! closed socket, counts as Alertmanager's.
+//!
+//! The rules apply only to the gossip port, because Loki, Mimir, Consul and Grafana begin their
+//! streams with the same bytes.
 //!
 //! ```text
 //! chain spared      { meta skuid { other users } accept }
@@ -37,8 +41,9 @@ const SPARED: &str = "spared";
 
 /// How a memberlist message begins: its type, then a MessagePack map with its first key.
 ///
-/// Alertmanager compresses every stream, but also accepts an uncompressed update. Neither is valid UTF-8.
-/// A cluster label travels in a segment of its own, before the message.
+/// The first signature is a compressed message, which Alertmanager always sends. The second is an
+/// uncompressed update, which it also accepts. Neither is valid UTF-8, so no text can match. A
+/// cluster label does not hide the signature, because it travels in an earlier segment.
 const MEMBERLIST: [&[u8]; 2] = [b"\x09\x82\xa4Algo", b"\x08\x81\xaaUser"];
 /// How the handshake of a TLS server begins.
 const TLS_HANDSHAKE: &[u8] = b"\x16\x03\x03";
@@ -63,11 +68,14 @@ impl Users {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Confined {
     pub(crate) users: Users,
-    /// The addresses outside the overlay at which an Alertmanager of these users has the gossip port.
+    /// The addresses outside the overlay at which an Alertmanager of these users listens on the
+    /// gossip port.
     pub(crate) exposed: BTreeSet<IpAddr>,
-    /// The addresses at which other users have the gossip port.
+    /// The addresses at which other users listen on the gossip port.
     pub(crate) foreign: BTreeSet<IpAddr>,
-    /// True if a listener of these users has taken the member's place on the gossip port.
+    /// True if TLS handshakes from the gossip port are refused too. This is set when a confined
+    /// user listens on that port in place of the member, as an Alertmanager that gossips over TLS
+    /// does.
     pub(crate) blocks_tls: bool,
 }
 
@@ -86,19 +94,21 @@ impl Confined {
         self.add_refusal(table, can_reject);
         // `memberlist`: refuses a TCP segment that begins like gossip.
         add_signatures(table, "memberlist", &MEMBERLIST);
-        // `tls`: refuses one that begins a TLS handshake.
+        // `tls`: refuses a TCP segment that begins a TLS handshake.
         add_signatures(table, "tls", &[TLS_HANDSHAKE]);
 
         // `strict_out`: refuses gossip that leaves outside every overlay.
         table.chain(OUTGOING, None);
         table.rule(&is_overlay(OIFGROUP), ACCEPT);
-        // The rest of the table drops these. Their connections must survive a restart of hushwire.
+        // Leave packets for overlay addresses to the other chains, which drop them silently. A
+        // reset would end connections that must survive a restart of hushwire.
         table.rules_to(closed.iter().copied(), ACCEPT);
         for field in [DPORT, SPORT] {
             table.rule(&[udp.clone(), has_port(field)], goto("refuse"));
         }
         if self.blocks_tls {
-            // With --cluster.tls-config, Alertmanager has no UDP socket to give it away, and accepts any client.
+            // With --cluster.tls-config, Alertmanager accepts any client, and has no UDP socket by
+            // which we could recognize it. So refuse its side of the TLS handshake.
             table.rule(&[tcp.clone(), has_port(SPORT)], jump("tls"));
         }
         for field in [DPORT, SPORT] {
@@ -110,8 +120,9 @@ impl Confined {
         table.rule(std::slice::from_ref(&udp), DROP);
         table.rule(&[], goto("refuse"));
 
-        // An incoming datagram has no owner, so the port is closed unless another user is known to have it.
-        // `strict_in`: refuses gossip that arrives outside every overlay.
+        // `strict_in`: refuses gossip that arrives outside every overlay. A rule cannot see which
+        // user will receive a datagram, so UDP is dropped unless another user is known to listen
+        // there.
         table.chain("strict_in", None);
         table.rule(&is_overlay(IIFGROUP), ACCEPT);
         add_destinations(table, &self.exposed, goto("exposed"));
@@ -155,7 +166,8 @@ impl Confined {
 /// Adds a chain that refuses TCP segments whose data begin with one of the signatures.
 fn add_signatures(table: &mut Table, chain: &str, signatures: &[&[u8]]) {
     table.chain(chain, None);
-    // Before Linux 5.16, a rule cannot skip the TCP options, so each header length has its own.
+    // Before Linux 5.16, a rule cannot skip the TCP options, so each header length needs its own
+    // rule.
     for header_words in 5..=15 {
         for signature in signatures {
             table.rule(&[tcp_data_starts_with(header_words, signature)], goto("refuse"));
@@ -171,7 +183,8 @@ fn add_destinations(table: &mut Table, addresses: &BTreeSet<IpAddr>, verdict: Ve
     }
 }
 
-/// Matches the interface of any hushwire. Its group is an odd 24-bit hash, and operators number theirs from 1.
+/// Returns the expressions that match the interface of any hushwire: a group that is odd and has
+/// one of the bits 8 to 23. Our groups are odd 24-bit hashes, whereas operators use small numbers.
 fn is_overlay(group: Field) -> [Vec<u8>; 2] {
     [1, 0xff_ff00_u32].map(|bits| has_any_bit(group, &bits.to_ne_bytes()))
 }

@@ -1,4 +1,5 @@
-//! The firewall tables without a daemon: at boot, while hushwire is stopped, and on uninstall.
+//! Manages the firewall tables while no daemon runs: at boot, while hushwire is stopped, and on
+//! uninstall.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -57,7 +58,8 @@ pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<Users>> {
 /// # Errors
 /// The kernel's error.
 pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
-    // The table of a running hushwire is more precise; this one would cut off its peers.
+    // Do nothing if a hushwire table exists. It is more precise, and this fallback table would cut
+    // a running hushwire off from its peers.
     if installed_tables()?.iter().any(|table| firewall::is_ours(table) || firewall::is_old(table)) {
         return Ok(());
     }
@@ -108,7 +110,8 @@ fn remove_unused_rules() -> io::Result<()> {
 pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
 
-    // A table that stays only keeps addresses closed. If it blocks a running overlay, that deletes it as stale.
+    // A failure is harmless: the remaining table only keeps addresses blocked. If it blocks a
+    // running overlay, that overlay's hushwire deletes it as stale.
     let _ = remove();
     if let Some(namespace) = elsewhere(place) {
         let _ = namespace.inside(remove);

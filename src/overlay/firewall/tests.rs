@@ -54,7 +54,8 @@ fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
     let build = |features: Features| {
         let mut table = table(&name, &overlay, &[], None, features);
         if refused.contains(&features.udp_replies) {
-            // No such hook exists, so the kernel returns EOPNOTSUPP, as an old one does for the set.
+            // No such hook exists, so the kernel returns EOPNOTSUPP, as an old kernel does for a
+            // dynamic set.
             table.chain("refused", Some(31));
         }
         table
@@ -105,7 +106,8 @@ fn table_with_strict_needs_no_optional_feature() {
             assert!(probe::protects([[10, 99, 0, 2].into()]));
             assert!(!probe::protects([[10, 99, 0, 3].into()]));
         }
-        // The last table is for the oldest kernel.
+        // The table that was installed last is for the oldest kernel, and must use no optional
+        // feature.
         run("! nft list ruleset | grep -wE 'reject|fib|update|ct|socket'");
     };
     std::thread::spawn(check).join().unwrap();

@@ -17,13 +17,14 @@ use std::os::fd::OwnedFd;
 use crate::overlay::{Overlay, group};
 use crate::sys::netlink::{self, Netlink, bytes_at, message, octets};
 
-// `linux/xfrm.h`, which the `libc` crate does not have.
+// Constants from `linux/xfrm.h`, which the `libc` crate lacks.
 const XFRM_MSG_NEWPOLICY: u16 = 0x13;
 const XFRM_MSG_DELPOLICY: u16 = 0x14;
 const XFRM_MSG_GETPOLICY: u16 = 0x15;
 /// The length of a selector, which defines the packets that a policy matches.
 const SELECTOR: usize = 56;
-/// Offsets of the family and the user in a selector. The kernel stores the user, but never matches on it.
+/// Offsets of the family and the user in a selector. The kernel stores the user, but never matches
+/// on it, so we use that field to tag our policies with the interface's group.
 const FAMILY: usize = 40;
 const USER: usize = 52;
 /// Offset of the direction in a policy.
@@ -67,7 +68,8 @@ impl Policy {
     }
 
     fn add(&self, kernel: &Netlink) -> io::Result<()> {
-        // No byte, packet or time limits. The lowest priority number wins. Action 0 is allow.
+        // The policy has no byte, packet or time limits, priority 0 (the highest), and action 0
+        // (allow).
         let (limits, times_and_use, priority_and_index) = ([0xff; 32], [0; 64], [0; 8]);
         let end = [self.direction, 0, 0, 0, 0, 0, 0, 0];
         let parts: [&[u8]; 5] =
@@ -82,7 +84,8 @@ impl Policy {
     }
 }
 
-/// Adds the policies for the IPv6 addresses of an overlay if other programs have some, and deletes them otherwise.
+/// Adds the bypass policies for an overlay's IPv6 addresses if another program has IPv6 policies,
+/// and deletes them otherwise.
 ///
 /// # Errors
 /// The kernel's error.
@@ -91,7 +94,8 @@ pub fn correct(overlay: &Overlay) -> io::Result<()> {
     let own = overlay.addresses.iter().map(|own| own.addr()).filter(IpAddr::is_ipv6);
     let own = own.flat_map(|own| [IN, OUT].map(|direction| Policy::new(own, direction, group)));
     let own: Vec<_> = own.collect();
-    // Each reconciliation calls this.
+    // Skip the kernel requests for an overlay without IPv6, because every reconciliation calls this
+    // function.
     if own.is_empty() { Ok(()) } else { replace(group, own) }
 }
 
@@ -123,10 +127,11 @@ fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
     ours.iter().filter(|it| !wanted.contains(it)).try_for_each(|old| old.delete(&kernel))
 }
 
-/// Returns true if the kernel's XFRM module is loaded. Opening a socket would load it on a machine without IPsec.
+/// Returns true if the kernel's XFRM module is loaded. This reads /proc, because opening an XFRM
+/// socket would load the module on a machine without IPsec.
 fn is_in_use() -> bool {
     let protocol = libc::NETLINK_XFRM.to_string();
     let sockets = fs::read_to_string("/proc/thread-self/net/netlink").unwrap_or_default();
-    // The kernel's own socket is in the list.
+    // Once the module is loaded, its kernel-side netlink socket appears in this list.
     sockets.lines().any(|socket| socket.split_whitespace().nth(1) == Some(&protocol))
 }

@@ -6,11 +6,11 @@ use std::io;
 
 use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, value};
 
-/// The protocol number of the policy rules (`FRA_PROTOCOL`).
+/// The protocol number (`FRA_PROTOCOL`) that identifies the policy rules of version 0.1.
 const RULES: u8 = 107;
 const FRA_PROTOCOL: u16 = 21;
 const FR_ACT_BLACKHOLE: u8 = 6;
-/// The metric of the routes.
+/// The metric that identifies the `unreachable` routes of version 0.1.
 const METRIC: u32 = u32::MAX - 1;
 
 /// Removes the leftovers in the network namespace of the calling thread, if there are any.
@@ -39,7 +39,8 @@ fn remove_rules(kernel: &Netlink, family: u8) -> io::Result<()> {
     rules.retain(|rule| {
         rule.get(12..).and_then(|attributes| value(attributes, FRA_PROTOCOL)) == Some(&[RULES])
     });
-    // Delete the rules that drop packets first: the others let the machine reach itself. Byte 7 is the action.
+    // Delete the blackhole rules first. The other rules are exceptions to them, without which the
+    // machine could not reach itself. Byte 7 of a rule is its action.
     rules.sort_by_key(|rule| rule.get(7) != Some(&FR_ACT_BLACKHOLE));
     rules
         .iter()

@@ -18,7 +18,8 @@ use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, value};
 
 /// The protocol number of the rules (`FRA_PROTOCOL`), which no other program uses.
 const PROTOCOL: u8 = 108;
-/// The highest priority number of a rule. The rules of Tailscale begin at 5210.
+/// The priority number of our rule, unless another program's rule forces a lower number. Lower
+/// numbers come first, and Tailscale's rules begin at 5210.
 const PRIORITY: u32 = 5000;
 
 // Missing in the `libc` crate.
@@ -32,7 +33,7 @@ const HEADER: usize = 12;
 
 /// Returns the number of the routing table for an interface of hushwire.
 pub fn table(interface: &str) -> u32 {
-    // Operators number their own tables below 256.
+    // Set bit 24 to stay clear of the operator's own tables, whose numbers are usually below 256.
     1 << 24 | group(interface)
 }
 
@@ -44,7 +45,7 @@ impl Rule {
         self.0.get(HEADER..).unwrap_or_default()
     }
 
-    /// Returns its priority number. The kernel omits 0.
+    /// Returns the rule's priority number. The kernel omits the attribute for priority 0.
     fn priority(&self) -> u32 {
         number(self.attributes(), FRA_PRIORITY).unwrap_or_default()
     }
@@ -92,7 +93,8 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
     let Some(rules) = rules(kernel, family)? else { return Ok(None) };
     let table = table(interface);
     let (ours, others): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.is_hushwires());
-    // Priority 0 is the rule for the machine's local addresses.
+    // Find the first rule of another program. Skip priority 0, the kernel's rule for local
+    // addresses, which stays ahead of ours.
     let first = others.iter().map(|rule| rule.priority()).filter(|priority| *priority > 0).min();
     let wanted = first.map_or(PRIORITY, |first| PRIORITY.min(first - 1));
     let ours = ours.into_iter().filter(|rule| rule.table() == Some(table));
@@ -107,12 +109,13 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
         let flags = libc::NLM_F_CREATE | libc::NLM_F_EXCL;
         kernel.request(&message(libc::RTM_NEWRULE, flags, &[&header, &new.concat()]))?;
     }
-    // Delete the former rule last, so that a packet always finds one.
+    // Delete our old rule only after adding the new one, so that no packet is misrouted in between.
     former.iter().try_for_each(|rule| rule.delete(kernel))?;
     Ok(Some(right.is_empty() || !former.is_empty()))
 }
 
-/// Deletes the rules for an interface or, with `None`, all whose table is empty.
+/// Deletes the rules for an interface or, with `None`, all of hushwire's rules whose routing table
+/// is empty.
 ///
 /// # Errors
 /// The kernel's error.
