@@ -1,6 +1,7 @@
 //! Maintenance of hushwire's networks through the `docker` command, for the package, its units and `doctor`.
 //!
-//! The command would start a stopped Docker through its socket, so callers check [`is_running`] first.
+//! Running `docker` would start a stopped Docker by socket activation, so callers check
+//! [`is_running`] first.
 
 use std::io;
 use std::path::Path;
@@ -42,13 +43,15 @@ pub(crate) fn remove_network(network: &str) -> io::Result<()> {
     docker(&["network", "rm", network]).map(drop)
 }
 
-/// Starts a container if its last start failed and it has a restart policy. One that was stopped manually has no error.
+/// Starts a container if its last start failed and it has a restart policy. A container that was
+/// stopped manually has no error, and so stays stopped.
 pub(crate) fn start_if_failed(container: &str) -> io::Result<()> {
     let format = "{{.State.Running}}\n{{.HostConfig.RestartPolicy.Name}}\n{{.State.Error}}";
     if let [running, policy, error, ..] = &docker(&["inspect", "--format", format, container])?[..]
         && running == "false"
         && !["", "no"].contains(&policy.as_str())
-        // Then another container has the address, as it should.
+        // Do not retry a container that was rightly refused, because another container has the
+        // overlay address.
         && !error.contains(ADDRESS_IN_USE)
         && !error.is_empty()
     {

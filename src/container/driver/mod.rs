@@ -32,9 +32,10 @@ pub const SANDBOXES: &str = "/run/docker/netns";
 /// The container that has the interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Docker's ID of this container's network endpoint. Empty if only its namespace is known, after an upgrade.
+    /// Docker's ID of this container's network endpoint. Empty after an upgrade, when only the
+    /// container's namespace is known.
     pub id: String,
-    /// Also empty in that case.
+    /// Docker's ID of the network. Like `id`, it is empty if only the namespace is known.
     pub network: String,
     /// The file in [`SANDBOXES`] that is the container's network namespace.
     pub sandbox: String,

@@ -62,7 +62,7 @@ pub enum Request {
 pub struct NewEndpoint {
     pub network: String,
     pub endpoint: String,
-    /// At most one of each family.
+    /// The endpoint's addresses, at most one of each family.
     pub addresses: Vec<IpNet>,
     pub has_mac_address: bool,
 }

@@ -1,6 +1,7 @@
 //! Refuses Docker's requests while hushwire cannot start.
 //!
-//! systemd holds the socket, and Docker waits there forever. Meanwhile, it starts no container of any network.
+//! systemd keeps the driver's socket open, so without a response Docker would wait forever. While
+//! it waits, it starts no container on any network.
 
 use std::os::unix::net::UnixListener;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::server::{Call, Server};
 
 /// How long requests are refused. Then the service manager restarts hushwire.
 const TIME: Duration = Duration::from_secs(2);
-/// Grace period for the last request after that.
+/// Extra time after [`TIME`] for finishing the requests that were already accepted.
 const LAST: Duration = Duration::from_secs(1);
 
 /// Refuses all requests that need a configuration, with the reason, for two seconds.

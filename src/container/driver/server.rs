@@ -43,7 +43,7 @@ pub struct Call {
 /// # Errors
 /// [`BindError`], for example if another process serves Docker.
 pub fn listen() -> Result<(SocketFile, StdListener), BindError> {
-    // The mode that Docker gives the directory.
+    // If the directory is missing, create it with the mode that Docker would give it.
     uapi::listen(Path::new(SOCKET), 0o711)
 }
 
@@ -86,7 +86,8 @@ async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>) {
         let calls = calls.clone();
         async move { Ok::<_, Infallible>(response(answer(request, &calls).await)) }
     });
-    // With one request per connection, this process responds on every connection that it has accepted.
+    // Disable keep-alive, so that Docker never sends a request on an idle connection that an
+    // exiting worker is about to close.
     let mut http = server::conn::http1::Builder::new();
     let served = http.keep_alive(false).serve_connection(TokioIo::new(stream), service).await;
     if let Err(error) = served {
@@ -146,7 +147,7 @@ mod tests {
         let (_accepting, is_ending) = oneshot::channel();
         tokio::spawn(Server::new(socket).unwrap().serve(call, is_ending));
         tokio::spawn(async move {
-            // Some requests are refused earlier.
+            // No call arrives if the server has already refused the request itself.
             let Some(Call { request, reply }) = calls.recv().await else { return };
             let answer = match request {
                 Request::Join { endpoint, .. } => Ok(json!({ "Endpoint": endpoint })),

@@ -26,12 +26,12 @@ pub(crate) struct Details {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct State {
     pub(crate) running: bool,
-    /// 0 while the container is being restarted.
+    /// The PID of the container's first process; 0 while the container is being restarted.
     pub(crate) pid: i32,
     /// True while Docker waits to apply the restart policy.
     pub(crate) restarting: bool,
     pub(crate) exit_code: i32,
-    /// Why Docker could not start it.
+    /// Why Docker could not start the container.
     pub(crate) error: String,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Config {
     working_dir: PathBuf,
     #[serde(deserialize_with = "or_default")]
     labels: BTreeMap<String, String>,
-    /// In seconds; `None` is Docker's default of 10.
+    /// The seconds between the stop signal and SIGKILL; `None` means Docker's default of 10.
     pub(crate) stop_timeout: Option<i64>,
 }
 
@@ -101,22 +101,23 @@ impl Details {
         self.name.trim_start_matches('/')
     }
 
-    /// Returns its first process, if it runs.
+    /// Returns the PID of the container's first process, if the container is running.
     pub(crate) fn pid(&self) -> Option<i32> {
         Some(self.state.pid).filter(|pid| self.state.running && *pid > 0)
     }
 
-    /// Returns true if it runs, or was started in vain.
+    /// Returns true if the container is running, is restarting, or has failed to start.
     pub(crate) fn should_run(&self) -> bool {
         self.state.running || self.state.restarting || !self.state.error.is_empty()
     }
 
-    /// Returns its entrypoint, followed by its command.
+    /// Returns the container's entrypoint, followed by its command.
     pub(crate) fn command(&self) -> Vec<String> {
         [&self.config.entrypoint[..], &self.config.cmd].concat()
     }
 
-    /// Returns the name of its service in the file of a Compose project or a Swarm stack.
+    /// Returns the name of the container's service in the file of a Compose project or a Swarm
+    /// stack.
     pub(crate) fn service(&self) -> Option<&str> {
         let label = |key| self.config.labels.get(key).map(String::as_str);
         label("com.docker.compose.service").or_else(|| {
@@ -129,7 +130,8 @@ impl Details {
         self.config.labels.contains_key("com.docker.swarm.task.id")
     }
 
-    /// Returns false for Swarm and podman-compose, which do not store `stop_grace_period` in the container.
+    /// Returns true if `stop_timeout` can be trusted. Swarm and podman-compose do not store
+    /// `stop_grace_period` in the container.
     pub(crate) fn shows_stop_timeout(&self) -> bool {
         !self.is_swarm_task() && !self.config.labels.contains_key("io.podman.compose.project")
     }
@@ -146,7 +148,7 @@ impl Details {
         !self.host_config.port_bindings.is_empty()
     }
 
-    /// Returns true if it publishes one of its ports, for TCP or UDP.
+    /// Returns true if the container publishes this port, for TCP or UDP.
     pub(crate) fn publishes(&self, port: u16) -> bool {
         let prefix = format!("{port}/");
         self.host_config.port_bindings.keys().any(|key| key.starts_with(&prefix))
@@ -163,13 +165,15 @@ impl Details {
         above.max_by_key(|mount| mount.destination.as_os_str().len())
     }
 
-    /// Returns the path on the host that a bind mount shows at a path of the container.
+    /// Translates a path in the container to the path on the host; `None` unless it is in a bind
+    /// mount.
     pub(crate) fn on_host(&self, path: &Path) -> Option<PathBuf> {
         let mount = self.mount_of(path).filter(|mount| mount.kind == "bind")?;
         Some(mount.source.join(path.strip_prefix(&mount.destination).ok()?).components().collect())
     }
 
-    /// Returns the mounts that its definition does not name: anonymous volumes, and those of `--volumes-from`.
+    /// Returns the mounts that the container's definition does not name: anonymous volumes, and
+    /// those of `--volumes-from`.
     pub(crate) fn implicit_mounts(&self) -> impl Iterator<Item = &Mount> {
         let HostConfig { binds, mounts, .. } = &self.host_config;
         self.mounts.iter().filter(move |mount| {
@@ -181,7 +185,7 @@ impl Details {
         })
     }
 
-    /// Returns the containers that its `--volumes-from` names.
+    /// Returns the containers that this container's `--volumes-from` names.
     pub(crate) fn volumes_from(&self) -> impl Iterator<Item = &str> {
         self.host_config.volumes_from.iter().filter_map(|source| source.split(':').next())
     }
@@ -231,13 +235,14 @@ impl Docker<'_> {
     }
 }
 
-/// Returns true for an anonymous volume of podman, which lists those like a `--volume`, with options that Docker lacks.
+/// Returns true if a bind is really an anonymous volume of podman. podman lists those among the
+/// `--volume` binds, with a generated name and the option `rbind`, which Docker lacks.
 fn is_added_by_podman(bind: &str) -> bool {
     let source = bind.split(':').next().unwrap_or_default();
     source.len() == 64 && source.bytes().all(|it| it.is_ascii_hexdigit()) && bind.contains("rbind")
 }
 
-/// Reads `null`, which Docker sends for an empty list or map.
+/// Deserializes `null` as the default value. Docker sends `null` for an empty list or map.
 pub(super) fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {

@@ -1,6 +1,7 @@
 //! Decides when to poll Docker again for a container that is not running.
 //!
-//! An event only ends a pause early, and is never parsed. So without events, this falls back to slow polling.
+//! An event from Docker only ends a pause early, and is never parsed. So without events, this falls
+//! back to slow polling.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -13,13 +14,15 @@ use tokio::time::Instant;
 use crate::config::netns::{Container, Selector};
 use crate::sys::http;
 
-/// The first pause, for a container that is being restarted. Each further one is twice as long.
+/// The first pause between polls, short enough to catch a quick restart. Each further pause is
+/// twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause with a subscription, in case that misses an event. Also the minimum time between two subscriptions.
+/// The longest pause while subscribed to events, in case an event is missed. It is also the minimum
+/// time between two attempts to subscribe.
 const MAX_SUBSCRIBED_PAUSE: Duration = Duration::from_secs(10);
 
-/// The pauses while one container is absent.
+/// The schedule for polling Docker while a container is not running.
 pub(super) struct Pauses {
     next: Duration,
     events: Option<UnixStream>,
@@ -31,7 +34,8 @@ impl Pauses {
         Self { next: MIN_PAUSE, events: None, subscribed: None }
     }
 
-    /// Subscribes to the events of a container. Call this only while Docker responds: a connection can start it.
+    /// Subscribes to the events of a container. Call this only while Docker responds, because
+    /// connecting would start a stopped Docker by socket activation.
     pub(super) fn subscribe(&mut self, container: &Container) {
         let is_due = self.subscribed.is_none_or(|last| last.elapsed() >= MAX_SUBSCRIBED_PAUSE);
         if self.events.is_none() && is_due {

@@ -41,19 +41,21 @@ use events::Pauses;
 
 /// How long a command waits for Docker.
 pub const LIMIT: Duration = Duration::from_secs(2);
-/// The same for [`follow`], because Docker does not respond about a container while it is starting it. The start of hushwire
-/// waits for the first response, and systemd for that start.
+/// How long [`follow`] waits for Docker. It is longer than [`LIMIT`], because Docker does not
+/// respond about a container while starting it. It must still be short, because hushwire reports
+/// readiness to systemd only after the first result.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of characters shown of an error from Docker.
 const MESSAGE: usize = 200;
-/// The label that is `True` for a container of `compose run`, which has all other labels of its service.
+/// The label that is `True` for a one-off container of `compose run`. Such a container also has all
+/// the labels of its service.
 const ONE_OFF: &str = "com.docker.compose.oneoff";
 
 /// The reason why a container has no process, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{0}")]
 pub enum Absent {
-    /// It is not running.
+    /// The container is not running.
     NotRunning(String),
     /// Docker does not respond, or several containers match. So the container may be running.
     Unknown(String),
@@ -62,9 +64,11 @@ pub enum Absent {
 }
 
 impl Absent {
-    /// Returns true if this reason should be reported. `last` is the previous one, and `told` the one that is shown.
+    /// Returns true if this reason should be reported to the parent. `last` is the reason from the
+    /// previous poll, and `told` is the reason that was last reported.
     ///
-    /// Docker's errors can contain a number that changes each time. Such a reason is reported once.
+    /// A new reason is reported once two polls in a row have found it. Docker's errors can contain
+    /// a number that changes each time, so such errors count as one reason.
     fn is_news(&self, last: Option<&Self>, told: Option<&Self>) -> bool {
         let words = |it: &Self| {
             let text = it.to_string();
@@ -126,7 +130,8 @@ pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
     let docker = Docker::new(&container.socket, limit)?;
     let number = docker.first_process(&container.which)?;
     let process = PidFd::find(number);
-    // The container may have exited in the meantime, and its PID may have been reused.
+    // Ask again after opening the process: the container may have exited meanwhile, and its PID may
+    // have been reused.
     if docker.first_process(&container.which)? != number {
         return Err(Absent::Unknown("the container is being restarted".to_owned()));
     }
@@ -147,7 +152,7 @@ pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
 
 /// Returns true if a connection to this socket would make systemd start a Docker that is stopped or stopping.
 ///
-/// podman differs: its socket is meant to start it on demand.
+/// This is always false for podman, whose socket is meant to start it on demand.
 fn is_stopped_docker(socket: &Path) -> bool {
     let is_docker = socket.canonicalize().is_ok_and(|path| path == Path::new("/run/docker.sock"));
     if !is_docker || !Path::new("/run/systemd/system").exists() {
@@ -181,12 +186,14 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
                 process.wait_for_end()?;
             }
             Err(absent) => {
-                // During a restart, a reason can be transient. It is not logged.
+                // After the first poll, report a reason only if it repeats. That keeps the
+                // transient reasons during a restart out of the log.
                 if is_first || absent.is_news(last.as_ref(), told.as_ref()) {
                     tell(&Err(&absent), None)?;
                     told = Some(absent.clone());
                 }
-                // A restart is over before the reason is the same twice.
+                // Subscribe to Docker's events only if the container stays down for two polls. A
+                // mere restart is over by then.
                 if matches!(absent, Absent::NotRunning(_)) && last.as_ref() == Some(&absent) {
                     pauses.subscribe(container);
                 }
@@ -201,7 +208,8 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
 /// Returns the labels that a container must have; none if it is selected by its name.
 fn labels(which: &Selector) -> Vec<String> {
     match (which, which.compose_service()) {
-        // An image that Compose has built passes the first two on to any container.
+        // Require the one-off label too. An image that Compose has built carries the project and
+        // service labels, and passes them on to any container that uses it.
         (_, Some((project, service))) => vec![
             format!("com.docker.compose.project={project}"),
             format!("com.docker.compose.service={service}"),
@@ -212,7 +220,7 @@ fn labels(which: &Selector) -> Vec<String> {
     }
 }
 
-/// Docker or podman, and the deadline for its last response.
+/// A client of Docker or podman, with one deadline for all its requests.
 pub(crate) struct Docker<'a> {
     socket: &'a Path,
     end: Instant,
@@ -350,7 +358,8 @@ impl<'a> Docker<'a> {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
                 "{program} is not running ({socket}: {error}); run `systemctl start {unit}`, or correct socket in [docker]"
             )),
-            // The drop-in makes the service root, so it is not missing.
+            // We are root, so suggesting the drop-in that makes the service root would not help.
+            // The socket belongs to another user, as with rootless Docker.
             ErrorKind::PermissionDenied if geteuid().is_root() => Absent::Denied(format!(
                 "hushwire has no permission to query {program} ({socket}: {error}); it can only use a socket of root. \
                  {SIDECAR_ADVICE}"

@@ -80,7 +80,7 @@ fn reason_says_what_to_do() {
     assert!(reason.starts_with("podman is not running (/nonexistent/podman.sock: "), "{reason}");
 }
 
-/// `NotRunning` would take the interface out of a working member.
+/// The result must not be `NotRunning`, which would remove the interface from a working member.
 #[test]
 fn ambiguous_answer_leaves_open_whether_the_container_runs() {
     for answer in [reply("200 OK", r#"[{"Id":"1"},{"Id":"2"}]"#), reply("404 Not Found", "")] {

@@ -1,4 +1,5 @@
-//! Finds the references that `--volumes-from` leaves behind when a container takes the place of its source.
+//! Finds broken `--volumes-from` references. They arise when a new container inherits the volumes
+//! of an old container, and then replaces it.
 //!
 //! The Docker guides of 0.6 and 0.7 replaced containers in that way. Nothing here changes a container or a file of Docker.
 
@@ -18,7 +19,7 @@ const CONTAINERS: &str = "/var/lib/docker/containers";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BadReference {
-    /// By the name that the container has taken since.
+    /// The container refers to itself, because it has since taken the name of its source.
     Itself,
     Deleted,
 }
@@ -63,7 +64,8 @@ pub(crate) fn replacement(container: &Details) -> Vec<String> {
     container.implicit_mounts().map(option).collect()
 }
 
-/// Returns the names of the containers that refer to themselves, from the files of a Docker that does not answer.
+/// Returns the names of the containers whose `--volumes-from` names themselves. This reads Docker's
+/// files, so it works while Docker hangs.
 pub(crate) fn stored_self_references() -> Vec<String> {
     let read = |directory: &Path, name| {
         let text = file::read(&directory.join(name), file::MAX_LEN).ok()?;

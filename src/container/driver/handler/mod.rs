@@ -1,7 +1,8 @@
-//! Responds to Docker's requests: this machine's own overlay address, for one container at a time.
+//! Responds to Docker's requests, and hands this machine's overlay address to one container at a
+//! time.
 //!
-//! Pure: the container that has the interface is an argument, and a [`Step`] tells the worker what the parent has to change
-//! before Docker gets its response.
+//! This module does no I/O. The container that has the interface is an argument, and a [`Step`]
+//! tells the worker what the parent has to change before Docker gets its response.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,7 +16,8 @@ use crate::config::model::Config;
 
 /// The route type for "through the interface", as opposed to "by a gateway" (`types.CONNECTED` in libnetwork).
 const CONNECTED: u8 = 1;
-/// An interface's name has at most 15 bytes, and Docker adds at least one digit.
+/// Maximum length of the prefix of an interface name. A name has at most 15 bytes, and Docker
+/// appends at least one digit.
 const PREFIX_BYTES: usize = 14;
 
 /// The error for a request that Docker sent while hushwire was exiting.
@@ -25,7 +27,8 @@ pub const LOST: &str =
 /// The state of the network driver.
 #[derive(Debug, Default)]
 pub struct Driver {
-    /// The endpoints with an IPv6 address. Docker creates those of several containers before it joins the first.
+    /// The IDs of the endpoints that have an IPv6 address. There can be several, because Docker
+    /// creates the endpoints of containers that start together before it joins the first.
     with_ipv6: BTreeSet<String>,
 }
 
@@ -74,11 +77,13 @@ impl Driver {
                 return self.join(network, endpoint, &sandbox, config);
             }
             Request::Leave { endpoint } => {
-                // No second container could join, so a container without a known endpoint is the one that leaves.
+                // After an upgrade, the attached container's endpoint ID is unknown. It must still
+                // be the container that leaves, because no second container could have joined.
                 let is_present = |it: &Endpoint| it.id == endpoint || it.id.is_empty();
                 return Ok(self.release(&endpoint, present.is_some_and(is_present)));
             }
-            // An endpoint that was refused is deleted as well.
+            // Require a matching ID here, because Docker also deletes the endpoint of a container
+            // that we have refused.
             Request::DeleteEndpoint { endpoint } => {
                 return Ok(self.release(&endpoint, present.is_some_and(|it| it.id == endpoint)));
             }
@@ -112,8 +117,9 @@ impl Driver {
                 "the container's network namespace is not in {SANDBOXES}: remove exec-root from Docker's settings"
             )
         })?;
-        // In a container without an IPv6 address, Docker disables IPv6, and adding a route fails. An earlier worker may have
-        // created the endpoint: then the parent adds the IPv6 routes.
+        // Give Docker the IPv6 routes only for an endpoint that is known to have an IPv6 address.
+        // Otherwise Docker disables IPv6 in the container, and fails to add them. If an earlier
+        // worker has created the endpoint, we do not know, and the parent adds them instead.
         let has_ipv6 = self.with_ipv6.contains(&id);
         let routes = config.peers.iter().flat_map(|peer| &peer.allowed_ips);
         let routes = routes.filter(|route| has_ipv6 || route.addr().is_ipv4());
@@ -179,16 +185,18 @@ fn refuse_second_container(
     }
 }
 
-/// Part of the refusal of a second container. Docker stores it, and [`super::client`] reads it back.
+/// A phrase in the error for a second container. Docker stores that error, and [`super::client`]
+/// recognizes it by this phrase.
 pub(super) const ADDRESS_IN_USE: &str = "in use by another container";
 
 const ANOTHER_MANAGER: &str =
     "create the network with `docker network create -d hushwire --ipam-driver hushwire NAME`";
 
-/// Returns the addresses of a network.
+/// Returns the address pool of a network, in response to `IpamDriver.RequestPool`.
 ///
-/// Docker compares a network with the routes of the machine, and retries forever while they overlap. It accepts `0.0.0.0/0`,
-/// which its own IPAM driver returns for networks without addresses (`ipams/null`).
+/// The default IPv4 pool is `0.0.0.0/0`. Docker compares any other pool with the machine's routes,
+/// and asks again forever while they overlap. It accepts `0.0.0.0/0`, which its own IPAM driver
+/// returns for networks without addresses (`ipams/null`).
 fn pool(
     subnet: Option<IpNet>,
     has_range: bool,
@@ -221,7 +229,8 @@ fn pool(
     Ok(json!({
         "PoolID": if is_ipv6 { IPV6_POOL } else { IPV4_POOL },
         "Pool": pool,
-        // Without a gateway, Docker would ask for a second address. No container uses the gateway.
+        // Name our own address as the gateway, or Docker would request a second address for it. No
+        // container uses the gateway.
         "Data": { "com.docker.network.gateway": own },
     }))
 }
@@ -257,7 +266,8 @@ fn list(config: &Config) -> String {
     addresses.collect::<Vec<_>>().join(" or ")
 }
 
-/// Returns the interface's name without its number. Docker adds one, from 0.
+/// Returns the interface's name without its trailing number. Docker appends its own number,
+/// starting at 0.
 fn prefix(interface: &str) -> String {
     let stem = interface.trim_end_matches(|c: char| c.is_ascii_digit());
     let stem = if stem.is_empty() { "hush" } else { stem };

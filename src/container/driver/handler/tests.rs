@@ -5,7 +5,7 @@ use std::path::Path;
 use super::*;
 use crate::config::parser::parse_for_all;
 
-/// This machine is 10.99.0.1 and fd99::1.
+/// Returns a configuration in which this machine is 10.99.0.1 and fd99::1.
 fn config() -> Config {
     let key = |byte| crate::tunnel::PrivateKey::from_random([byte; 32]).public_key();
     let text = format!(
@@ -127,7 +127,7 @@ fn container_of_an_earlier_version_keeps_the_interface_until_it_leaves() {
     assert_eq!(docker.present, None);
 }
 
-/// Docker creates the endpoints of both before it joins one.
+/// Docker creates the endpoints of both containers before it joins either.
 #[test]
 fn one_of_two_containers_that_start_together_gets_the_interface() {
     for [first, second] in [["a", "b"], ["b", "a"]] {
@@ -141,7 +141,7 @@ fn one_of_two_containers_that_start_together_gets_the_interface() {
     }
 }
 
-/// The parent adds the IPv6 routes then.
+/// The new worker does not know of the IPv6 address, so it leaves the IPv6 routes to the parent.
 #[test]
 fn container_gets_the_interface_although_an_earlier_worker_created_its_endpoint() {
     let mut docker = Docker::new();
