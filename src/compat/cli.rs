@@ -1,7 +1,8 @@
 //! The command line as versions 0.3 to 0.10 published it.
 //!
-//! These types are exhaustive, so they never grow. They are parsed by the definitions of [`Cli`], and written back into
-//! it to run. A new command or option passes through, and needs no change here.
+//! These types are exhaustive, so a new field or variant would break their users. [`Cli`] does the
+//! parsing, and they are converted back into a [`Cli`] to run. A new command or option passes
+//! through, and needs no change here.
 
 use std::io::Write;
 use std::mem::take;
@@ -19,11 +20,12 @@ use crate::doctor::Pod;
 /// The parsed command line.
 #[derive(Debug)]
 pub struct CommandLine {
-    /// The part that version 0.3 has. A change to it takes effect in [`run_line`].
+    /// The arguments that version 0.3 already had. If a caller changes them, [`run_line`] uses the
+    /// changed values.
     pub arguments: Arguments,
     /// The command with all its options.
     parsed: Option<commands::Command>,
-    /// True if [`Command`] has no variant for it.
+    /// True if the parsed command is newer than [`Command`], which has no variant for it.
     is_later_command: bool,
 }
 
@@ -148,7 +150,8 @@ fn current_definition(command: clap::Command) -> clap::Command {
 }
 
 impl Command {
-    /// Converts the command. The options that it lacks come from `parsed` if that is the same command, else are unset.
+    /// Converts the command to its current type. Options that the released type lacks are taken
+    /// from `parsed` if that is the same command, and have their defaults otherwise.
     fn into_current(self, parsed: Option<commands::Command>) -> commands::Command {
         macro_rules! update {
             ($variant:ident, |$new:ident| $write:expr) => {{
@@ -193,7 +196,8 @@ macro_rules! read {
     };
 }
 
-/// Defines the released form of a command's arguments: these fields of the current type, which does the parsing.
+/// Defines the released form of a command's arguments: a struct with the listed fields of the
+/// current type, to which it delegates the parsing.
 macro_rules! released {
     ($name:ident of $current:ty { $($field:ident: $type:ty $(= $method:ident)?,)* }) => {
         #[derive(Debug)]

@@ -58,7 +58,7 @@ impl Config {
         }
     }
 
-    /// Returns the complete configuration, with defaults for what this one lacks.
+    /// Converts to the current type, with defaults for the fields that were added since.
     pub(super) fn to_current(&self) -> model::Config {
         let old = self.clone();
         let docker_socket = match &old.interface.netns {

@@ -1,4 +1,5 @@
-//! The servers of version 0.3, whose calls take a [`Reply`] and so carry no typed state. Nothing in hushwire uses them.
+//! The control and metrics servers with the API of version 0.3, whose [`Reply`] has no typed state.
+//! Nothing in hushwire uses them.
 
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -40,12 +41,12 @@ pub async fn ask(
     sent: oneshot::Receiver<()>,
 ) -> Reply {
     let (reply, answer) = oneshot::channel();
-    // A call that cannot be sent is dropped, and closes the channel of its reply.
+    // If sending fails, the call is dropped. That closes the reply channel, so the result is `EIO`.
     drop(calls.send(Call { request, reply, sent }).await);
     answer.await.unwrap_or(Reply::Refused(Errno::Io))
 }
 
-/// Returns a channel whose calls go to `calls`, and that closes with it.
+/// Returns a channel for typed calls, which forwards them to `calls` and closes when `calls` does.
 fn forward(calls: mpsc::Sender<Call>, convert: fn(Reply) -> TypedReply) -> mpsc::Sender<TypedCall> {
     let (sender, mut typed) = mpsc::channel(1);
     tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! The checks as version 0.3 calls them, with the public views of the state. Nothing in hushwire uses this.
+//! The checks of `doctor` with the API of version 0.3. Nothing in hushwire uses this.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub struct Facts {
     pub cluster: Option<Cluster>,
     /// The errors of the configuration file.
     pub errors: Option<Errors>,
-    /// The configuration in use if it is known, else that of the file.
+    /// The configuration in use if it is known, else the configuration in the file.
     pub config: Option<Config>,
     /// The public key that belongs to the private key file, if that can be read.
     pub public_key: Option<String>,
@@ -29,7 +29,7 @@ pub struct Facts {
     pub conflicts: Vec<String>,
     /// The path of the last good configuration.
     pub kept: PathBuf,
-    /// Not read; a field of version 0.3.
+    /// Unused. It remains because version 0.3 has published it.
     #[doc(hidden)]
     pub flags: String,
 }

@@ -1,4 +1,5 @@
-//! The types of version 0.3 for times and outage reports, as forwarders. Nothing in hushwire uses them.
+//! The types of version 0.3 for times and outage reports, which forward to the current types.
+//! Nothing in hushwire uses them.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +45,7 @@ impl Past {
     }
 }
 
-/// Its functions take a time zone as a function from a Unix time to the offset in seconds.
+/// Parses and formats times. A `zone` is a function from a Unix time to the UTC offset in seconds.
 pub mod moment {
     use jiff::tz::{Offset, TimeZone};
 
@@ -70,7 +71,8 @@ pub mod moment {
                 let offset = Offset::from_seconds(offset as i32).map_err(|it| it.to_string())?;
                 self.0.resolve(now, &TimeZone::fixed(offset))
             };
-            // The offset at that time can differ from the present one.
+            // Resolve twice: first with today's UTC offset, then with the offset at the resulting
+            // time, which daylight saving time can change.
             resolve(zone(resolve(zone(now.cast_signed()))?.cast_signed()))
         }
     }
@@ -81,7 +83,7 @@ pub mod moment {
     }
 }
 
-/// `health::history`.
+/// The contents of the former module `health::history`.
 pub mod in_health {
     pub use crate::health::outages::record as outages;
 }

@@ -1,4 +1,5 @@
-//! The `members` module of version 0.3, on top of the streaming client. Unlike that, it holds whole states in memory.
+//! The `members` module of version 0.3, built on the streaming memberlist client. Unlike that
+//! client, it holds whole states in memory.
 
 use std::collections::HashMap;
 use std::io;
@@ -19,10 +20,11 @@ pub struct State {
     pub entries: HashMap<u64, Version>,
 }
 
-/// The version of an entry, in Unix time.
+/// The version of a silence or a notification log entry: the Unix times of its last change and of
+/// its expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// Seconds and nanoseconds.
+    /// The Unix time of the last change, as seconds and nanoseconds.
     pub changed: (i64, i64),
     pub expires: i64,
     kind: Kind,

@@ -1,7 +1,8 @@
 //! The paths, names and types of released versions, so that code written against them keeps compiling.
 //!
-//! When a public type must grow, its released form moves here, with a conversion to the private type that replaces it.
-//! An old path below a module that still exists is a hidden re-export in that module.
+//! When a public type must grow, its released form moves here, with a conversion to the private
+//! type that replaces it. If the parent module of an old path still exists, that module has a
+//! hidden re-export for the path.
 //!
 //! No other module uses these items, except for `state.rs`, which lets hushwire talk to an earlier version.
 
@@ -49,7 +50,7 @@ impl crate::overlay::Reconciler {
     }
 }
 
-/// `packets::stream`.
+/// The former module `packets::stream`, which is now `packets::tcp::transport`.
 #[doc(hidden)]
 pub mod stream {
     pub use crate::packets::tcp::transport::{

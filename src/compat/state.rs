@@ -1,7 +1,7 @@
 //! Converts between the typed state and its public views, for a command and a daemon of different versions.
 //!
-//! Versions 0.3 and 0.4 send state as sentences in `conflicts`, and compare them. The sentences here are therefore a wire
-//! format: never reword them. No other file reads one.
+//! Versions 0.3 and 0.4 send state as sentences in `conflicts`, and compare them. The sentences
+//! here are therefore a wire format: never reword them. No other file may parse them.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +64,8 @@ impl From<Cluster> for ClusterState {
 }
 
 impl Report {
-    /// Returns the symptoms that the troubles of its peers stand for.
+    /// Converts the [`trouble`](crate::health::cluster::PeerReport::trouble) of each peer to a
+    /// symptom.
     pub(crate) fn symptoms(&self) -> Symptoms {
         let peers = self.peers.iter();
         peers.filter_map(|peer| Some((peer.public_key.clone(), peer.trouble?.into()))).collect()
