@@ -1,7 +1,8 @@
 //! A DNS client that queries the servers of resolv.conf(5) in turn, as glibc does.
 //!
-//! musl queries them all at once and takes the first response, even an NXDOMAIN from a server for other zones. A container
-//! image without `getent` has only musl.
+//! This is the fallback for a container image without `getent`, where only musl's resolver is
+//! available. musl queries all servers at once and takes the first response, even an NXDOMAIN from
+//! a server for other zones.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -97,7 +98,7 @@ fn over_udp(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     Ok(response)
 }
 
-/// Each message has a length prefix (RFC 1035 section 4.2.2).
+/// Sends a query over TCP, where each message has a length prefix (RFC 1035 section 4.2.2).
 fn over_tcp(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TimedStream::tcp(server, TIMEOUT)?;
     stream.write_all(&[&(request.len() as u16).to_be_bytes(), request].concat())?;

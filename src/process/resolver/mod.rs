@@ -22,7 +22,7 @@ use crate::sys::end_with_starter;
 pub const LIMIT: Duration = Duration::from_secs(120);
 /// The maximum number of bytes read from the output of a lookup.
 pub const MAX_OUTPUT_LEN: u64 = 16 << 10;
-// The name of version 0.3.
+// The public name that this constant had in version 0.3.
 #[doc(hidden)]
 pub use self::MAX_OUTPUT_LEN as MOST;
 /// The exit status of `getent` for a name without an address. It is the same if no name server responds.
@@ -64,7 +64,7 @@ impl Question {
 
     /// Kills the process, and `getent` with it.
     pub fn kill(&mut self) {
-        // It may have exited already.
+        // Ignore errors: the process may have exited already.
         let _ = self.0.kill();
     }
 }
@@ -78,7 +78,7 @@ impl Drop for Question {
 /// Returns the addresses in the output of `hushwire resolve-endpoint`, in order of preference.
 pub fn addresses(output: &[u8], port: u16) -> Vec<SocketAddr> {
     let text = String::from_utf8_lossy(output);
-    // The last line may be truncated.
+    // Skip a last line without a newline, because it may be truncated.
     let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let first_words = lines.filter_map(|line| line.split_whitespace().next());
     let mut seen = BTreeSet::new();
@@ -102,11 +102,12 @@ pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
     match end_with_starter(&mut getent).status() {
         Ok(status) if status.success() => return Ok(true),
         Ok(status) if status.code() == Some(NOT_FOUND) => return Ok(false),
-        // Other C libraries have a `getent` without `ahosts`.
+        // Fall back to our own lookup: `getent` may be missing, or lack `ahosts`, as with some C
+        // libraries.
         _ => {}
     }
     let found = (name, 0).to_socket_addrs().map(Vec::from_iter).unwrap_or_default();
-    // An address without its port, but with its zone index.
+    // Format each address without its port, but keep the zone index, which `ip()` would drop.
     let text = |address: &SocketAddr| {
         let text = address.to_string();
         let address = text.rsplit_once(':').map_or("", |(address, _)| address);

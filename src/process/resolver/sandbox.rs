@@ -30,7 +30,8 @@ pub(crate) fn enter(key_files: &[PathBuf], environment: &Environment) -> Result<
     sandbox::drop_rights(CapabilitySet::empty())?;
     sandbox::hide_keys(&hidden)?;
     sandbox::only_read()?;
-    // For root, systemd and Docker would run any command, and so reveal the keys.
+    // As root, connect only to name services. The sockets of systemd and Docker let root run any
+    // command, which could read the keys.
     if rustix::process::geteuid().is_root() {
         sandbox::only_connect_to(&NAME_SERVICES)?;
     }
