@@ -16,7 +16,8 @@ use crate::net::ip::is_single;
 use crate::overlay::{self, NetnsTarget};
 use crate::process::parent::{LastKnownGood, Removed, blocked_while_stopped, declared};
 
-/// How often to poll for the table of a running hushwire, which reinstalls it if another process has deleted it.
+/// How many times to poll for the table of a running hushwire, which reinstalls it if another
+/// process has deleted it.
 const REPAIR_POLLS: u32 = 50;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -37,7 +38,9 @@ pub(crate) fn install(
         return Ok(Installed::ByRunningHushwire);
     }
 
-    // Only the daemon knows whose namespace this is: a drop-in can make it Docker's network driver.
+    // Leave out a `strict` that applies to the whole namespace. Only the daemon knows whether
+    // Alertmanager has this namespace to itself, because a drop-in can make hushwire Docker's
+    // network driver.
     let strict = if config.strict == Strict::Namespace { &Strict::Off } else { &config.strict };
     overlay::install_confining(&overlay, strict::confined_now(strict, config))?;
     overlay::remove_legacy(&NetnsTarget::Own)?;
@@ -63,19 +66,21 @@ pub(crate) fn block_addresses_in_invalid_file(
     let text = config::plain(&text);
     let networks = text.split('"').filter_map(|word| values::allowed_ip(word.trim()).ok());
 
-    // Leave networks out: with a wrong prefix length, the table would cut the machine off.
+    // Block only single addresses. A subnet with a mistyped prefix length could cut the machine
+    // off.
     let addresses = networks.filter(is_single);
     overlay::close_addresses(addresses.chain(Removed::listed(last_known_good)).collect())
 }
 
-/// Returns true if a running hushwire manages the table, which is more precise than one for all machines.
+/// Returns true if a running hushwire manages the table. Its table is more precise than ours would
+/// be, because it knows which `[[peer]]` is this machine.
 fn is_managed(interface: &str) -> bool {
     if !is_running(interface) {
         return false;
     }
     for _ in 0..REPAIR_POLLS {
         if matches!(overlay::has_firewall(interface), Ok(true)) {
-            // A hushwire that has exited in the meantime leaves a deleted table to this command.
+            // Check again: if hushwire has exited meanwhile, this command must install the table.
             return is_running(interface);
         }
         sleep(REPAIR_INTERVAL);
@@ -87,7 +92,8 @@ fn is_managed(interface: &str) -> bool {
 fn is_running(interface: &str) -> bool {
     match uapi::fetch_status(interface) {
         Ok(status) => status.configuration.is_some(),
-        // A slow hushwire still relies on its table.
+        // A hushwire that is too slow to respond counts as running, because it still relies on its
+        // table.
         Err(error) => matches!(error, uapi::ClientError::Silent(..)),
     }
 }

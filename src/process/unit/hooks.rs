@@ -1,6 +1,7 @@
 //! The hooks that run as root around the start and stop of the unprivileged systemd service.
 //!
-//! It never writes into a directory of the service's user, who could have put a symbolic link there.
+//! The hooks never write into a directory of the service's user, who could have put a symbolic link
+//! there.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -12,7 +13,8 @@ use crate::config::Environment;
 use crate::control::uapi::{SERVICE_DIRECTORY, is_served, sockets_in};
 use crate::sys::file;
 
-/// Copies the files of `LoadCredential=` for the service, unless systemd has: it ignores that setting before version 247.
+/// Copies the files of `LoadCredential=` for the service, unless systemd has done so. systemd
+/// ignores that setting before version 247.
 pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()> {
     let copies = key_copies(unit);
     remove_key_copies(unit)?;
@@ -21,7 +23,7 @@ pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
     }
     let user = fs::metadata(SERVICE_DIRECTORY)?.uid();
     for (name, source) in Unit::load(unit).iter().flat_map(Unit::credentials) {
-        // The service reports a missing key, with the fix.
+        // Skip a missing key file: the service itself reports it, with the fix.
         let Ok(key) = file::read(&source, file::MAX_LEN) else { continue };
         file::create_readable_directory(&copies)?;
         let path = copies.join(name.file_name().unwrap_or_default());
@@ -34,7 +36,8 @@ pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
 
 /// Makes the control sockets of the service visible to `wg`.
 pub(crate) fn link_sockets() -> io::Result<()> {
-    // The unit's commands see its runtime directory as a mount of its own, and a hard link cannot cross mounts.
+    // Work in the root of PID 1. In the unit's sandbox, the runtime directory is a separate mount,
+    // and a hard link cannot cross mounts.
     link_service_sockets(Path::new("/proc/1/root"))
 }
 
@@ -45,12 +48,13 @@ pub(crate) fn link_sockets() -> io::Result<()> {
 /// The error of the file system. Only root may do this.
 pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
     let own = root.join(SERVICE_DIRECTORY.trim_start_matches('/'));
-    // Not through /var/run: an absolute symbolic link would lead out of `root`.
+    // Use /run instead of /var/run, which can be an absolute symbolic link that leads out of
+    // `root`.
     let shared = root.join("run/wireguard");
     let Ok(user) = fs::metadata(&own).map(|directory| directory.uid()) else { return Ok(()) };
     for link in sockets_in(&shared) {
         if fs::symlink_metadata(&link).is_ok_and(|it| it.uid() == user) && !is_served(&link) {
-            // `wg` deletes stale sockets too.
+            // Ignore errors: `wg` also deletes stale sockets, and may have been faster.
             let _ = fs::remove_file(link);
         }
     }
@@ -77,10 +81,12 @@ fn remove_key_copies(unit: &str) -> io::Result<()> {
     }
 }
 
-/// Moves the directories that systemd kept private for the dynamic user of versions before 0.4 back into place.
+/// Moves hushwire's directories out of /var/lib/private and /run/private, where systemd has put
+/// them for the `DynamicUser=` of versions before 0.4.
 ///
-/// systemd does not move /run/wireguard back, which the unit no longer names, and old versions move nothing back. After
-/// a rollback, it makes them private again automatically.
+/// systemd would not move /run/wireguard back, because the unit no longer names it, and old
+/// versions of systemd move nothing back. After a rollback, systemd makes the directories private
+/// again by itself.
 pub(crate) fn leave_private_directories() -> io::Result<()> {
     for (parent, name) in [("/var/lib", "hushwire"), ("/run", "hushwire"), ("/run", "wireguard")] {
         let public = Path::new(parent).join(name);
@@ -92,7 +98,8 @@ pub(crate) fn leave_private_directories() -> io::Result<()> {
                 std::os::unix::fs::symlink(target, &public)?;
                 return Err(error);
             }
-            // systemd gives the service's own directories to its user at the next start.
+            // Give the directory to root for now. At the next start, systemd gives the service's
+            // own directories to the service's user.
             chown(&public, Some(0), Some(0))?;
         }
     }

@@ -31,7 +31,8 @@ pub(crate) fn is_installed() -> bool {
     ["/usr", "/usr/local"].into_iter().any(has_unit)
 }
 
-/// Returns the end of a hint that names a command to start hushwire. It is empty unless that needs a missing systemd.
+/// Returns a sentence to append to a hint that suggests the command `start`. It is empty, unless
+/// `start` is a `systemctl` command and systemd is not running.
 pub(crate) fn without_systemd(start: &str) -> &'static str {
     match start.starts_with("systemctl ") && !is_booted() {
         true => ". systemd is not running here; without it, run `hushwire up`",
@@ -41,7 +42,7 @@ pub(crate) fn without_systemd(start: &str) -> &'static str {
 
 /// A unit file and its drop-ins.
 pub(crate) struct Unit {
-    /// Its name, without `.service`.
+    /// The unit's name, without `.service`.
     pub(crate) name: String,
     settings: Settings,
 }
@@ -59,7 +60,7 @@ impl Unit {
         command.iter().any(|word| Path::new(word) == path).then_some(unit)
     }
 
-    /// Returns true if systemd shows the unit with a name.
+    /// Returns true if `systemctl cat` finds a service with this name.
     pub(crate) fn is_shown(name: &str) -> bool {
         Self::load(name).is_some_and(|unit| unit.settings.value("ExecStart").is_some())
     }
@@ -73,7 +74,8 @@ impl Unit {
         Some(Self { name, settings })
     }
 
-    /// Returns true if it runs now, and neither it nor Docker's socket for it starts at the next boot.
+    /// Returns true if the service is running now, but would not start at the next boot, not even
+    /// through hushwire-docker.socket.
     pub(crate) fn is_disabled(&self) -> bool {
         let state = |unit: &str, property| {
             systemctl(&["show", "--value", "--property", property, "--", unit]).unwrap_or_default()
@@ -86,7 +88,7 @@ impl Unit {
             && (self.name != "hushwire" || is_disabled("hushwire-docker.socket"))
     }
 
-    /// Returns its `ActiveState`, such as `activating`; empty if systemd does not run.
+    /// Returns the unit's `ActiveState`, such as `activating`; empty if systemd does not run.
     pub(crate) fn active_state(&self) -> String {
         let state = systemctl(&["show", "--value", "--property", "ActiveState", "--", &self.name]);
         state.unwrap_or_default().trim().to_owned()
@@ -102,19 +104,20 @@ impl Unit {
         }
     }
 
-    /// Returns true if it runs as Docker's network driver.
+    /// Returns true if the service runs as Docker's network driver.
     pub(crate) fn is_driver(&self) -> bool {
         self.settings.words("ExecStart").iter().any(|word| word == "docker-plugin")
     }
 
-    /// Returns true if it has the privileges of the drop-in `container.conf`.
+    /// Returns true if the service has the privileges of the drop-in `container.conf`.
     pub(crate) fn may_enter_containers(&self) -> bool {
         let has =
             |name: &str| self.capabilities().is_none_or(|all| all.iter().any(|it| it == name));
         !self.user().is_dynamic && has("CAP_SYS_ADMIN") && has("CAP_SYS_PTRACE")
     }
 
-    /// Returns the other instances that run. All share their directories, and so need the same user.
+    /// Returns the other running hushwire units. All instances share the same directories, and so
+    /// must run as the same user.
     pub(crate) fn running_siblings(&self) -> Vec<Self> {
         let arguments = ["list-units", "--plain", "--no-legend", "--state=active,activating"];
         let patterns = ["hushwire.service", "hushwire@*.service"];
@@ -125,13 +128,15 @@ impl Unit {
 
     /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.
     pub(crate) fn has_new_key(&self, pid: u32) -> bool {
-        // systemd creates new copies for `systemctl reload`, which only that command sees.
+        // Read the credentials through the service's own root. For `systemctl reload`, systemd
+        // creates fresh copies that only the reload command sees.
         let unit = format!("{}.service", self.name);
         let of_systemd = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
         let mut all = [key_copies(&unit), of_systemd].into_iter();
         let Some(copies) = all.find(|copies| copies.exists()) else { return false };
         let is_new = |(name, source): &(PathBuf, PathBuf)| {
-            // A file that was deleted changes nothing until the next start.
+            // A deleted key file does not count as new: the service keeps its copy until the next
+            // start.
             let key = file::read(source, file::MAX_LEN);
             key.is_ok_and(|key| file::read(&copies.join(name), file::MAX_LEN).ok() != Some(key))
         };
@@ -140,8 +145,9 @@ impl Unit {
 
     /// Execs the command that restarts the service. Returns only if the exec fails.
     ///
-    /// `systemctl reload` runs this process as part of the service, so systemd kills it as well. The command must not wait
-    /// for that, and ignores the signal: otherwise, the service would count as failed.
+    /// Under `systemctl reload`, this process is part of the service, so the restart sends it
+    /// SIGTERM too. The command therefore ignores SIGTERM, and does not wait for the restart.
+    /// Otherwise the service would count as failed.
     pub(crate) fn restart(&self) -> io::Error {
         let script = "trap '' TERM; exec systemctl --no-block restart \"$0\"";
         Command::new("sh").args(["-c", script, &self.name]).exec()
@@ -156,10 +162,12 @@ impl Unit {
         self.settings.values("LoadCredential").map(pair).collect()
     }
 
-    /// Returns the capabilities that the service may have, to which drop-ins add. `None` if the unit does not limit them.
+    /// Returns the service's `CapabilityBoundingSet=`, including its drop-ins; `None` if the unit
+    /// does not limit the capabilities.
     pub(crate) fn capabilities(&self) -> Option<Vec<String>> {
         let names = self.settings.words("CapabilityBoundingSet");
-        // A list of excluded ones allows all others.
+        // A list with `~` names the excluded capabilities and allows all others, so treat it as
+        // unlimited.
         let is_limited = !names.is_empty() && !names.iter().any(|name| name.starts_with('~'));
         is_limited.then_some(names)
     }

@@ -1,4 +1,5 @@
-//! The decisions of the package's scripts and helper units. After each of them, Alertmanager must still start.
+//! The logic of the package's maintainer scripts and helper units. Whatever they do, Alertmanager
+//! must still be able to start afterwards.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -33,7 +34,8 @@ pub(crate) fn post_install(warn: Warn) -> io::Result<()> {
     record::update_scripts()
 }
 
-/// Points to the repair of the containers that the Docker guides of 0.6 and 0.7 have created.
+/// Warns about containers with a broken `--volumes-from`, which the Docker guides of 0.6 and 0.7
+/// have created, and says how to repair them.
 fn warn_of_earlier_containers(warn: Warn) {
     if !container::is_host()
         || !Path::new(DOCKER_DATA).exists() && !Path::new(DOCKER_SOCKET).exists()
@@ -78,7 +80,7 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
         )));
     }
 
-    // Docker would wait for their driver at each start.
+    // Remove hushwire's networks, or Docker would wait for the missing driver at each start.
     for network in &networks {
         if let Err(error) = docker::remove_network(network) {
             warn(&error);
@@ -105,7 +107,8 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
     }
     uninstall::unpublish()?;
 
-    // Without the firewall, they would send gossip for their former peers to the default route.
+    // Restart the containers so that they forget their peers. Once the firewall is gone, they would
+    // send gossip for those peers to the default route, unencrypted.
     for (engine, container) in plan.containers() {
         if let Err(error) = restart_alone(engine, &container, warn) {
             warn(&error);
@@ -116,7 +119,7 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
 
 /// Restarts a container whose launcher has no overlay address any more, and says so.
 fn restart_alone(engine: &str, id: &str, warn: Warn) -> io::Result<()> {
-    // The name is only for the message, where the id will do.
+    // The name is needed only for the message, so fall back to the ID.
     let name = command::run(engine, &["inspect", "--format", "{{.Name}}", id]);
     let name = name.as_deref().map_or(id, |name| name.trim().trim_start_matches('/'));
 
@@ -128,7 +131,8 @@ fn restart_alone(engine: &str, id: &str, warn: Warn) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns Docker's networks of hushwire, and adds an obstacle for each container that could not start without it.
+/// Returns the Docker networks that use hushwire's driver, and adds an obstacle for each container
+/// that could not start without hushwire.
 fn docker_networks(obstacles: &mut Vec<String>, warn: Warn) -> io::Result<Vec<String>> {
     if !docker::is_running() {
         if Path::new(DRIVER_DROP_IN).exists() {
@@ -159,7 +163,8 @@ fn docker_networks(obstacles: &mut Vec<String>, warn: Warn) -> io::Result<Vec<St
     Ok(networks)
 }
 
-/// Attaches Debian's Alertmanager, since versions before 0.3 have no drop-in for it, and prints the overlay addresses.
+/// Prepares a downgrade: attaches Debian's Alertmanager, because versions before 0.3 generate no
+/// drop-in for it, and prints the overlay addresses.
 pub(crate) fn pre_downgrade(config: &Path, warn: Warn, out: &mut dyn Write) -> io::Result<()> {
     if Path::new(debian::GENERATED).exists() {
         let mode = Mode::Overlay { config, migration: None, adds_timers: false, published: None };

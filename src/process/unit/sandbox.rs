@@ -1,4 +1,4 @@
-//! Finds the files that the sandbox or the user of the systemd service keeps it from reading.
+//! Finds the files that the systemd service cannot read, because of its sandbox or its user.
 //!
 //! `check` runs as root outside the sandbox, so the service may be unable to read a file that `check` can.
 
@@ -20,10 +20,11 @@ pub(crate) struct Obstacle {
     pub(crate) is_certain: bool,
 }
 
-/// Returns the obstacles for the service that runs with a configuration file. `key_files` are named as in that file.
+/// Returns the reasons why the service with this configuration file could not read its files.
+/// `key_files` are the paths as written in the configuration.
 pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obstacle> {
     let Some(unit) = Unit::find(configuration) else { return Vec::new() };
-    // systemd reads the credentials itself, outside the sandbox.
+    // Skip the key files that are credentials: systemd reads those itself, outside the sandbox.
     let credentials = unit.user().credentials;
     let keys = key_files.iter().filter(|file| credentials.iter().all(|(name, _)| name != *file));
     let files = keys.map(|file| configuration.with_file_name(file));
@@ -68,7 +69,8 @@ fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
     }
 }
 
-/// Returns the setting that hides a file, which is given by its name and its real path.
+/// Returns the unit setting that hides a file. `paths` are the file's given path and its canonical
+/// path.
 fn hidden(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let inaccessible = listed_paths(unit, "InaccessiblePaths");
     let inaccessible: Vec<_> = inaccessible.iter().map(String::as_str).collect();
@@ -112,7 +114,8 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 
 /// Returns the reason if the mode of a file, or of a directory above it, denies access to the service's user.
 ///
-/// A refusal stops `check`, so whatever is unknown counts as allowed. Only root can find out.
+/// An obstacle makes `check` fail, so access counts as allowed if it cannot be tested. Only root
+/// can test it.
 fn denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
@@ -130,7 +133,8 @@ fn denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
 /// Returns the file or directory whose mode denies access to a user without capabilities.
 fn denied_part(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
     let ids = ids_of(unit, user)?;
-    // The kernel also denies all that is below the part at fault, and each link to it.
+    // Report the topmost denied ancestor, and try the canonical path first. Everything below that
+    // ancestor is denied too, as is each symbolic link to it.
     let denied = |path: &Path| {
         path.ancestors().filter(|part| ids.is_denied(part)).last().map(Path::to_owned)
     };
@@ -139,7 +143,8 @@ fn denied_part(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<
 
 /// Returns the ids with which systemd starts the service, if all of them can be looked up.
 fn ids_of(unit: &Unit, user: &str) -> Option<Ids> {
-    // A dynamic user does not exist before the start, and owns no file.
+    // A dynamic user does not exist before the service starts, and owns no file. So test with an
+    // unused uid.
     let unused = *accounts::DYNAMIC.end();
     let (uid, mut gids) = match accounts::uid(user) {
         Some(uid) => (uid, accounts::gids_of(user)?),

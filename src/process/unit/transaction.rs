@@ -1,4 +1,5 @@
-//! Changes the files and the state of hushwire's own service, so that a failure can leave the host as it was.
+//! Changes the files and the state of hushwire's own service, and can roll all changes back after a
+//! failure.
 
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
@@ -11,7 +12,8 @@ use crate::overlay::{self, NetnsTarget};
 use crate::process::LastKnownGood;
 use crate::sys::file;
 
-/// The endings of the files that a start adds to the state directory, after the name of the last good configuration.
+/// The suffixes of the files that a start creates in the state directory. Each is appended to the
+/// path of the last good configuration.
 const STATE_FILES: [&str; 4] = ["", ".verbatim", ".member", ".record"];
 
 pub(crate) struct Transaction<'a> {
@@ -30,7 +32,8 @@ pub(crate) struct Transaction<'a> {
 }
 
 enum Saved {
-    /// There was no file, and this was the nearest existing directory.
+    /// The file did not exist. The path is its nearest existing ancestor, up to which a rollback
+    /// removes new directories.
     Absent(PathBuf),
     File(Vec<u8>, Metadata),
     Link(PathBuf),
@@ -104,7 +107,8 @@ impl<'a> Transaction<'a> {
         let failed = |error| io::Error::other(format!("cannot change {}: {error}", path.display()));
         let saved = Saved::read(path).map_err(failed)?;
         let result = act().map_err(failed);
-        // A failed write leaves a file as it is, but may have created its directory.
+        // A failed write leaves an existing file unchanged, so there is nothing to undo. For a new
+        // file, it may have created directories, which a rollback must remove.
         if result.is_ok() || matches!(saved, Saved::Absent(_)) {
             self.saved.push((path.to_owned(), saved));
         }
@@ -123,7 +127,8 @@ impl<'a> Transaction<'a> {
         systemctl(&["restart", self.unit]).map(drop)
     }
 
-    /// Makes the service load the operator's file. A refusal changes nothing, and a rollback does not undo a success.
+    /// Makes the service reload the operator's configuration. A refused reload changes nothing, and
+    /// a rollback does not undo a successful reload.
     pub(crate) fn reload(&mut self) -> io::Result<()> {
         systemctl(&["reload", self.unit])?;
         self.has_reloaded = true;
@@ -160,7 +165,8 @@ impl<'a> Transaction<'a> {
         }
         if self.has_restarted && !self.was_started() {
             run(&["stop", self.unit]);
-            // This fails for a unit that systemd has unloaded, which has not failed either.
+            // Ignore errors: `reset-failed` fails for a unit that systemd has unloaded, and such a
+            // unit has no failed state to reset.
             let _ = systemctl(&["reset-failed", self.unit]);
             if !self.had_firewall {
                 errors.extend(self.remove_firewall().err());
@@ -175,7 +181,8 @@ impl<'a> Transaction<'a> {
 
         errors.extend(systemctl(&["daemon-reload"]).err());
         if self.has_restarted && self.was_started() {
-            // A service that was failing to start would fail again.
+            // Do not wait for a service that was already failing to start, because it would fail
+            // again.
             let wait = if self.state == "activating" { "--no-block" } else { "--quiet" };
             errors.extend(systemctl(&["restart", wait, self.unit]).err());
         }
@@ -213,7 +220,7 @@ impl Saved {
             Self::Absent(existing) => {
                 remove()?;
                 for created in path.ancestors().skip(1).take_while(|it| it != existing) {
-                    // A directory stays if it has other files by now.
+                    // Ignore errors: a directory that has gained other files should stay.
                     let _ = fs::remove_dir(created);
                 }
                 Ok(())
