@@ -1,9 +1,11 @@
 //! Hands buffered gossip from a worker to its successor, so that a reload, restart or crash during an outage loses none.
 //!
-//! The gossip follows the endpoint cache in its memory file, which the parent and the service manager hold and the kernel may
-//! swap out. So it is never written in plaintext, but encrypted for the private key of the next worker.
+//! The gossip is stored in the endpoint cache's memory file, after the endpoints. The parent and
+//! the service manager hold that file too, and the kernel may swap it out. So the gossip is
+//! encrypted, and only the next worker's private key can decrypt it.
 //!
-//! A worker saves it when it exits. In case it is killed, it also saves it twice a second during an outage.
+//! A worker saves the gossip when it exits. During an outage it also saves it twice a second, in
+//! case it is killed.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -19,10 +21,12 @@ use crate::net::ip::Headers;
 use crate::process::clock::monotonic;
 use crate::tunnel::{KEY_LEN, PendingGossip, PrivateKey, PublicKey, sealed_box};
 
-/// The bytes before the gossip. After a rollback, version 0.4 truncates the file there.
+/// The marker that precedes the gossip in the file. After a rollback, version 0.4 truncates the
+/// file at this marker.
 const MARKER: &[u8] = b"\ngossip ";
 
-/// The file that outlives the worker. After [`MARKER`], it has a sealed box for each recipient.
+/// The file that outlives the worker. After [`MARKER`], it has a sealed box with the gossip for
+/// each key that the next worker may have.
 pub(super) struct Handover {
     file: File,
     own_key: PublicKey,
@@ -44,7 +48,7 @@ impl Handover {
         let start = (ENDPOINTS_LEN + MARKER.len()) as u64;
         let length = self.file.metadata().map_or(0, |file| file.len().saturating_sub(start));
         let mut stored = vec![0; length as usize];
-        // After a failed read, decryption fails too.
+        // Ignore errors: after a failed read, decryption fails, and no gossip is returned.
         let _ = self.file.read_exact_at(&mut stored, start);
 
         let mut rest = &stored[..];
@@ -61,7 +65,8 @@ impl Handover {
         self.successors = keys;
     }
 
-    /// Replaces the gossip in the file, for the case that this worker is killed. Does nothing while there is none.
+    /// Replaces the gossip in the file, in case this worker is killed. Does nothing if both the
+    /// file and `gossip` are empty.
     pub(super) fn checkpoint(&mut self, gossip: &[PendingGossip]) {
         self.store(gossip, [self.own_key].into());
     }
@@ -116,7 +121,8 @@ impl Handover {
     }
 }
 
-/// Addresses gossip to the peer that has its destination now. That peer's key may have been rotated.
+/// Assigns saved gossip to the peer that now has its destination address. That peer's key may have
+/// been rotated since the gossip was saved.
 pub(super) fn readdress(gossip: PendingGossip, config: &Config) -> PendingGossip {
     let destination = Headers::of(&gossip.packet).map(|headers| headers.destination);
     let owner = config
@@ -143,7 +149,7 @@ fn decode(bytes: &mut &[u8], now: Duration) -> Option<PendingGossip> {
     Some(PendingGossip { peer: PublicKey::from_bytes(*peer), age, packet: packet.to_vec() })
 }
 
-/// Appends bytes after their length.
+/// Appends a field with a 32-bit length prefix.
 fn put_field(field: &[u8], out: &mut Vec<u8>) {
     out.extend((field.len() as u32).to_be_bytes());
     out.extend(field);

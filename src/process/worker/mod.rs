@@ -62,7 +62,8 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// [`Error`] if it cannot start or continue.
 pub fn run(environment: &Environment) -> Result<(), Error> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Error::Sandbox)?;
-    // The binary is /proc/self/exe, so `ps` and `ss` would show the name `exe`. Nothing depends on the name.
+    // Set the process name. The parent runs /proc/self/exe, so `ps` and `ss` would show `exe`. A
+    // failure is harmless.
     let _ = rustix::thread::set_name(c"hushwire");
 
     block_on(async {
@@ -213,9 +214,9 @@ impl Worker {
     async fn run(mut self, mut notices: Notices) -> Result<(), Error> {
         let mut netns = NetnsWatcher::watch();
 
-        // The changes of `wg set` that an earlier worker has accepted.
+        // Reapply the changes of `wg set` that an earlier worker has accepted.
         for change in self.settings.changes() {
-            // `set` logs the reason, such as a port that is now in use.
+            // Ignore errors: `set` logs the reason, such as a port that is now in use.
             let _ = self.set(vec![change]).await;
         }
         self.underlay.update_mtu(&self.config).await;
@@ -258,7 +259,7 @@ impl Worker {
                 resolved = self.underlay.next_resolved() => {
                     self.underlay.update_endpoints(&self.config, resolved).await;
                 }
-                // The packet loop should not stop before the worker.
+                // A closed channel means that the packet loop has stopped unexpectedly.
                 notice = notices.recv() => match notice.ok_or(Error::PacketLoop)? {
                     Notice::TunGone => self.parent.notify(&FromWorker::TunFailed),
                     Notice::Peer(event) => self.handle_event(event).await.map_err(|_| Error::PacketLoop)?,
@@ -279,10 +280,12 @@ impl Worker {
         Ok(())
     }
 
-    /// Does the work for which there is no event. If the packet loop hangs, this waits, and the parent replaces the worker.
+    /// Does the periodic work, and sends the heartbeat. If the packet loop hangs, this blocks too,
+    /// and the parent replaces the worker.
     async fn beat(&mut self) -> Result<(), Ended> {
         if self.monitor.has_trouble() {
-            // The packet loop may not have seen a short fault, and then does not announce its end.
+            // Poll while any peer is in trouble. The packet loop announces the end of a fault only
+            // if it saw the fault begin, and it can miss a short one.
             self.poll().await?;
         } else {
             self.poll_underlay().await?;
@@ -307,7 +310,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Saves the gossip of an outage, in case this process is killed.
+    /// Saves the gossip that is buffered for unreachable peers, in case this process is killed.
     async fn checkpoint(&mut self) -> Result<(), Ended> {
         let gossip = self.packets.with(|device, now| device.lost_gossip(now)).await?;
         self.handover.checkpoint(&gossip);
@@ -316,7 +319,8 @@ impl Worker {
 
     /// Handles a message from the parent.
     ///
-    /// It ignores that the packet loop has stopped: [`Self::run`] notices that next, and exits with the error.
+    /// Errors from a stopped packet loop are ignored here. [`Self::run`] notices the stop in its
+    /// next iteration, and exits with an error.
     async fn handle_message(&mut self, message: ToWorker, mut fds: Vec<OwnedFd>) {
         match message {
             ToWorker::State(state) => {
@@ -348,7 +352,8 @@ impl Worker {
             }
             ToWorker::Tun => match fds.pop().map(Tun::from_fd) {
                 Some(Ok(tun)) => self.packets.set_tun(tun),
-                // The parent notices that, too.
+                // Nothing to do: the parent notices the deletion too, and creates another
+                // interface.
                 _ => debug!("the new interface has already been deleted"),
             },
             ToWorker::Tcp(dialer) => self.underlay.receive_tcp_socket(dialer, fds.pop()),
@@ -378,7 +383,7 @@ impl Worker {
                 self.servers.finish_reloads(&ReloadOutcome::Done).await;
                 self.servers.shut_down();
             }
-            // Only before this worker serves.
+            // The parent sends these messages only during `start`.
             ToWorker::Start { .. } | ToWorker::Serve { .. } => {}
         }
     }
@@ -399,7 +404,8 @@ impl Worker {
                 // There may have been no route to the peer before, and so no path MTU.
                 self.underlay.update_mtu(&self.config).await;
             }
-            // Only UDP has this event. `poll` resolves the names of both transports again.
+            // Nothing to do: this event covers only UDP, and `poll` already resolves the host names
+            // of any failing transport again.
             Event::Unanswered { .. } => {}
             Event::Question { from, number, room, text } => {
                 if let Some(text) =
@@ -467,7 +473,8 @@ impl Worker {
         let port = self.underlay.port();
         let mut changes = self.settings.validate(request, &self.config, port, device)?;
 
-        // Apply the only change that can fail first.
+        // Change the port first. It is the only change that can fail, so a failure leaves
+        // everything unchanged.
         for change in &mut changes {
             if let Change::ListenPort(port) = change {
                 *port = self.underlay.set_listen_port(*port).await.map_err(|error| {
@@ -485,7 +492,8 @@ impl Worker {
                     self.monitor.remove_peer(key);
                     self.settings.remove_peer(&mut self.config, key);
                 }
-                // The next lookup of a host name would replace this endpoint.
+                // Stop resolving the peer's host names, or the next lookup would replace the
+                // endpoint from `wg set`.
                 Change::Peer(PeerChange { public_key, endpoint: Some(_), .. }) => {
                     self.underlay.forget_endpoints(public_key);
                 }
@@ -528,7 +536,8 @@ fn read_config(file: OwnedFd) -> Result<String, Error> {
         .map_err(|error| Error::Start("the worker's copy of the configuration", error))
 }
 
-/// Creates the device of a configuration. `last` are the last endpoints of the peers.
+/// Creates the device of a configuration. `last` has the peers' endpoints as the previous worker
+/// has cached them.
 fn configure_device(
     config: &Config,
     keys: &Keys,

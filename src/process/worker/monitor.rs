@@ -1,4 +1,5 @@
-//! Watches the health of the peers: probes it, logs its changes, records outages, and exchanges it with other machines.
+//! Watches the health of the peers: sends probes, logs changes, records outages, and exchanges
+//! reports with other machines.
 //!
 //! It only observes. Nothing here changes where a packet goes.
 
@@ -30,7 +31,7 @@ use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 
 /// The maximum number of unknown keys to warn about: anyone can generate keys.
 const MAX_UNKNOWN_KEYS: usize = 100;
-/// The size of a response with outages, which fits into one packet at every MTU.
+/// The maximum size of a response with outages. It fits into one packet at the usual MTUs.
 const MAX_OUTAGES_LEN: usize = 1000;
 /// How long after a start or reload a peer may stay silent without a warning. A rollout reaches the machines in turn.
 const STARTUP_GRACE: Duration = Duration::from_secs(60);
@@ -44,18 +45,21 @@ pub(super) struct Monitor {
     awaited: BTreeSet<PublicKey>,
     /// False while the machine has no route to any peer.
     has_route: bool,
-    /// At a boot, hushwire can start before the network.
+    /// Delays the warning that there is no route, because at boot hushwire can start before the
+    /// network.
     no_route: Lasting,
-    /// A peer answers no connection while its container is being replaced.
+    /// Delays the warning that a peer leaves connections unanswered, which is normal while its
+    /// container is being replaced.
     unanswered: BTreeMap<PublicKey, Lasting>,
-    /// `None` while the interface is up, with its address.
+    /// When the interface went down or lost its overlay address; `None` while it works.
     interface_down_since: Option<Instant>,
     /// Unknown keys about which a warning was logged.
     unknown_keys: BTreeSet<PublicKey>,
-    /// `None` if there is no file for it.
+    /// The outage log; `None` if the parent has passed no file for it.
     outage_log: Option<OutageLog>,
     queries: QueryRunner,
-    /// `status` and `doctor` often run one after the other.
+    /// The cached result of the last cluster query, because `status` and `doctor` often run one
+    /// after the other.
     cluster: Arc<Mutex<Option<CachedCluster>>>,
 }
 
@@ -70,7 +74,7 @@ struct Evidence {
     cause: Cause,
     /// The reason in the outage log.
     label: &'static str,
-    /// `None` if its start is unknown.
+    /// When the failure began; `None` if that is unknown.
     since: Option<Instant>,
 }
 
@@ -161,7 +165,8 @@ impl Monitor {
         let cause = symptom.cause.label();
         let is_new =
             before.and_then(|before| before.symptom).map(Symptom::label) != Some(symptom.label());
-        // Any other cause is a fault, whether the peer has started or not.
+        // The startup grace period excuses only silence. Other causes are faults even if the peer
+        // has not started yet.
         let is_silent = symptom.cause == Cause::Silent;
         let is_overdue = is_silent && was_awaited && !is_awaited;
         if is_new && (is_silent && is_awaited || is_unanswered) {
@@ -210,7 +215,8 @@ impl Monitor {
         let symptom = if down_since.is_some() {
             symptom.or(Some(Symptom::new(Cause::Silent, Side::Peer)))
         } else {
-            // With a copied key, gossip still passes while the tunnel is up.
+            // A key that two machines share is not an outage while the tunnel is up, because gossip
+            // still passes.
             symptom.filter(|symptom| symptom.cause != Cause::CopiedKey)
         };
         if let Some(symptom) = symptom {
@@ -227,7 +233,8 @@ impl Monitor {
 
         let is_misrouted = !state.misrouted.is_empty()
             && config.address_of(peer).is_some_and(|address| state.misrouted.contains(&address));
-        // A route in the overlay cannot explain why the tunnel itself is down.
+        // Count a misrouted overlay address only while the tunnel is up, because it cannot explain
+        // why the tunnel is down.
         if is_misrouted && down_since.is_none() {
             found.push(Evidence::new(Cause::Misrouted, None));
         }
@@ -253,9 +260,10 @@ impl Monitor {
         }
     }
 
-    /// Asks the other machines whose member has not moved to the overlay, and logs their names.
+    /// Queries all machines, and logs the names of those whose member has not moved to the overlay
+    /// yet.
     pub(super) async fn log_members_outside(&self, config: &Config, state: &State) {
-        // Without the packet loop, the worker exits with that error.
+        // This fails only if the packet loop has stopped, which the worker's main loop reports.
         let Ok(query) = self.query_cluster(config, state).await else { return };
         let place = if config.is_strict() { "outside the overlay" } else { "in plaintext" };
         tokio::spawn(async move {
@@ -377,7 +385,8 @@ impl Monitor {
         });
         let mut machines: Vec<_> = own.into_iter().chain(peers).collect();
 
-        // The log of this machine can name machines that were removed since.
+        // Also accept the keys in our own log, which can belong to machines that were removed from
+        // the configuration since.
         let logged = machines.iter().flat_map(|it| &it.record).flat_map(|it| &it.outages);
         let keys = machines.iter().map(|machine| machine.public_key);
         let keys: Vec<_> = keys.chain(logged.filter_map(|outage| outage.peer)).collect();
@@ -440,7 +449,8 @@ impl Monitor {
     /// Returns this machine's outages between two Unix times, each with the current key of its peer.
     fn outages(&self, config: &Config, from: u64, to: u64) -> Option<Record> {
         let mut record = self.outage_log.as_ref()?.between(from, to)?;
-        // Other machines no longer know a key that was rotated since.
+        // Look up each peer's current key by its name, because other machines no longer know a key
+        // that has been rotated.
         for outage in record.outages.iter_mut().filter(|outage| outage.name.is_some()) {
             if let Some(peer) = config.peers.iter().find(|peer| peer.name == outage.name) {
                 outage.peer = Some(peer.public_key);
@@ -457,7 +467,7 @@ impl Monitor {
         }
     }
 
-    /// Returns the view of this machine.
+    /// Returns this machine's report about itself and its peers.
     async fn report(&self, state: &State) -> Result<FullReport, Ended> {
         let read =
             |device: &mut Device, now| (now, device.conditions(now), device.gossip_port_state());
@@ -481,7 +491,11 @@ impl Monitor {
     }
 }
 
-/// Returns how long later clients get this view. A closed gossip port may open at any moment, but relays limit the rate.
+/// Returns how long to cache the result of a cluster query.
+///
+/// A result with a closed gossip port is not cached, because the port may open at any moment. But
+/// if a machine did not respond directly, the result is always cached, because relayed requests are
+/// rate-limited.
 fn cache_time(cluster: &Cluster) -> Duration {
     let mut reports = cluster.machines.iter().flat_map(|machine| &machine.report);
     let is_direct = |machine: &Machine| machine.report.is_some() && machine.through.is_none();

@@ -1,7 +1,8 @@
 //! Sends one request to all peers through the tunnel, and collects their responses.
 //!
-//! A machine that is down here, or does not respond in time, is queried through a peer that reaches it. Queries run one
-//! at a time, so a response has the type of the running query. Responses are only displayed, and change no state.
+//! A machine whose tunnel is down, or that does not respond in time, is queried through a peer that
+//! reaches it. Queries run one at a time, so a response has the type of the running query.
+//! Responses are only displayed, and change no state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,15 +15,17 @@ use crate::health::wire::Request;
 use crate::packets::{Ended, Handle};
 use crate::tunnel::{Device, PublicKey};
 
-/// Time for direct responses, and then again for relayed ones.
+/// How long to wait for direct responses, and then again for relayed responses.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(250);
-/// Time for a query, including its wait for earlier ones. Clients of the control socket wait for 2 s.
+/// The time limit of a query, including its wait for earlier queries. It is below the 2 s for which
+/// clients of the control socket wait.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(1600);
-/// The pause after a query: a peer responds to 16 requests a second.
+/// The pause after a query, which keeps us below a peer's limit of 16 requests a second.
 const PAUSE: Duration = Duration::from_millis(70);
-/// The pause after a query that used a relay: a peer relays one request a second to each machine.
+/// The pause after a query that used a relay, because a peer relays only one request a second to
+/// each machine.
 pub(super) const RELAY_PAUSE: Duration = Duration::from_secs(1);
-/// Responses that may wait for the running query. Later ones are dropped.
+/// Maximum number of responses queued for the running query. Further responses are dropped.
 const MAX_QUEUED: usize = 1024;
 
 /// A request whose responses are of type `T`.
@@ -65,7 +68,7 @@ impl QueryRunner {
     /// Passes a response to the running query. `origin` is its author, if the peer has only relayed it.
     pub(super) fn receive(&self, peer: PublicKey, origin: Option<PublicKey>, value: Vec<u8>) {
         let response = Response { value, relay: origin.map(|_| peer) };
-        // The queue fills only with responses that no query waits for.
+        // Drop the response if the queue is full, which happens only while no query is reading it.
         let _ = self.received.try_send((origin.unwrap_or(peer), response));
     }
 
@@ -131,7 +134,8 @@ impl Fanout {
                     responses.insert(machine, Response { value, relay });
                 }
             }
-            // A peer with another configuration file can be up, and still drop our requests.
+            // Retry the unresponsive peers through a relay. A peer with another configuration file
+            // can be up, and still drop our requests.
             needs_relay.extend(&pending);
         }
         Ok(responses)

@@ -77,7 +77,7 @@ pub(in crate::process) fn status(
     let status = Status {
         pid: state.parent.pid,
         configuration: Some(ConfigurationStatus {
-            // The parent may have a relative path.
+            // Report the worker's path, because the parent's may be relative.
             path: config.path.clone(),
             ..state.configuration.clone()
         }),

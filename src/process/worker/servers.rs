@@ -1,6 +1,8 @@
-//! The servers of the worker: the control socket, Prometheus and Docker, and their clients that wait for the parent.
+//! The worker's servers for the control socket, Prometheus and Docker. This module also holds the
+//! requests that wait for a response from the parent.
 //!
-//! Only one request waits for the parent at a time, because the next response can depend on it.
+//! Only one request waits for the parent at a time, because its outcome can affect the response to
+//! the next request.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -20,7 +22,7 @@ use crate::control::metrics;
 use crate::control::uapi::{Listener, ReloadOutcome, Reply, TypedCall, TypedReply};
 use crate::process::channel::{FromWorker, Link, Socket};
 
-/// Requests of each kind that may wait for the worker.
+/// Maximum number of queued requests, for the control socket and for Docker each.
 const MAX_QUEUED: usize = 16;
 /// Time to send the outcome of a reload to a client.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
@@ -30,7 +32,7 @@ pub(super) struct Servers {
     control_sender: mpsc::Sender<TypedCall>,
     control_requests: mpsc::Receiver<TypedCall>,
     control_server: Option<AbortHandle>,
-    /// `None` once another worker takes over.
+    /// Passes Docker's requests to the worker; `None` once another worker takes over.
     docker_sender: Option<mpsc::Sender<driver::Call>>,
     docker_requests: mpsc::Receiver<driver::Call>,
     /// Docker's server accepts connections until this is dropped.
@@ -43,7 +45,7 @@ pub(super) struct Servers {
 /// A client that waits for the outcome of a reload.
 struct ReloadClient {
     reply: oneshot::Sender<TypedReply>,
-    /// Completes when the reply is on its socket.
+    /// Completes when the reply has been written to the client's socket.
     sent: oneshot::Receiver<()>,
 }
 
@@ -56,9 +58,10 @@ pub(super) enum Incoming {
 
 /// A request that waits for the parent.
 enum Pending {
-    /// The status includes the counters of the firewall, which only the parent can read.
+    /// A status request, which waits for the firewall's counters. Only the parent can read them.
     Status(oneshot::Sender<TypedReply>),
-    /// Docker moves the interface. The JSON is the response if the parent agrees.
+    /// A request from Docker to attach or detach the interface. The JSON is the response to send if
+    /// the parent succeeds.
     Docker(oneshot::Sender<Result<Value, String>>, Value),
 }
 
@@ -112,7 +115,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Waits for the next request; `None` after the last one that follows [`Self::shut_down`]. Cancel safe.
+    /// Waits for the next request. After [`Self::shut_down`], returns Docker's remaining requests,
+    /// and then `None`. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Incoming> {
         if self.pending.is_some() {
             return std::future::pending().await;
@@ -126,7 +130,8 @@ impl Servers {
 
     /// Leaves new requests to the next worker.
     ///
-    /// Those that Docker has already sent are still handled: it would retry them without their body.
+    /// Requests that Docker has already sent are still handled, because Docker would retry them
+    /// without their body.
     pub(super) fn shut_down(&mut self) {
         self.docker_server = None;
         self.docker_sender = None;
@@ -164,7 +169,8 @@ impl Servers {
             }
         }
 
-        // The worker may exit next. A client that has left, or does not read, must not delay that.
+        // Wait until the replies are written, because the worker may exit next. The timeout keeps a
+        // client that does not read from delaying the exit.
         let all_sent = async {
             for sent in in_flight {
                 let _ = sent.await;
@@ -198,7 +204,8 @@ impl Servers {
 
     fn ask_parent(&mut self, message: &FromWorker, request: Pending) {
         match self.parent.send(message, &[]) {
-            // The parent has not read for a long time. Dropping the request sends its client an error.
+            // The socket is full, because the parent is not reading. Drop the request, which sends
+            // its client an error.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             // If the parent has exited, the request stays open until this process exits too. Then the client retries.
             _ => self.pending = Some(request),

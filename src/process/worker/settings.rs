@@ -3,8 +3,9 @@
 //! The worker accepts what it can change without privileges. A new peer or address needs a route and a firewall rule,
 //! which only the configuration can add.
 //!
-//! A memory file holds the changes for the worker that replaces this one after a crash. The parent keeps it for one
-//! configuration, and does not read it: it may contain keys.
+//! A memory file holds the changes for the worker that replaces this one after a crash. The parent
+//! keeps the file until the configuration is reloaded, but never reads it, because it may contain
+//! keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -53,7 +54,8 @@ impl Settings {
         self.changes.clone()
     }
 
-    /// Returns the changes of a request that have an effect, or logs why it is refused. `port` is the one in use.
+    /// Returns the changes of a request that have an effect, or logs why it is refused. `port` is
+    /// the UDP port in use.
     pub(super) fn validate(
         &self,
         mut request: Vec<Change>,
@@ -102,7 +104,8 @@ impl Settings {
         }
 
         let text = render_set(&self.changes);
-        // The request ends with an empty line. Pad with more of them to overwrite the rest of a longer request.
+        // The file holds one `set` request, which ends with an empty line. Pad the new request with
+        // newlines, to overwrite the rest of a longer previous request.
         let rest = vec![b'\n'; self.length().saturating_sub(text.len())];
         let write = |bytes: &[u8], at: usize| self.file.write_all_at(bytes, at as u64);
         if let Err(error) = write(text.as_bytes(), 0).and_then(|()| write(&rest, text.len())) {
@@ -136,7 +139,7 @@ fn merge(changes: &mut Vec<Change>, mut new: Change) {
 /// The allowed IPs of each peer.
 type AllowedIps = BTreeMap<PublicKey, BTreeSet<IpNet>>;
 
-/// The alternative to a change that only the parent could make.
+/// What the operator must do instead of a `wg set` that needs the parent's privileges.
 enum Instead {
     /// Add these lines to the configuration.
     Write(String),
@@ -144,10 +147,11 @@ enum Instead {
     Reload,
 }
 
-/// Returns the changes of a request that have an effect. `removed` are peers that the configuration has as well.
+/// Returns the changes of a request that have an effect. `removed` are the configured peers that an
+/// earlier `wg set` has removed.
 ///
 /// # Errors
-/// Only the parent could make one of them.
+/// A change needs the parent's privileges. The error says what to do instead.
 fn plan(
     request: Vec<Change>,
     port_in_use: u16,
@@ -170,14 +174,15 @@ fn plan(
                 return Err(Instead::Write(format!("[interface]\nfwmark = {mark}")));
             }
             Change::ListenPort(port) if port == port_in_use => {}
-            // Only the parent can set the mark of a socket.
+            // Only the parent can bind a privileged port, or set the firewall mark of a new socket.
             Change::ListenPort(port)
                 if (1..MIN_UNPRIVILEGED_PORT).contains(&port) || fwmark != 0 =>
             {
                 return Err(Instead::Write(format!("[interface]\nlisten_port = {port}")));
             }
             Change::ListenPort(_) => changes.push(change),
-            // `wg setconf` then adds those that stay.
+            // `wg setconf` removes all peers, and then adds back those that should stay. So only
+            // record the removal here, and compute the difference below.
             Change::RemoveAllPeers => {
                 wanted.clear();
                 is_replaced = true;
@@ -227,7 +232,8 @@ fn plan(
     Ok(changes)
 }
 
-/// Returns the `[[peer]]` block that gives a peer these allowed IPs. That of a new peer has its requested endpoint.
+/// Returns the `[[peer]]` block that gives a peer these allowed IPs. For a new peer, the block
+/// includes the requested endpoint.
 fn peer_block(key: &PublicKey, nets: &BTreeSet<IpNet>, exists: bool, changes: &[Change]) -> String {
     let header = if exists { "[[peer]]  # change the block with this key" } else { "[[peer]]" };
     let endpoint = changes.iter().find_map(|change| match change {

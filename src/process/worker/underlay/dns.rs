@@ -1,4 +1,5 @@
-//! Resolves the host names of endpoints, and again while their transport does not reach the peer.
+//! Resolves the host names of endpoints at the start, and again whenever an endpoint's transport
+//! (UDP or TCP) does not reach the peer.
 //!
 //! Each name has a task, so that a slow lookup delays no other. The last addresses stay in use while the name server
 //! is unreachable. The device gets all addresses of a peer, and tries them in turn.
@@ -29,9 +30,11 @@ const UNRESOLVED: &str =
     "endpoint not resolved: it has no address, or no name server answers; trying again";
 /// The delay between the first two lookups of a name. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
-/// The longest backoff. After a power cut, the name server can be the last machine that starts.
+/// The longest delay between lookups. It is short, so that peers connect soon after the name server
+/// is back, which after a power cut can be the last machine to start.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// The longest delay between lookups of a name whose transport fails, while the peer is up by the other one.
+/// The longest delay between lookups of a name whose transport fails, while the peer is up over the
+/// other transport.
 const MAX_STANDBY_BACKOFF: Duration = Duration::from_secs(30);
 /// The maximum number of concurrent lookups. Each needs a process.
 const MAX_CONCURRENT: usize = 32;
@@ -41,9 +44,10 @@ const MAX_CONCURRENT: usize = 32;
 pub(in crate::process::worker) struct Resolved {
     pub(super) peer: PublicKey,
     name: NameOf,
-    /// At least one, in order of preference (RFC 6724, sorted by the system's resolver).
+    /// At least one address, in order of preference (RFC 6724, sorted by the system's resolver).
     pub(super) addresses: Vec<SocketAddr>,
-    /// True if only their order is new, or another endpoint of the peer has them, such as its TCP fallback.
+    /// True if the addresses are not worth logging: only their order has changed, or another
+    /// endpoint of the peer, such as its TCP fallback, already has them.
     pub(super) is_known: bool,
 }
 
@@ -79,7 +83,7 @@ struct Refresh(Option<Failure>);
 #[derive(Clone, Copy)]
 struct Failure {
     since: Instant,
-    /// When the name was last resolved because of it.
+    /// When the name was last resolved because of this failure.
     last_lookup: Instant,
 }
 
@@ -208,7 +212,7 @@ impl Dns {
         self.candidates(peer, protocol).iter().map(|candidate| candidate.address).collect()
     }
 
-    /// Returns the same addresses, each with its origin.
+    /// Like [`Self::addresses`], but returns each address with its origin.
     pub(super) fn candidates(&self, peer: &config::Peer, protocol: Protocol) -> Vec<Candidate> {
         let mut all = Vec::new();
         for (entry, endpoint) in peer.endpoints.iter().enumerate() {
@@ -244,7 +248,8 @@ async fn keep_resolved(
     results: UnboundedSender<Resolved>,
 ) {
     let (mut backoff, mut is_reported) = (MIN_BACKOFF, false);
-    // At a boot, hushwire can start before the name server.
+    // Delay the warning about an unresolved name, because at boot hushwire can start before the
+    // name server.
     let mut unresolved = Lasting::default();
     loop {
         let began = Instant::now();
@@ -272,7 +277,8 @@ async fn keep_resolved(
         };
         if is_found || has_changed {
             backoff = MIN_BACKOFF;
-            // Limit the rate: other programs can change routes continuously.
+            // Limit the rate of lookups. Each change of a route can request one, and other programs
+            // may change routes continuously.
             sleep_until(began + backoff).await;
         } else {
             backoff = (backoff * 2).min(MAX_BACKOFF);
@@ -290,7 +296,7 @@ struct Lookup {
 }
 
 impl Lookup {
-    /// Returns the addresses of the name; none after a timeout.
+    /// Returns the addresses of the name. After a timeout, returns those that have arrived so far.
     async fn run(&mut self) -> io::Result<Vec<SocketAddr>> {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         self.link.send(&FromWorker::Resolve(self.at), &[])?;

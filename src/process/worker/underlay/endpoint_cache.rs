@@ -1,7 +1,8 @@
 //! The last endpoint of each peer, in a memory file that outlives the worker.
 //!
-//! Without it, a new worker could not reach a peer behind NAT until that one sends a packet. Workers can use the file
-//! at the same time, and can be killed at any moment. So each peer has its own slot in it, which never moves.
+//! Without this cache, a new worker could not reach a peer behind NAT until the peer sends a
+//! packet. Two workers can use the file at the same time, and either can be killed at any moment.
+//! So each peer has its own slot in the file, which never moves.
 
 use std::fs::File;
 use std::io;
@@ -12,9 +13,11 @@ use tracing::debug;
 
 use crate::tunnel::PublicKey;
 
-/// Bytes for each peer: its key, its endpoint, and line feeds. The longest endpoint has an IPv6 zone.
+/// Size of a peer's slot: its key and its endpoint, padded with newlines. It fits the longest
+/// endpoint, an IPv6 address with a zone.
 const SLOT_LEN: usize = 128;
-/// Bytes for all slots. The gossip of handover.rs follows them, and the gap takes no memory.
+/// Size of the region for all slots. handover.rs stores gossip after it. Unused slots take no
+/// memory, because the file is sparse.
 pub(crate) const ENDPOINTS_LEN: usize = 4096 * SLOT_LEN;
 
 /// The file with the last endpoints.

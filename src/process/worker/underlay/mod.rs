@@ -42,12 +42,14 @@ pub(super) struct Underlay {
     udp: Arc<Udp>,
     /// The UDP port in use.
     port: u16,
-    /// `None` if peers may connect to the configured port.
+    /// The rotation of the source port; `None` if the port must stay fixed, because peers may
+    /// connect to it.
     source_port: Option<SourcePort>,
     paths: Paths,
-    /// The MTU that was set last; 0 before the first.
+    /// The MTU that was set last; 0 until one is set.
     mtu: u16,
-    /// True if another interface has a network; `None` until it is needed after a change.
+    /// Caches whether an interface other than the overlay's has a network. A change of the
+    /// interfaces or routes resets it to `None`.
     has_other_interface: Option<bool>,
 }
 
@@ -89,8 +91,10 @@ impl Underlay {
         self.port
     }
 
-    /// Follows the peers' endpoints and names. `down` are the peers that are down, and `has_changed` is true after a change
-    /// of the machine's interfaces or routes.
+    /// Resolves failing host names again, and detects routes that have moved to another uplink.
+    ///
+    /// `down` are the peers that are down, and `has_changed` is true after a change of the
+    /// machine's interfaces or routes.
     pub(super) async fn poll(
         &mut self,
         config: &Config,
@@ -99,7 +103,7 @@ impl Underlay {
     ) -> Result<(), Ended> {
         if has_changed {
             self.has_other_interface = None;
-            // The name server may be reachable now.
+            // After a change of the network, the name server may have become reachable.
             for peer in down {
                 self.dns.resolve_again(peer);
             }
@@ -121,7 +125,7 @@ impl Underlay {
         for peer in self.uplinks.moved(endpoints, has_changed) {
             let label = config.peer_label(&peer);
             info!(peer = label, "the route to the peer leaves by another interface");
-            // This tells the peer our new address.
+            // Send from the new source address, so that the peer learns it.
             self.packets.with(move |device, now| device.change_source(now, &peer)).await?;
         }
         Ok(())
@@ -136,7 +140,7 @@ impl Underlay {
         }
     }
 
-    /// Sends datagrams from other sockets. Handshakes begin at once.
+    /// Switches to these UDP sockets, and so to their source port. Handshakes begin at once.
     pub(super) async fn set_source_port(&mut self, udp: Arc<Udp>) {
         self.port = udp.port();
         debug!("sending from UDP port {}", self.port);
@@ -144,9 +148,10 @@ impl Underlay {
         let _ = self.packets.set_udp(Some(udp)).await;
     }
 
-    /// Listens on another port, and returns it; 0 is any free one.
+    /// Listens on another UDP port, and returns its number. Port 0 chooses a free port.
     pub(super) async fn set_listen_port(&mut self, port: u16) -> io::Result<u16> {
-        // The parent holds the present sockets too, so their port cannot be bound again.
+        // Reuse the original sockets for their port. It cannot be bound again, because the parent
+        // still holds them.
         let udp =
             if port == self.udp.port() { self.udp.clone() } else { Arc::new(Udp::bind(port, 0)?) };
 

@@ -7,7 +7,7 @@ use crate::sys::udp::Paths;
 
 /// Bytes that WireGuard adds to a packet over IPv4: IPv4 20, UDP 8, message header 16, tag 16.
 const OVERHEAD_IPV4: u32 = 60;
-/// The same over IPv6, whose header has 40 bytes.
+/// Bytes that WireGuard adds to a packet over IPv6, whose header has 40 bytes.
 const OVERHEAD_IPV6: u32 = 80;
 /// The largest datagram that hushwire chooses to send. A machine can have jumbo frames while a switch on the path drops
 /// them silently, and gossip gains nothing from more.
@@ -15,8 +15,8 @@ const MAX_DATAGRAM: u32 = 1500;
 
 /// Returns the size of the largest packet that all paths to the peers carry.
 ///
-/// Alertmanager's largest gossip datagram is an IPv4 packet of 1433 bytes, and a path of 1500 over IPv4
-/// carries 1440.
+/// Alertmanager's largest gossip datagram is an IPv4 packet of 1433 bytes. It fits without
+/// fragmentation, because an IPv4 path with an MTU of 1500 carries packets of 1440 bytes.
 pub(super) fn of_paths(
     paths: &Paths,
     endpoints: impl Iterator<Item = SocketAddr>,
@@ -30,7 +30,8 @@ pub(super) fn of_paths(
     });
 
     let has_ipv6 = interface.address.iter().any(|own| own.addr().is_ipv6());
-    // On a path with a smaller MTU, routers fragment the datagrams, which are sent without DF.
+    // Never go below the minimum MTU. A narrower path still works, because the datagrams are sent
+    // without DF, and get fragmented.
     let min = if has_ipv6 { Mtu::MIN_IPV6 } else { Mtu::MIN_IPV4 };
     u16::try_from(carried.min()?).ok().map(|mtu| mtu.max(min))
 }

@@ -1,7 +1,8 @@
 //! Rotates the source port while a machine without an endpoint reaches no peer.
 //!
-//! A NAT router keeps the mapping of each flow while packets use it. After a change of provider that mapping is stale,
-//! and our own datagrams keep it alive. Another source port begins another flow.
+//! A NAT router keeps the mapping of each flow while packets use it. After the router switches to
+//! another provider, that mapping is stale, and our own datagrams keep it alive. Another source
+//! port begins another flow.
 //!
 //! Some firewalls allow only the configured port outbound, so every second attempt uses it.
 
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::config::model::Config;
 use crate::sys::udp::Udp;
 
-/// The time without a peer after which another port is tried.
+/// How long all peers must be down before another port is tried.
 const ROTATE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The source port of a machine without an endpoint.
@@ -31,18 +32,20 @@ pub(super) enum Next {
 }
 
 impl SourcePort {
-    /// Returns true if this machine initiates all sessions. Otherwise, a peer may connect to the configured port.
+    /// Returns true if the source port may rotate, because this machine initiates all its sessions.
+    /// Otherwise the port must stay fixed, so that peers can connect to it.
     pub(super) fn is_needed(config: &Config) -> bool {
         !config.interface.has_endpoint
             && config.peers.iter().any(|peer| peer.udp_endpoints().next().is_some())
     }
 
-    /// `configured` are the sockets in use.
+    /// Starts on the configured port, whose sockets are `configured`.
     pub(super) fn new(configured: Arc<Udp>, now: Instant) -> Self {
         Self { configured, since: now, is_configured: true }
     }
 
-    /// Returns the port to try if no peer was up for a while. `is_isolated` is false while one is up, or without a network.
+    /// Returns the port to try if no peer was up for a while. `is_isolated` is true if the machine
+    /// has a network, but no peer is up.
     pub(super) fn next(&mut self, now: Instant, is_isolated: bool) -> Option<Next> {
         if !is_isolated {
             self.since = now;

@@ -1,8 +1,9 @@
 //! Detects that the route to a peer has moved to another interface, such as when the default route changes.
 //!
-//! hushwire replies from the address that the peer has reached. On another uplink, that address is unroutable, while
-//! the peer still sends to it. A route that always leaves through another interface is not a change: a floating address
-//! works like that.
+//! hushwire replies from the local address at which the peer's datagrams arrive. After the route
+//! moves to another uplink, that source address is unroutable there, but the peer keeps sending to
+//! it. Only a change of the interface counts: a route that has always been asymmetric is normal for
+//! a floating address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -52,7 +53,8 @@ impl Uplinks {
 
             let Some(interface) = self.interface(to, from) else { continue };
             let before = self.seen.insert(peer, Route { to, from, interface });
-            // Our address may differ too: the route can move again before a poll has seen the last new one.
+            // Do not require the same source address as before: the route can move a second time
+            // before a poll has recorded the new source address.
             let has_moved =
                 before.is_some_and(|before| before.to == to && before.interface != interface);
             if has_moved && interface != source.interface {

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 /// The longest delay while the connection would only be a standby.
 const MAX_STANDBY_DELAY: Duration = Duration::from_secs(30);
-/// The longest delay while the peer is unreachable without it.
+/// The longest delay while the peer is unreachable without the TCP connection.
 const MAX_NEEDED_DELAY: Duration = Duration::from_secs(2);
 
 /// The schedule of the attempts to connect to one peer.
 #[derive(Default)]
 pub(super) struct Backoff {
-    /// `None` unless the last attempt has failed.
+    /// The current run of failed attempts; `None` unless the last attempt has failed.
     failures: Option<Failures>,
     /// True if UDP does not reach the peer.
     is_needed: bool,
@@ -26,7 +26,8 @@ struct Failures {
 impl Backoff {
     /// Records whether the peer is unreachable without the connection.
     pub(super) fn set_needed(&mut self, is_needed: bool) {
-        // UDP has returned, so the peer has started or a firewall has opened, probably for TCP too.
+        // Reset the backoff when UDP works again. The peer has started or a firewall has opened, so
+        // TCP probably works too.
         if self.is_needed && !is_needed {
             self.failures = None;
         }

@@ -32,7 +32,8 @@ use crate::tunnel::PublicKey;
 
 /// The delay before the first connection, so that the first UDP handshake precedes it.
 const START_DELAY: Duration = Duration::from_millis(100);
-/// The minimum interval between connection attempts. A restarted peer is reached before Alertmanager marks it as failed.
+/// The minimum interval between connection attempts. It is short enough to reach a restarted peer
+/// before Alertmanager marks it as failed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for connecting to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +47,7 @@ pub(super) struct TcpTransport {
     link: Arc<Link>,
     packets: Commands,
     dialers: HashMap<PublicKey, DialerTask>,
-    /// The number of the last [`DialerTask`].
+    /// The number that was given to the newest [`DialerTask`].
     last: usize,
     unauthenticated: Unauthenticated,
 }
@@ -85,7 +86,8 @@ impl TcpTransport {
 
         transport::set_endpoints(&self.packets, peer, addresses.clone());
         if let Some(task) = self.dialers.get(&peer) {
-            // The task has ended only if the packet loop has.
+            // Sending fails only if the task has ended, which means that the packet loop has
+            // stopped.
             let _ = task.addresses.send(addresses);
             return;
         }
@@ -177,7 +179,8 @@ impl Dialer {
 
     /// Carries datagrams on one connection until it closes. Returns true if the peer was heard on it.
     async fn connect_and_carry(&mut self, packets: &Commands, mut round: Vec<SocketAddr>) -> bool {
-        // The last address comes last: its port may accept connections without leading to the peer.
+        // Try the address of the previous connection last, because its port may accept connections
+        // without leading to the peer.
         if let Some(last) = round.iter().position(|address| Some(*address) == self.last_connected) {
             round.rotate_left(last + 1);
         }
@@ -207,7 +210,8 @@ impl Dialer {
                 }
                 Err(error) => {
                     debug!(%address, %error, "cannot connect by TCP");
-                    // Only an immediate error is about the routes of this machine.
+                    // "No route" from `connect` itself means that this machine has no route. The
+                    // same error later on would come from a router.
                     if udp::is_no_route(&error) {
                         continue;
                     }
@@ -231,7 +235,8 @@ impl Dialer {
 
     /// Begins a connection, with a socket from the parent: setting a firewall mark needs a capability.
     async fn dial(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
-        // Discard late sockets, which may be of the other address family.
+        // Discard sockets that arrived too late for an earlier attempt. They may be of the other
+        // address family.
         while self.opened.try_recv().is_ok() {}
 
         let request = FromWorker::OpenTcp { number: self.number, is_ipv4: address.is_ipv4() };
@@ -276,14 +281,15 @@ fn jitter(time: Duration) -> Duration {
 }
 
 async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, permit: Permit) {
-    // This closes the connection, and a peer dials again.
+    // On an error, drop the connection. A real peer will dial again.
     if tcp::prepare(socket.as_fd()).is_err() {
         return;
     }
 
     if let Ok(Some(accepted)) = transport::accepted(&packets, socket, from).await {
         drop(permit);
-        // Use a separate task: the listener's is evicted by newer unauthenticated connections.
+        // Move the authenticated connection to its own task. The listener may abort the current
+        // task, to make room for newer connections.
         tokio::spawn(accepted.run());
     }
 }
@@ -292,7 +298,7 @@ async fn authenticate(packets: Commands, socket: TcpStream, from: SocketAddr, pe
 #[derive(Clone, Default)]
 struct Unauthenticated(Arc<Mutex<HashMap<IpAddr, usize>>>);
 
-/// Counts a connection while it lives.
+/// Counts an unauthenticated connection against its source, until the permit is dropped.
 struct Permit(Unauthenticated, IpAddr);
 
 impl Unauthenticated {
