@@ -1,6 +1,6 @@
 //! The `[[peer]]` blocks: one for each machine, this one included.
 //!
-//! Reads each block, then compares them: names, keys and addresses belong to one machine each.
+//! Reads each block, and then checks that no two machines share a name, a key or an address.
 
 use std::fmt::{self, Display};
 use std::net::IpAddr;
@@ -19,25 +19,25 @@ const ALLOWED_IPS: &str =
     "overlay addresses of that machine, such as [\"10.99.0.2/32\", \"fd00::2/128\"]";
 const SAME_KEY: &str = "on a cloned machine, move private.key away and run `hushwire init`";
 
-/// The most keys of one machine.
+/// Maximum number of public keys for one machine: the old and the new key of a rotation.
 const MAX_KEYS: usize = 2;
 
 const KEEPALIVE: &str = "persistent_keepalive";
 
-/// One `[[peer]]` block. A value with an error is missing.
+/// One `[[peer]]` block. An invalid value is reported, and then treated as absent.
 pub(super) struct Block<'a> {
     pub(super) section: Section<'a>,
     pub(super) name: Option<String>,
-    /// One key, or the old and the new one. Each has its place in the file.
+    /// The machine's public key, or its old and new key, each with its byte offset in the file.
     pub(super) public_keys: Vec<(usize, PublicKey)>,
-    /// Each with its place in the file.
+    /// The endpoints, each with its byte offset in the file.
     pub(super) endpoints: Vec<(usize, PeerEndpoint)>,
-    /// Each with its place in the file.
+    /// The allowed IPs, each with its byte offset in the file.
     pub(super) allowed_ips: Vec<(usize, IpNet)>,
     pub(super) preshared: Option<Preshared<PathBuf>>,
     pub(super) has_alertmanager: bool,
     allow: Option<Vec<Rule>>,
-    /// True if the block asks for keepalives.
+    /// True if the block has `persistent_keepalive`, which has no effect any more.
     keepalive: bool,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Block<'a> {
         }
     }
 
-    /// Returns the machine as a peer of others. Returns none if its key is missing or wrong.
+    /// Converts the block to a [`Peer`]; `None` if its public key is missing or invalid.
     pub(super) fn peer(&self) -> Option<Peer> {
         Some(Peer {
             name: self.name.clone(),
@@ -135,7 +135,8 @@ impl Display for Block<'_> {
     }
 }
 
-/// Reports each block that was added twice, and returns the others. Every value of such a block would be a conflict.
+/// Reports each duplicate block, and returns the other blocks. Otherwise every value of a duplicate
+/// would be reported as a separate conflict.
 pub(super) fn without_repeats<'a>(all: impl Iterator<Item = Block<'a>>) -> Vec<Block<'a>> {
     let mut blocks = Vec::new();
     for block in all {
@@ -152,7 +153,8 @@ pub(super) fn without_repeats<'a>(all: impl Iterator<Item = Block<'a>>) -> Vec<B
     blocks
 }
 
-/// Reports values that two machines have and only one can have, and warns about lines without an effect.
+/// Reports values that must be unique but appear in two blocks, and warns about lines that have no
+/// effect.
 pub(super) fn compare(blocks: &[Block<'_>]) {
     compare_names(blocks);
     compare_keys(blocks);
@@ -199,7 +201,8 @@ fn warn_of_keepalive(blocks: &[Block<'_>]) {
 
 /// Reports overlay addresses that overlap with an endpoint, or with those of an earlier block.
 fn compare_addresses(blocks: &[Block<'_>]) {
-    // The firewall drops packets to overlay addresses outside of the tunnel, so no endpoint can have one.
+    // Endpoint addresses count as taken. If one were an overlay address too, the firewall would
+    // drop the tunnel's own datagrams to it.
     let mut owners: Vec<(IpNet, &str, &Block<'_>)> = Vec::new();
 
     for block in blocks {
@@ -228,7 +231,8 @@ fn compare_addresses(blocks: &[Block<'_>]) {
 
 /// Returns true if versions 0.1 and 0.2 refuse the endpoints of a block.
 pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
-    // A value in a list has a place of its own.
+    // Those versions accept neither a list nor `tcp:`. A list with one entry is recognized by its
+    // offsets: the entry starts later than the value as a whole.
     let place = block.section.place(endpoint::KEY);
     block.endpoints.len() > 1
         || block
@@ -237,7 +241,8 @@ pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
             .any(|(at, endpoint)| Some(*at) != place || endpoint.protocol == Protocol::Tcp)
 }
 
-/// Warns of machines with the same endpoint: only one of them can be reached there. It may have replaced the other.
+/// Warns about machines with the same endpoint, where only one of them can be reached. This is not
+/// an error, because one machine may have replaced the other.
 fn compare_endpoints(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         for (at, endpoint) in &block.endpoints {
@@ -251,7 +256,8 @@ fn compare_endpoints(blocks: &[Block<'_>]) {
     }
 }
 
-/// Warns of endpoints at which this machine and its peers cannot reach each other. `listen_port` is 0 if the file has none.
+/// Warns if this machine does not listen on the port of its own endpoint, or if neither it nor a
+/// peer has an endpoint. `listen_port` is 0 if the file does not set it.
 pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, listen_port: u16) {
     let Some(block) = blocks.get(own) else { return };
     let mut by_udp =
@@ -289,7 +295,8 @@ pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, liste
     }
 }
 
-/// Reports machines with two public keys while a preshared key has two alternatives: a peer has only one standby key.
+/// Reports an error if a public key and a preshared key are rotated at the same time. The tunnel
+/// keeps only one standby key for each peer.
 pub(super) fn refuse_two_rotations(cluster: Option<&Preshared<PathBuf>>, blocks: &[Block<'_>]) {
     let mut all = blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(cluster);
     if all.any(|files| files.second.is_some()) {

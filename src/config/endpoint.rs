@@ -14,7 +14,8 @@ use super::text::is_alphanumeric_or;
 use super::values::invalid;
 
 pub(super) const KEY: &str = "endpoint";
-/// The maximum number of endpoints per machine. All of them are tried before Alertmanager marks the member as failed.
+/// The maximum number of endpoints per machine. It is small enough that failover tries them all
+/// before Alertmanager marks the member as failed.
 const MAX_ENDPOINTS: usize = 8;
 const ALLOWED: &str = "a name, or an address that other machines can reach, with a port: \
     \"alert1.example.org:51820\", \"192.0.2.1:51820\", \"[2001:db8::1]:51820\"";
@@ -31,7 +32,7 @@ const UNSET: [&str; 4] = ["None", "undefined", "null", "nil"];
 pub struct PeerEndpoint {
     pub protocol: Protocol,
     pub host: Host,
-    /// Never 0.
+    /// The port, which is never 0.
     pub port: u16,
 }
 
@@ -59,14 +60,14 @@ impl PeerEndpoint {
         }
     }
 
-    /// Returns true if a template rendered it from an undefined variable.
+    /// Returns true if a template rendered the host name from an undefined variable.
     fn is_unset(&self) -> bool {
         matches!(&self.host, Host::Name(name) if UNSET.contains(&name.as_str()))
     }
 }
 
 impl Display for PeerEndpoint {
-    /// Formats it in the syntax of the configuration file.
+    /// Formats the endpoint in the syntax of the configuration file.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.protocol == Protocol::Tcp { TCP } else { "" })?;
         match &self.host {
@@ -87,7 +88,8 @@ impl FromStr for PeerEndpoint {
 
         let lower = text.to_lowercase();
         let (protocol, place) = match lower.strip_prefix(TCP) {
-            // A machine can be named `tcp`.
+            // `tcp:` is a prefix only if a host and a port follow. In `tcp:51820`, it is a host
+            // name.
             Some(rest) if rest.contains(':') => (Protocol::Tcp, text.split_at(TCP.len()).1),
             _ => (Protocol::Udp, text),
         };
@@ -159,7 +161,8 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
         }
     }
 
-    // Only a warning: version 0.2 accepted such a name, although it never resolves.
+    // Skip a host name such as `None` with a warning. It never resolves, but an error would reject
+    // a file that version 0.2 has accepted.
     for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.is_unset()) {
         let problem = format!("a template has no value for this machine and wrote \"{endpoint}\"");
         section.warn_at(at, KEY, ValueError::new(problem).hint(FOR_NAT));

@@ -11,10 +11,11 @@ use crate::text::wrap;
 /// The maximum number of characters that an error quotes from a value.
 const QUOTED_MAX: usize = 64;
 
-/// The maximum number of errors shown: a template can repeat one in the block of every machine.
+/// The maximum number of errors shown: a template can repeat the same error in the block of every
+/// machine.
 const SHOWN_MAX: usize = 20;
 
-/// Begins a hint. Its further lines are indented as far.
+/// The label before a hint. Continuation lines are indented by its length.
 const HINT: &str = "  hint:    ";
 
 /// The hint for a configuration file that does not exist.
@@ -118,7 +119,8 @@ impl<'a> Report<'a> {
         (before.matches('\n').count() + 1, line.chars().count() + 1)
     }
 
-    /// Returns the value, or all errors. The value is `None` only after an error.
+    /// Returns the parsed value, or all errors if there are any. `read` may be `None` only if an
+    /// error was reported.
     pub(super) fn result<T>(&self, read: Option<T>) -> Result<T, Errors> {
         let errors = self.errors.take();
         if errors.is_empty()
@@ -177,7 +179,8 @@ pub(super) fn printable(text: &str) -> String {
 
 /// Returns true if a text seems to contain a key, even with a few characters missing.
 ///
-/// A key has 40 consecutive base64 or hexadecimal characters. So can a path, but with few uppercase letters.
+/// A key is recognized by a run of at least 40 base64 or hexadecimal characters. A long path can be
+/// such a run too, so base64 must also have at least three uppercase letters.
 pub(super) fn holds_key(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/').any(|part| {
         let capitals = part.bytes().filter(u8::is_ascii_uppercase).count();

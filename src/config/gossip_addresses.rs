@@ -38,13 +38,15 @@ impl Config {
             && self.is_gossip_allowed_by(self.rules_for(peer))
     }
 
-    /// Returns how many members the Alertmanager of this machine should list, itself included; 0 without one.
+    /// Returns how many members the Alertmanager of this machine should list, itself included; 0 if
+    /// this machine has no Alertmanager.
     pub(crate) fn member_count(&self) -> usize {
         if !self.interface.has_alertmanager {
             return 0;
         }
 
-        // Rules that refuse gossip are a mistake, and must not hide the member that they cut off.
+        // Count a member even if the filter blocks gossip with it. Such a filter is a mistake, and
+        // should show up as a missing member.
         let members = self
             .peers
             .iter()
@@ -52,9 +54,10 @@ impl Config {
         1 + members.count()
     }
 
-    /// Returns the first address of the members' family, or else the first of the other one.
+    /// Returns the first address of the family that the members use, or else the first address.
     fn choose(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
-        // The family depends on all peers, and this runs for each peer in each poll.
+        // Determine the family only if there is a choice. That scans all peers, and this function
+        // runs for each peer in each poll.
         let prefers_ipv4 = (addresses.len() > 1).then(|| self.prefers_ipv4());
         let of_family = addresses.iter().find(|address| Some(address.is_ipv4()) == prefers_ipv4);
         of_family.or(addresses.first()).copied()

@@ -9,7 +9,7 @@ use super::site::own_ordinal;
 /// The key files that `[interface]` names.
 pub(super) struct InterfaceKeyFiles {
     pub(super) private: PathBuf,
-    /// The key for every peer whose block has none.
+    /// The default preshared key, for every peer whose block names none.
     pub(super) preshared: Option<Preshared<PathBuf>>,
 }
 
@@ -24,8 +24,8 @@ pub(crate) fn key_paths(
 
 /// Returns the candidate paths of a key in the credentials directory.
 ///
-/// On a host whose name ends in `-N`, such as a pod of a StatefulSet, the second is `N.FILE`. So one Kubernetes Secret
-/// can hold the keys of all replicas.
+/// On a host whose name ends in `-N`, such as a pod of a StatefulSet, the second candidate is
+/// `N.FILE`. So one Kubernetes Secret can hold the keys of all replicas.
 pub(super) fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = PathBuf> {
     environment.credentials_directory.iter().flat_map(move |directory| {
         let of_replica = own_ordinal().map(|ordinal| format!("{ordinal}.{}", file.display()));

@@ -1,7 +1,8 @@
 //! Reads the keys of a configuration, and finds this machine in it by its private key.
 //!
-//! No other module reads a key file. Only the worker and the commands may name the functions of this one, which
-//! tests/structure/architecture.rs checks. The text of a key is zeroized after use, and never appears in an error.
+//! No other module reads a key file. Only the worker and the commands may use this module's
+//! functions, which tests/structure/architecture.rs checks. The text of a key is zeroized after
+//! use, and never appears in an error.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -70,7 +71,8 @@ fn for_this_machine(
     let block = own.and_then(|own| blocks.get(own));
     let site = block.and_then(|block| read_site(block, &interface, report));
 
-    // An error in a block can be the cause of a missing or wrong address.
+    // Check the address only if all blocks are valid. Otherwise a missing or wrong address may just
+    // follow from an error that was already reported.
     if are_blocks_valid {
         if address.is_empty() {
             address = block.map(Block::single_addresses).unwrap_or_default();
@@ -103,7 +105,8 @@ fn read_keys(
     let common =
         read_preshared(key_files.preshared.as_ref(), interface, configuration, environment);
 
-    // Without the private key, our own block is unknown. Its preshared key is a file that only peers have.
+    // Without the private key, stop before reading the blocks' preshared keys. We could not skip
+    // our own block, whose key file exists only on the peers.
     let private = private?;
     refuse_published(&private, blocks);
     let public_key = private.public_key();

@@ -87,7 +87,8 @@ impl Config {
         self
     }
 
-    /// Narrows it to the machine whose running hushwire has these addresses, which needs no private key.
+    /// Narrows the configuration to the machine with these overlay addresses, as a running hushwire
+    /// reports them. This finds the machine without reading its private key.
     pub(crate) fn for_addresses(&self, own: &[IpNet]) -> Self {
         let is_own = |peer: &Peer| own.iter().any(|it| self.address_of(peer) == Some(it.addr()));
         self.clone().for_block(self.peers.iter().position(is_own))
@@ -231,7 +232,7 @@ impl Mtu {
     pub const MIN_IPV4: u16 = 576;
     /// The minimum MTU for IPv6, in bytes (RFC 8200 section 5). Linux disables IPv6 below it.
     pub const MIN_IPV6: u16 = 1280;
-    /// 65,535 bytes minus the IPv6, UDP and WireGuard headers: 40 + 8 + 32.
+    /// The largest MTU: 65,535 bytes minus the IPv6, UDP and WireGuard overhead of 40 + 8 + 32.
     pub const MAX: u16 = 65_455;
 }
 
@@ -242,7 +243,8 @@ pub struct Peer {
     pub public_key: PublicKey,
     /// A second key that the machine may use during a key rotation.
     pub other_key: Option<PublicKey>,
-    /// In failover order. Empty if the peer must initiate, such as from behind NAT.
+    /// The peer's endpoints, in failover order. Empty if the peer must initiate, such as from
+    /// behind NAT.
     pub endpoints: Vec<PeerEndpoint>,
     /// The overlay addresses of the peer; at least one.
     pub allowed_ips: Vec<IpNet>,
@@ -252,7 +254,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Returns its name, or its public key if it has none.
+    /// Returns the peer's name, or its public key if it has none.
     pub(crate) fn label(&self) -> String {
         self.name.clone().unwrap_or_else(|| self.public_key.to_string())
     }
@@ -272,14 +274,15 @@ impl Peer {
         self.endpoints.iter().filter(|endpoint| endpoint.protocol == Protocol::Tcp)
     }
 
-    /// Returns its overlay addresses, without its subnets.
+    /// Returns the peer's single overlay addresses, without its subnets.
     pub fn single_addresses(&self) -> impl Iterator<Item = IpNet> {
         self.allowed_ips.iter().copied().filter(is_single)
     }
 
     /// Returns the subnets behind the machine.
     ///
-    /// A subnet is omitted if the machine has no single address of that family: its overlay address is then in the subnet.
+    /// A subnet is omitted if the machine has no single address of that family. The subnet then
+    /// contains the machine's own overlay address, and does not lie behind it.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> {
         self.allowed_ips.iter().copied().filter(|net| !is_single(net) && self.has_family_of(net))
     }

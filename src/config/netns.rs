@@ -35,7 +35,8 @@ pub struct Container {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selector {
-    /// The name or the id of a container, or `PROJECT/SERVICE` for that of a Compose service.
+    /// The name or the id of a container, or `PROJECT/SERVICE` for the container of a Compose
+    /// service.
     Name(String),
     /// A label that one running container has: `key=value`, or `key` with any value.
     Label(String),
@@ -83,7 +84,8 @@ impl Netns {
         })
     }
 
-    /// Returns true if it belongs to a process. Opening that of another user's process needs `CAP_SYS_PTRACE`.
+    /// Returns true if the namespace is opened through a process. That needs `CAP_SYS_PTRACE` if
+    /// the process belongs to another user.
     pub fn is_of_process(&self) -> bool {
         match self {
             Self::At(path) => path.starts_with("/proc"),

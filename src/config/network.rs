@@ -1,6 +1,7 @@
 //! The subnet of all overlay addresses: `network` in `[filter]`.
 //!
-//! For a file without it, hushwire suggests one, which never contains a foreign address.
+//! If the file has no `network`, hushwire suggests a subnet. It never suggests one that contains an
+//! endpoint, or an address of another interface.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,7 +13,8 @@ use super::model::Config;
 
 /// Returns true if a prefix is no larger than a site's network: /16, or /48 for IPv6.
 ///
-/// A larger one, such as 10.0.0.0/8, points to a gateway like a default route, and says nothing about an address.
+/// A route for a larger prefix, such as 10.0.0.0/8, is a catch-all like the default route. It does
+/// not show that a particular address is in use.
 pub fn is_specific(prefix: &IpNet) -> bool {
     prefix.prefix_len() >= if prefix.addr().is_ipv4() { 16 } else { 48 }
 }

@@ -1,7 +1,8 @@
-//! This machine's own value of `netns`: for `NAME.toml`, the one line of `NAME.netns`.
+//! The per-machine override of `netns`: a file `NAME.netns` with one line, beside `NAME.toml`.
 //!
-//! The configuration is the same on all machines, and their containers need not be. The value is appended to the text of
-//! the configuration as a comment, so the worker and the last good copy get it too, and older versions ignore it.
+//! The configuration is the same on all machines, but their containers may have different names.
+//! The value is appended to the text of the configuration as a comment, so the worker and the last
+//! good copy get it too, and older versions ignore it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -18,28 +19,29 @@ impl Netns {
         config.with_extension("netns")
     }
 
-    /// Returns true unless that file is missing, or has only comments.
+    /// Returns true unless `NAME.netns` is missing or has only comments.
     pub(crate) fn is_named_beside(config: &Path) -> bool {
         !append("", config).is_ok_and(|text| text.is_empty())
     }
 
-    /// Returns the valid value of that file, if it has one.
+    /// Returns the namespace that `NAME.netns` names; `None` if that file is missing or invalid.
     pub(crate) fn read_beside(config: &Path, socket: &Path) -> Option<Self> {
         parse(&append("", config).ok()?, config, socket).ok()?
     }
 
-    /// Returns the text of such a file with this value.
+    /// Returns the contents of a `NAME.netns` file that names this namespace.
     pub(crate) fn to_file(&self) -> String {
         let value = self.to_string();
         if value_in(&value) == value { format!("{value}\n") } else { format!("'{value}'\n") }
     }
 }
 
-/// Returns the text of the configuration at `config`, with this machine's value.
+/// Appends the value of `NAME.netns` to the shared text of the configuration at `config`.
 pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> {
     let mut whole = strip(shared);
     let path = Netns::path_beside(config);
-    // A link without a target is an error, like any other file that cannot be read.
+    // Test with `symlink_metadata`, so that a dangling link is reported as unreadable instead of
+    // being ignored.
     if path.symlink_metadata().is_err() {
         return Ok(whole);
     }
@@ -63,7 +65,8 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
     Ok(whole)
 }
 
-/// Removes the value from a text. A last good copy that was copied back has that of its time.
+/// Removes an appended `netns` value from a text. If an operator has restored the last good copy,
+/// the file still contains such a value, which may be outdated.
 pub(super) fn strip(text: &str) -> String {
     let mut parts = text.split(OWN_NETNS);
     let mut shared = parts.next().unwrap_or_default().to_owned();
@@ -73,7 +76,8 @@ pub(super) fn strip(text: &str) -> String {
 
 /// Returns the value in a line, without quotes and comment.
 ///
-/// A quote opens only where a value begins, and a comment only after a blank or a quote, so a label may have both signs.
+/// A quote starts a string only at the beginning of a value, and `#` starts a comment only after
+/// whitespace or a closing quote. So a Docker label may contain both characters.
 fn value_in(line: &str) -> String {
     let line: String = line.chars().map(text::ascii).collect();
     let (mut value, mut rest, mut may_comment) = (String::new(), line.as_str(), true);
@@ -128,7 +132,7 @@ mod tests {
         config::read(&path).unwrap()
     }
 
-    /// Returns the namespace of a text whose files are gone, or its errors.
+    /// Parses a text without access to its files. Returns its namespace, or its errors.
     fn netns(text: &str) -> String {
         match config::parse_for_all(text, Path::new("office.toml")) {
             Ok(config) => config.interface.netns.unwrap().to_string(),

@@ -29,12 +29,17 @@ pub const DEFAULT_NAME: &str = "hush0";
 const DEFAULT_PRIVATE_KEY_FILE: &str = "private.key";
 /// The default port of Alertmanager's `--cluster.listen-address`.
 pub const DEFAULT_GOSSIP_PORT: u16 = 9094;
-/// The gossip port of Grafana Alerting next to an Alertmanager. It applies if the filter allows it.
+/// The gossip port of a Grafana Alerting that runs beside Alertmanager. By default it counts as a
+/// second gossip port if `[filter]` allows it for both TCP and UDP.
 const GRAFANA_PORT: u16 = 9095;
-/// Half of Alertmanager's push/pull interval.
+/// How long gossip is kept for resending by default: half of Alertmanager's default push/pull
+/// interval.
 const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 
-/// Reads the text of a configuration file. A last good configuration that was copied back reads as its original.
+/// Reads the text of a configuration file, and appends this machine's own `netns`.
+///
+/// If the file is a restored last good copy, the changes that hushwire made when saving it are
+/// undone.
 ///
 /// # Errors
 /// The file cannot be read.
@@ -100,13 +105,13 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
     report.result(Some(name.unwrap_or_else(|| DEFAULT_NAME.to_owned())))
 }
 
-/// A file whose values have been read. An invalid value is missing.
+/// The values that were read from a file. An invalid value is reported, and then treated as absent.
 pub(super) struct Parsed<'a> {
     /// The configuration for all machines, without its warnings. `None` only after an error.
     pub(super) for_all: Option<Config>,
     pub(super) interface: Section<'a>,
     pub(super) key_files: InterfaceKeyFiles,
-    /// The addresses in `[interface]`, each with its place in the file.
+    /// The addresses in `[interface]`, each with its byte offset in the file.
     pub(super) address: Vec<(usize, IpNet)>,
     pub(super) blocks: Vec<Block<'a>>,
     pub(super) are_blocks_valid: bool,
@@ -218,13 +223,14 @@ fn key_files(of_interface: &InterfaceKeyFiles, blocks: &[Block<'_>]) -> KeyFiles
 }
 
 fn filter(section: &mut Section<'_>, blocks: &[Block<'_>]) -> (Option<Vec<Rule>>, Vec<IpNet>) {
-    // Without this, an empty section would allow all packets.
+    // Require `allow`, or an empty `[filter]` section would silently allow all packets.
     section.require("allow", "[\"tcp/9094\", \"udp/9094\", \"icmp\"], or [\"all\"]");
     let rules = section.list("allow", values::rule);
     let networks = section.list("network", values::network).unwrap_or_default();
 
     for (at, network) in &networks {
-        // The firewall would drop the datagrams of the tunnel.
+        // `network` must not contain an endpoint, or the firewall would drop the tunnel's own
+        // datagrams.
         let inside = blocks
             .iter()
             .find(|block| block.endpoint_addresses().any(|address| network.contains(&address)));

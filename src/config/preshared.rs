@@ -9,7 +9,8 @@ use super::section::{Section, string};
 use super::values;
 
 pub(super) const KEY: &str = "preshared_key_file";
-/// The list entry that stands for no preshared key. Outside a list, it is the name of a file.
+/// The list entry that stands for no preshared key. Outside a list, "none" is an ordinary file
+/// name.
 const NONE: &str = "none";
 
 /// The preshared keys that a section allows, as files or as their contents. `None` stands for no preshared key.

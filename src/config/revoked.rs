@@ -1,4 +1,5 @@
-//! Finds the keys that an invalid file no longer has.
+//! Finds the public keys that the operator has removed from a configuration file, even if that file
+//! is invalid.
 //!
 //! A start with an invalid file uses the last good configuration. A machine removed since must not regain access.
 
@@ -17,8 +18,8 @@ const LENGTH: usize = 43;
 impl Config {
     /// Returns the public keys that are missing from the text of a newer file.
     ///
-    /// The configuration must be the one for all machines. A text without any key revokes nothing: an editor leaves an
-    /// empty file on a full disk.
+    /// The configuration must be the one for all machines. A text without any key revokes nothing,
+    /// because an editor can leave an empty file when the disk is full.
     pub(crate) fn keys_missing_in(&self, text: &str) -> Revoked {
         let present = keys(text);
         if present.is_empty() {

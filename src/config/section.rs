@@ -11,7 +11,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Report, ValueError, printable, quoted};
 use super::text::plain_value;
 
-/// Keys that are valid in only one section.
+/// The keys that belong in each section, for the hint about a line in the wrong section.
 const SECTIONS: [(&str, &[&str]); 6] = [
     ("[interface]", &["private_key_file", "listen_port", "mtu", "fwmark", "netns"]),
     ("[filter]", &["allow", "network", "strict"]),
@@ -61,7 +61,8 @@ impl<'a> Section<'a> {
 
     /// Opens every section `[[key]]`, in file order.
     pub(super) fn sections(&mut self, key: &'static str) -> Vec<Self> {
-        // Accept single brackets if there is only one machine.
+        // Also accept `[peer]` with single brackets, which is valid TOML if there is only one
+        // machine.
         let at = self.place(key).unwrap_or_default();
         let tables = self.read(key, |value| {
             if let Some(table) = value.as_table().filter(|table| table.contains_key("public_key")) {
@@ -216,7 +217,8 @@ impl<'a> Section<'a> {
 
     /// Returns a hint for an unknown key.
     fn hint(&self, key: &str) -> Option<String> {
-        // A line appended to the file lands in the last section.
+        // The key may belong in another section, as happens when an operator appends a line to the
+        // file.
         if let Some((section, _)) = SECTIONS.iter().find(|(_, keys)| keys.contains(&key)) {
             return Some(format!("write this line below {section}"));
         }
@@ -228,7 +230,7 @@ impl<'a> Section<'a> {
 
 /// Returns true for a misspelling or a substring: `port` can mean `listen_port`.
 fn is_similar(one: &str, other: &str) -> bool {
-    // wg-quick writes ListenPort.
+    // Ignore case and separators, so that wg-quick's `ListenPort` matches `listen_port`.
     let [one, other] = [one, other].map(|key| key.replace(['_', '-'], "").to_lowercase());
 
     let shorter = one.len().min(other.len());
@@ -246,7 +248,8 @@ pub(super) fn string<T>(
     let given = value.as_str().or(number).ok_or_else(|| wrong_type(value, "text in quotes"))?;
     let given = given.trim();
 
-    // If both fail, the first error quotes the value as the operator wrote it.
+    // Retry with look-alike characters replaced. If that fails too, report the first error, which
+    // quotes the value as the operator wrote it.
     read(given).or_else(|error| read(&plain_value(given)).map_err(|_| error))
 }
 
@@ -259,7 +262,8 @@ pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
     let (number, given) = match (value.as_integer(), value.as_str()) {
         (Some(integer), _) => {
             let number = i64::from_str_radix(integer.as_str(), integer.radix());
-            // The parser accepts any text that begins like a number.
+            // Escape the text for the error message: the TOML parser accepts anything that begins
+            // like a number, even with control characters.
             (number.ok(), printable(&integer.to_string()))
         }
         (None, Some(text)) => {

@@ -1,4 +1,4 @@
-//! Finds the files that the systemd service reads, for `hushwire check`.
+//! Checks that the systemd service can read its configuration and keys, for `hushwire check`.
 //!
 //! `check` runs as root, which can read all files. The service may run as its own user, which cannot.
 
@@ -15,16 +15,19 @@ use crate::text::shell;
 pub struct ServiceUser {
     /// The name of the service, without `.service`.
     pub name: String,
-    /// True if it owns no configuration file, and so reads only credentials and world-readable files.
+    /// True if the service runs as its own unprivileged user, and so can read only its credentials
+    /// and world-readable files.
     pub is_dynamic: bool,
-    /// The key files that systemd copies for it: their names in the configuration, and their paths.
+    /// The key files that systemd copies for the service: their names in the configuration, and
+    /// their paths.
     pub credentials: Vec<(PathBuf, PathBuf)>,
 }
 
 impl ServiceUser {
     /// Reports a configuration that the service cannot read.
     pub(super) fn check_configuration(&self, report: &Report<'_>) {
-        // Text from standard input has no file yet.
+        // Skip a path such as /dev/stdin: that text is not installed yet, so there is no mode to
+        // check.
         let is_checked = self.is_dynamic && !report.path.starts_with("/dev");
         if !is_checked {
             return;
@@ -64,12 +67,14 @@ impl ServiceUser {
     }
 }
 
-/// Returns how to make a configuration world-readable, or `None` if it is. It contains no secrets.
+/// Returns a hint with the commands that make a configuration world-readable; `None` if it already
+/// is. That is safe, because a configuration contains no secrets.
 pub(super) fn hint_to_open(configuration: &Path) -> Option<String> {
     let path = std::path::absolute(configuration).unwrap_or_default();
     let mut commands = Vec::new();
     for part in path.ancestors() {
-        // A closed directory hides what is in it, and gets a command itself.
+        // Skip a path that an inaccessible directory hides. A later iteration adds the command for
+        // that directory.
         let Ok(metadata) = fs::metadata(part) else { continue };
         let (needed, change) = if metadata.is_dir() { (0o1, "a+x") } else { (0o4, "a+r") };
         if metadata.permissions().mode() & needed == 0 {

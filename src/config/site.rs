@@ -16,11 +16,13 @@ use crate::sys::{self, file};
 
 const FILE: &str = "hushwire-site.toml";
 
-/// The replicas `NAME-0`, `NAME-1` and so on, which run in one Kubernetes namespace.
+/// A Kubernetes site: the replicas `NAME-0`, `NAME-1` and so on, which run in one Kubernetes
+/// namespace.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Site {
     name: String,
-    /// Precedes the name of a replica in the name of its Service. `None` if there are no Services.
+    /// The prefix that turns a replica's name into the name of its Service; `None` if there are no
+    /// Services.
     service_prefix: Option<String>,
 }
 
@@ -59,7 +61,7 @@ impl Site {
 
     /// Checks that the pod with this ordinal may use the key of the block named `owner`.
     ///
-    /// With another replica's key, it would take that replica's address and traffic.
+    /// With another replica's key, the pod would take that replica's address and traffic.
     pub(super) fn check_key(&self, owner: &str, ordinal: Option<u32>) -> Result<(), ValueError> {
         let site = &self.name;
         let pod = match (self.ordinal_of(owner), ordinal) {
@@ -76,7 +78,8 @@ impl Site {
         ))
     }
 
-    /// Makes each replica's Service its preferred endpoint. The endpoints of the file may lead through a node that is gone.
+    /// Makes the Service of each replica in this site its first endpoint, because the configured
+    /// endpoints may lead through a node that is gone.
     pub(crate) fn add_services(&self, config: &mut Config) {
         let Some(prefix) = &self.service_prefix else { return };
         for peer in &mut config.peers {

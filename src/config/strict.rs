@@ -19,9 +19,10 @@ const HIDDEN: &str = "#since-0.4# ";
 pub(crate) enum Strict {
     #[default]
     Off,
-    /// The sockets of these users, each a name or a uid. Machines may differ in Alertmanager's user.
+    /// Confines the sockets of these users, each a name or a uid. There can be several, because
+    /// Alertmanager may run as a different user on each machine.
     Users(Vec<String>),
-    /// All sockets in the network namespace of the interface.
+    /// Confines all sockets in the network namespace of the interface.
     Namespace,
 }
 
@@ -65,7 +66,8 @@ fn invalid(problem: String) -> ValueError {
     )
 }
 
-/// Returns a configuration with `strict` commented out. A key within an inline table stays.
+/// Returns a configuration with `strict` commented out. If `strict` is inside an inline table, the
+/// text is returned unchanged.
 pub(crate) fn hide(text: &str) -> String {
     let Some(hidden) = lines_of_key(text) else { return text.to_owned() };
 
@@ -79,7 +81,8 @@ pub(crate) fn hide(text: &str) -> String {
     result
 }
 
-/// Returns the numbers of the lines that hold `strict` and its value, from 0. Invalid TOML has none.
+/// Returns the zero-based numbers of the lines that hold `strict` and its value; `None` if the key
+/// is absent or the TOML is invalid.
 fn lines_of_key(text: &str) -> Option<RangeInclusive<usize>> {
     let plain = text::plain(text);
     let document = DeTable::parse(&plain).ok()?;

@@ -306,7 +306,8 @@ fn shipped_example_loads_as_it_is_and_with_each_default_written_out() {
     assert_eq!(written_out.metrics.take(), "127.0.0.1:9586".parse().ok());
     assert_eq!(written_out, config);
 
-    // An error about an unknown key names all others.
+    // The error about an unknown key lists all valid keys. Use it to check that the example has
+    // them all.
     let wrong = "[interface]\nx = 1\n[filter]\nx = 1\n[gossip]\nx = 1\n[docker]\nx = 1\n[metrics]\nx = 1\n[[peer]]\nx = 1";
     let errors = directory.load(wrong).unwrap_err();
     let lists = errors.split("unknown key").skip(1).map(|rest| {

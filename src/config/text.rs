@@ -13,7 +13,8 @@ const FENCE: &str = "```";
 
 /// Decodes the bytes of a file as UTF-8 or UTF-16.
 pub(super) fn decode(bytes: &[u8]) -> String {
-    // The first character of a configuration is an ASCII character or a byte order mark.
+    // Detect UTF-16 by its byte order mark, or by a zero byte in the first character, which is
+    // otherwise always ASCII.
     let unit = match bytes {
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => u16::from_be_bytes,
@@ -52,7 +53,8 @@ pub fn plain(text: &str) -> Cow<'_, str> {
         visible = lines.collect::<Vec<_>>().join("\n");
     }
 
-    // Valid TOML keeps these characters: they may be in a comment or a path.
+    // Replace look-alikes only if the text is not valid TOML. In valid TOML they are inside a
+    // comment or a string such as a path, and may be intended.
     if DeTable::parse(&visible).is_err() {
         visible = visible.chars().map(ascii).collect();
     }

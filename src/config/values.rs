@@ -16,7 +16,8 @@ use super::network::is_specific;
 use super::text::is_alphanumeric_or;
 use crate::tunnel::{KEY_BASE64_LEN, PublicKey};
 
-/// Alertmanagers exchange their full state every 60 s, which makes older gossip useless.
+/// The largest value of `resend`. Keeping gossip longer is useless, because Alertmanagers exchange
+/// their full state every 60 s by default.
 const RESEND_MAX: Duration = Duration::from_secs(600);
 
 /// The maximum length of a DNS name (RFC 1035). Cloud inventories have names this long.
@@ -64,7 +65,7 @@ impl fmt::Display for Rule {
 /// # Errors
 /// Linux or wg-quick does not allow this name.
 pub fn interface_name(text: &str) -> Result<String, ValueError> {
-    // In /proc/sys/net/ipv4/conf, "all" and "default" are not interfaces.
+    // Linux reserves "all" and "default", which have a special meaning in /proc/sys/net/ipv4/conf.
     let is_reserved = matches!(text, "." | ".." | "all" | "default" | "lo");
     if (1..=15).contains(&text.len()) && is_alphanumeric_or(text, "_=+.-") && !is_reserved {
         return Ok(text.to_owned());
@@ -95,7 +96,8 @@ pub fn machine_name(text: &str) -> Result<String, ValueError> {
 /// It is not the address of a single machine.
 pub fn overlay_address(text: &str) -> Result<IpNet, ValueError> {
     let net = prefix(text)?;
-    // In a point-to-point subnet, both addresses are host addresses (RFC 3021 and RFC 6164).
+    // Refuse a subnet's network address, except in a /31 or /127, where both addresses are host
+    // addresses (RFC 3021 and RFC 6164).
     if net.addr() == net.network() && net.prefix_len() + 1 < net.max_prefix_len() {
         return Err(ValueError::new(format!("{net} is a network"))
             .allowed("the address of this machine, such as \"10.99.0.1/32\""));
@@ -106,7 +108,8 @@ pub fn overlay_address(text: &str) -> Result<IpNet, ValueError> {
 /// Parses the overlay addresses of one machine: `10.99.0.2/32`, `10.99.0.2` (the same), `fd00:99::/64`.
 ///
 /// # Errors
-/// A machine cannot have them, or the value is ambiguous between an address and a subnet.
+/// The value is not a usable unicast address or subnet, or it could mean either, as `10.99.0.2/24`
+/// does.
 pub fn allowed_ip(text: &str) -> Result<IpNet, ValueError> {
     let allowed = "an address of one machine, such as \"10.99.0.2/32\" or \"fd00::2\", or a network behind it";
     let net = prefix(text).map_err(|_| invalid("overlay address", text, allowed))?;
@@ -158,7 +161,7 @@ fn prefix(text: &str) -> Result<IpNet, ValueError> {
 /// The text is not a key, or is a low-order point, which has no private key.
 pub fn public_key(text: &str) -> Result<PublicKey, ValueError> {
     let mut whole: String = text.split_whitespace().collect();
-    // A double click selects a key without the trailing =.
+    // Restore a missing `=` at the end, which a double click on the key does not select.
     if whole.len() + 1 == KEY_BASE64_LEN && !whole.ends_with('=') {
         whole.push('=');
     }
@@ -199,7 +202,7 @@ pub fn rule(text: &str) -> Result<Rule, ValueError> {
     let parts = lower.split_once('/').or_else(|| lower.split_once([':', ' ']));
     let (first, second) = parts.unwrap_or((&lower, ""));
     let rule = match (first.trim(), second.trim()) {
-        // Docker and ufw write the port first.
+        // Also accept `9094/tcp`, as Docker and ufw write it.
         ("tcp", range) | (range, "tcp") => ports(range).map(Rule::Tcp),
         ("udp", range) | (range, "udp") => ports(range).map(Rule::Udp),
         ("icmp", "") => Some(Rule::Icmp),
@@ -284,7 +287,8 @@ fn oversight(given: &str) -> Option<String> {
         return Some("a template has not filled in this value".to_owned());
     }
 
-    // Some letters of other alphabets look like Latin ones. A path may contain them.
+    // Point out a non-ASCII character, which may look like a Latin letter. Skip paths, where such
+    // characters are legitimate.
     let other = given.chars().find(|c| !c.is_ascii()).filter(|_| !given.contains('/'))?;
     Some(format!("{} is the character U+{:04X}", quoted(&other.to_string()), u32::from(other)))
 }
