@@ -1,7 +1,7 @@
 //! The metrics, built from the same [`DaemonState`] that `hushwire status` shows.
 //!
-//! Names and types follow <https://prometheus.io/docs/practices/naming/>. The series of a peer have its name as their
-//! label, and `hushwire_peer_info` has the rest.
+//! Names and types follow <https://prometheus.io/docs/practices/naming/>. A peer's series identify
+//! it only by the label `peer`. Its key, endpoint and addresses are labels of `hushwire_peer_info`.
 
 use std::fmt::{Debug, Write};
 
@@ -73,7 +73,8 @@ impl Families {
         // Writing into a String cannot fail.
         let _ = writeln!(self.text, "# HELP {family} {help}\n# TYPE {family} {kind}");
         for (labels, value) in series {
-            // Rust and Prometheus escape text in the same way, unless it has control characters.
+            // `{:?}` escapes a label value as Prometheus expects, unless the value has control
+            // characters.
             let labels = labels.map(|(name, text)| format!("{name}={text:?}")).join(",");
             let labels = if N == 0 { labels } else { format!("{{{labels}}}") };
             let _ = writeln!(self.text, "{name}{labels} {value}");
@@ -87,7 +88,8 @@ impl Families {
 }
 
 fn add_machine(status: &Status, out: &mut Families) {
-    // Only a bare device lacks them, and it has no metrics.
+    // The defaults are never used: only a bare device has no parent or configuration, and it serves
+    // no metrics.
     let parent = status.parent.clone().unwrap_or_default();
     let configuration = status.configuration.clone().unwrap_or_default();
     out.add(
@@ -251,7 +253,8 @@ fn add_peers(status: &DaemonState, out: &mut Families) {
     );
 }
 
-/// Adds the state of each peer with a label that both machines have, so that a broken connection can be counted once.
+/// Adds `hushwire_pair_up`. Its label `pair` is the same at both ends of a tunnel, so that a query
+/// can count a broken tunnel once.
 fn add_pairs(status: &Status, out: &mut Families) {
     let own = status.interface.machine.as_deref().unwrap_or(&status.interface.public_key);
     let pair = |peer: &PeerStatus| {

@@ -37,7 +37,7 @@ use super::uapi::{self, TypedCall, TypedReply};
 use crate::health::state::DaemonState;
 use families::{Format, render};
 
-// The path of version 0.3.
+// The public path that this function had in version 0.3.
 #[doc(hidden)]
 pub use crate::compat::control::serve_metrics as serve;
 
@@ -89,11 +89,12 @@ fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdLis
     // Otherwise, closed connections would keep the port in use for a minute.
     sockopt::set_socket_reuseaddr(&socket, true)?;
     if address.ip() == Ipv6Addr::UNSPECIFIED {
-        // IPv4 as well: net.ipv6.bindv6only can be set.
+        // Accept IPv4 too, even if the sysctl net.ipv6.bindv6only is set.
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
-    // The current socket may have the same port, such as 127.0.0.1:9586 before :9586. Sockets of other processes lack this
-    // option, so that their port is in use.
+    // The socket being replaced may have the same port, as when 127.0.0.1:9586 changes to :9586.
+    // Set SO_REUSEPORT on both, so that the bind succeeds. A port of another process still counts
+    // as in use, because its socket lacks the option.
     let same_port =
         present.filter(|it| it.local_addr().is_ok_and(|at| at.port() == address.port()));
     if let Some(present) = same_port {
@@ -126,7 +127,8 @@ async fn serve_client(stream: TcpStream, calls: mpsc::Sender<TypedCall>) {
         .keep_alive(false)
         .max_buf_size(REQUEST_LIMIT)
         .serve_connection(TokioIo::new(stream), service);
-    // A client that was too slow or sent no HTTP is no concern of the operator.
+    // Do not log errors: a slow client, or one that does not speak HTTP, is not the operator's
+    // problem.
     let _ = timeout(DEADLINE, connection).await;
 }
 

@@ -106,7 +106,8 @@ impl Change {
 
 /// Returns the `set=1` request that makes these changes.
 ///
-/// It contains secrets: its buffer never grows, which would leave a copy in memory, and is wiped when dropped.
+/// The text contains secrets. Its buffer is allocated once, because growing would leave a copy in
+/// memory, and is wiped when dropped.
 pub fn render_set(changes: &[Change]) -> Zeroizing<String> {
     let prefixes = |change: &Change| match change {
         Change::Peer(peer) => peer.allowed_ips.len(),
@@ -115,7 +116,8 @@ pub fn render_set(changes: &[Change]) -> Zeroizing<String> {
     let prefixes: usize = changes.iter().map(prefixes).sum();
     let mut text = Zeroizing::new(String::with_capacity(64 + changes.len() * 512 + prefixes * 57));
     text.push_str("set=1\n");
-    // After the first peer, a line would be for that peer.
+    // Write the device's settings first, because every line after a `public_key` line applies to
+    // that peer.
     let is_of_peer = |change: &&Change| matches!(change, Change::Peer(_) | Change::RemovePeer(_));
     let of_device = changes.iter().filter(|change| !is_of_peer(change));
     for change in of_device.chain(changes.iter().filter(is_of_peer)) {
@@ -140,7 +142,7 @@ fn write_change(text: &mut String, change: &Change) -> fmt::Result {
     }
 }
 
-/// Returns the zeros that remove a key.
+/// Returns the all-zero key in hexadecimal, which in this protocol removes a key.
 fn no_key() -> Zeroizing<String> {
     Zeroizing::new("0".repeat(2 * KEY_LEN))
 }

@@ -22,7 +22,8 @@ use crate::health::status::Status;
 use crate::tunnel::{PresharedKey, PublicKey};
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
-/// A reload starts a process, which can take long on a busy machine. systemd waits for 90 s.
+/// How long to wait for a reload. It starts a process, which can be slow on a busy machine. The
+/// limit is below systemd's own timeout of 90 s.
 const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
 /// Maximum reply size, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;
@@ -38,7 +39,7 @@ pub enum ClientError {
     NotRunning {
         interface: String,
         path: PathBuf,
-        /// The command that starts it.
+        /// The command that starts hushwire.
         start: String,
     },
     /// This user has no permission to open the socket.
@@ -79,7 +80,8 @@ pub fn fetch_status(interface: &str) -> Result<Status, ClientError> {
     fetch_status_within(interface, STATUS_DEADLINE)
 }
 
-/// Returns the status, as [`fetch_status`] does, with a shorter deadline. It must not be zero.
+/// Returns the status, as [`fetch_status`] does, with a shorter deadline. The deadline must not be
+/// zero.
 ///
 /// # Errors
 /// There is no valid reply in time.
@@ -117,7 +119,9 @@ pub(crate) fn fetch_cluster_state(interface: &str) -> Result<ClusterState, Clien
     reply.map(AnyVersion::<_, Cluster>::into_typed)
 }
 
-/// Typed state, or only its public view: an earlier version sends no more, and a later one may send unknown values.
+/// A reply from a daemon of any version: the typed state `T` if it parses, or else only the public
+/// type `V`. An older daemon sends only `V`, and a newer daemon may send values that `T` does not
+/// know.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum AnyVersion<T, V> {
@@ -153,7 +157,8 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
         UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
     stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
     stream.write_all(b"get=1\n\n").ok()?;
-    // Read no further than necessary: the private key follows.
+    // Read byte by byte and stop after the label, so that the private key on the next line never
+    // enters this process.
     let (mut reply, mut name, mut line) =
         (BufReader::with_capacity(1, stream), Vec::new(), String::new());
     reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL.as_bytes())?;
@@ -169,7 +174,7 @@ pub(crate) fn fetch_preshared_keys(
         UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
     stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
     stream.write_all(b"get=1\n\n").ok()?;
-    // Unbuffered, so that only `line` holds keys, and is wiped.
+    // Read byte by byte, so that the keys are only ever in `line`, which is wiped when dropped.
     let mut reply = BufReader::with_capacity(1, stream);
     let mut line = Zeroizing::new(String::with_capacity(1024));
     let (mut first, mut second, mut peer) = (BTreeMap::new(), BTreeMap::new(), None);
@@ -218,7 +223,8 @@ fn call_with<T: DeserializeOwned>(
     let request = format!("{operation}={value}\n\n");
     let mut reply = exchange(&path, &request, deadline);
     if reply.as_ref().map_or_else(is_closed, |lines| !is_complete(lines)) {
-        // The worker was probably replaced just now. Its successor will reply.
+        // Retry once: the worker was probably replaced during the request, and its successor will
+        // reply.
         reply = exchange(&path, &request, deadline);
     }
     let lines = reply.map_err(|error| match error.kind() {

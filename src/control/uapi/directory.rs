@@ -46,9 +46,10 @@ pub(crate) fn is_served(path: &Path) -> bool {
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None);
     let connected = socket.and_then(|socket| connect(&socket, &SocketAddrUnix::new(path)?));
     match connected {
-        // A hung process has a full accept queue.
+        // EAGAIN means a full accept queue: a process is listening, although it may hang.
         Ok(()) | Err(Errno::AGAIN) => true,
-        // The socket of the service's user has a second hard link until the service stops.
+        // We may not connect to the socket of the service's user. But that socket has a second hard
+        // link for as long as the service runs.
         Err(Errno::ACCESS) => fs::symlink_metadata(path).is_ok_and(|found| found.nlink() > 1),
         Err(_) => false,
     }

@@ -40,7 +40,8 @@ fn with_fix(path: &Path, error: &io::Error) -> String {
     }
 }
 
-/// Returns the fix if this user may not create a file. hushwire has dropped root's capability to bypass file permissions.
+/// Returns the fix if this user may not create a file. Even root can be denied, because hushwire
+/// has dropped the capability to bypass file permissions.
 fn fix_for_denial(path: &Path) -> String {
     let (directory, user) = (path.parent().unwrap_or(path), geteuid());
     match fs::metadata(directory).map(|found| found.uid()) {
@@ -52,7 +53,8 @@ fn fix_for_denial(path: &Path) -> String {
              `systemctl start hushwire`",
             directory.display()
         ),
-        // podman gives the root directory of a container the mode 0555.
+        // The directory is missing, and root could not create it. That happens under podman, which
+        // gives a container's root directory the mode 0555.
         Err(_) if user.is_root() => {
             format!("create {}; in a container, add `--tmpfs /var/run`", shell::quote(directory))
         }
@@ -104,7 +106,8 @@ pub fn is_served_for(interface: &str) -> bool {
 
 /// Creates a listening socket whose file has mode 0600 from the start. Replaces a stale file.
 ///
-/// The file gets its name last, because `wg` deletes a socket on which nobody listens yet.
+/// The socket is bound to a temporary name, and renamed once it listens, because `wg` deletes a
+/// socket on which nobody listens.
 fn bind_private(path: &Path) -> io::Result<UnixListener> {
     let new = path.with_extension("new");
     match fs::remove_file(&new) {
@@ -113,7 +116,8 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
     }
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-    // Linux gives the file the mode of the socket. A umask would apply to the files of all threads.
+    // Set the mode before `bind`, which copies it to the file. Changing the umask instead would
+    // affect the files of all threads.
     fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     bind(&socket, &SocketAddrUnix::new(&new)?)?;
     listen_on(&socket, 128)?;
@@ -123,13 +127,13 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
 
 /// The file of a socket, which is removed when this is dropped.
 ///
-/// A file that has replaced it stays. Drop this before the socket: a file without a listener counts as stale, and
-/// another process could replace it.
+/// If another file has taken its path meanwhile, that file is not removed. Drop this before the
+/// socket: a file without a listener counts as stale, and another process could replace it.
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
     identity: (u64, i64, i64),
-    /// False if a service manager created it, and keeps listening after this process exits.
+    /// False if a service manager created the file, and keeps listening after this process exits.
     is_ours: bool,
 }
 
@@ -184,7 +188,8 @@ impl Drop for SocketFile {
     }
 }
 
-/// Returns the inode and the modification time of a file. A new file can get the inode of a removed one.
+/// Identifies a file by its inode and modification time. The inode alone is not enough, because a
+/// new file can reuse it.
 fn identity(path: &Path) -> io::Result<(u64, i64, i64)> {
     fs::symlink_metadata(path).map(|found| (found.ino(), found.mtime(), found.mtime_nsec()))
 }

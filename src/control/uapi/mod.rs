@@ -45,7 +45,7 @@ pub use request::{Errno, Parser, Request, ZoneIndex, parse_request};
 pub use socket::Listener;
 pub(crate) use socket::{TypedCall, ask_typed};
 
-// Paths of version 0.3.
+// The public paths that these items had in version 0.3.
 #[doc(hidden)]
 pub use crate::compat::control::{Call, ask};
 

@@ -1,7 +1,8 @@
 //! The replies of the control socket, and their text.
 //!
-//! The keys are in the same order as in wireguard-go, so that outputs can be compared line by line. The reply to `get=1`
-//! contains secrets: its buffer never grows, which would leave a copy in memory, and is wiped when dropped.
+//! The keys are in the same order as in wireguard-go, so that outputs can be compared line by line.
+//! The reply to `get=1` contains secrets: its buffer is allocated once, because growing would leave
+//! a copy in memory, and is wiped when dropped.
 
 use std::fmt::Write;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -56,7 +57,8 @@ impl From<Reply> for TypedReply {
 }
 
 impl TypedReply {
-    /// Returns the body, and the end with the errno line and the empty line.
+    /// Returns the reply as two texts: its body, and its trailer of the errno line and an empty
+    /// line.
     pub(super) fn into_text(self) -> (Zeroizing<String>, String) {
         let (body, code) = match self {
             Self::Status(state) => json_line("status", &state.with_conflicts(), 0),
@@ -140,7 +142,7 @@ pub(crate) fn with_second_keys(
 
 /// Returns an upper bound for the length of the text, in bytes.
 ///
-/// The longest lines of a peer have 403 bytes together, and the longest line of an allowed IP has 55.
+/// A peer's lines take at most 403 bytes, plus at most 55 for each allowed IP.
 fn capacity_for(snapshot: &Snapshot) -> usize {
     let prefixes: usize = snapshot.peers.iter().map(|peer| peer.allowed_ips.len()).sum();
     128 + snapshot.peers.len() * 512 + prefixes * 56

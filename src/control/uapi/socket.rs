@@ -1,7 +1,7 @@
 //! Serves the clients of the control socket.
 //!
-//! Each request becomes a [`TypedCall`]. A client that sends no complete request, or does not read its reply, delays no
-//! other: each one has a task and a deadline.
+//! Each request becomes a [`TypedCall`]. Each client has its own task and deadline, so a client
+//! that stalls while sending or reading delays no other.
 
 use std::io;
 use std::os::unix::net::UnixListener as StdListener;
@@ -118,7 +118,7 @@ struct Incoming {
     filled: usize,
     /// The size of the current request, in bytes.
     size: usize,
-    /// True within a line that is longer than the buffer.
+    /// True while the rest of a line that is longer than the buffer is being skipped.
     overlong: bool,
     /// True if no further request can follow.
     ended: bool,

@@ -1,7 +1,8 @@
 //! The control socket with real clients: its file, its replies, and `wg`.
 //!
-//! A thread replies to each call from a snapshot. Each test has a directory of its own for the socket. `wg` knows only the
-//! real directory, so there the name of the interface includes the PID.
+//! A thread replies to each call from a snapshot. Each test has a directory of its own for the
+//! socket. `wg` looks only in the real directory, so tests with `wg` put their PID into the
+//! interface name instead.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -260,7 +261,7 @@ fn requests_on_one_connection_are_answered_in_sequence() {
     assert_eq!(ask(&mut stream, "what=1\n\n"), "errno=-71\n\n");
     assert_eq!(ask(&mut stream, "\n"), "errno=-71\n\n");
     assert_eq!(ask(&mut stream, "set=1\nlisten_port=9\n\n"), "errno=-98\n\n");
-    // Two at once, and the second one in pieces.
+    // Send two requests at once, and split the second across two writes.
     assert_eq!(ask(&mut stream, "set=1\nfwmark=7\n\nset=1\nfwm"), "errno=0\n\n");
     assert_eq!(ask(&mut stream, "ark=8\n\n"), "errno=0\n\n");
     let seen = server.changes.lock().unwrap().clone();
@@ -449,7 +450,8 @@ fn socket_accepts_clients_from_its_first_moment() {
     assert!(!is_refused.load(Ordering::Relaxed));
 }
 
-/// A worker that is killed while it writes leaves a reply without `errno`. The next one replies.
+/// A worker that is killed while it writes leaves a reply without `errno`. The client retries once,
+/// to reach the next worker.
 #[test]
 fn second_reply_without_errno_is_an_error() {
     let scratch = Scratch::new();

@@ -1,7 +1,8 @@
 //! Parses the requests of the control socket, line by line.
 //!
-//! A single invalid line fails the entire request with an [`Errno`]. The parser keeps no text, which may be a secret, or one
-//! of 130,560 allowed IPs. Rules and errors are those of wireguard-go (`device/uapi.go`).
+//! A single invalid line fails the entire request with an [`Errno`]. The parser does not keep the
+//! request's text, which may contain secrets and can be very large. Rules and errors are those of
+//! wireguard-go (`device/uapi.go`).
 
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 

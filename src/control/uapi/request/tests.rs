@@ -246,7 +246,8 @@ fn mutated_requests_never_panic_and_always_have_a_result() {
     }
 }
 
-/// Both sides parse the same number of lines. In quadratic time, the single request would take 255 times as long.
+/// Both measurements parse the same number of lines. If parsing took quadratic time, the single
+/// request would take 255 times as long as all the short requests together.
 #[test]
 fn peer_with_130_560_allowed_ips_is_parsed_in_linear_time() {
     let in_parts: Duration = (0..255).map(|_| cpu_time_to_parse(512)).sum();
