@@ -290,7 +290,7 @@ pub struct Owner {
     pub pid: u32,
     /// Its name, as `/proc/PID/comm` has it.
     pub command: String,
-    /// True if the process is in the network namespace of the calling thread. Its TUN device is
+    /// True if the process is in the same network namespace as our own process. Its TUN device is
     /// then most likely there too.
     pub here: bool,
 }

@@ -22,8 +22,7 @@ use crate::health::status::Status;
 use crate::tunnel::{PresharedKey, PublicKey};
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
-/// How long to wait for a reload. It starts a process, which can be slow on a busy machine. The
-/// limit is below systemd's own timeout of 90 s.
+/// How long to wait for a reload. It starts a process, which can be slow on a busy machine.
 const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
 /// Maximum reply size, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;
