@@ -8,6 +8,8 @@ use super::error::{Errors, Report, ValueError, holds_key};
 
 const WG_QUICK_HINT: &str =
     "write one file for all machines, with a block for each, this one included";
+const SECOND_FILTER_HINT: &str = "delete this section with its settings, and keep the [[peer]] \
+    blocks. If the first [filter] lacks one of those settings, such as strict, move it there";
 /// wg-quick settings and their equivalents.
 const WG_QUICK: [[&str; 2]; 8] = [
     ["[Peer]", "[[peer]]"],
@@ -75,6 +77,10 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         "duplicate key" if after.starts_with("peer") => {
             not_toml(at, problem, "write [[peer]], with two brackets, before each machine")
         }
+        "duplicate key" if is_filter_header(line) => {
+            let problem = "a second [filter], as `hushwire init` prints without --block-only";
+            (at, ValueError::new(problem).hint(SECOND_FILTER_HINT))
+        }
         "duplicate key" => not_toml(
             at,
             problem,
@@ -125,6 +131,10 @@ fn not_toml(at: usize, problem: &str, hint: &str) -> (usize, ValueError) {
     (at, ValueError::new(format!("this is not TOML: {problem}")).hint(hint))
 }
 
+fn is_filter_header(line: &str) -> bool {
+    line.split_whitespace().collect::<String>().starts_with("[filter]")
+}
+
 /// Returns true if the text begins with a value of several numbers.
 fn are_numbers(text: &str) -> bool {
     let value = text.split([',', ']', '#', '\n']).next().unwrap_or_default();
@@ -172,7 +182,8 @@ mod tests {
             ("// hush", "1:1", "begin a comment with #"),
             ("a = 1\n<<<<<<< HEAD\n", "2:1", "finish the merge"),
             ("[peer]\n[peer]", "2:2", "write [[peer]], with two brackets"),
-            ("[filter]\n[filter]", "2:2", "only [[peer]] may be"),
+            ("[gossip]\n[gossip]", "2:2", "only [[peer]] may be"),
+            ("[filter]\n[filter]", "2:2", "without --block-only"),
             ("[[peer]]\nname = \"a\"\nname = \"b\"", "3:1", "begins with [[peer]]"),
             ("[[peer]\n", "1:8", "write [[peer]]"),
             ("EBEREREREREREREREREREREREREREREREREREREREVE=\n", "1:1", "with --config"),

@@ -427,6 +427,37 @@ fn init_prints_no_filter_if_the_file_has_one() {
 }
 
 #[test]
+fn all_that_init_shows_can_be_pasted_and_a_second_filter_is_explained() {
+    let scratch = Scratch::new();
+    let config = |number: u8| scratch.path(&format!("machine\n{number}/hushwire.toml"));
+    let shown = |number: u8, more: &[&str]| {
+        let (name, address) = (format!("machine{number}"), format!("10.99.0.{number}"));
+        let arguments = [&["--name", &name, "--address", &address], more].concat();
+        let output = init(&config(number), &arguments);
+        assert_code(&output, 0);
+        assert!(text(&output.stderr).starts_with("# Wrote the secret key"), "{output:?}");
+        [text(&output.stdout), text(&output.stderr)].concat()
+    };
+    let check = |file: &str| {
+        std::fs::write(config(1), file).unwrap();
+        hushwire(&["check", "--config", &config(1)])
+    };
+
+    let mut file = shown(1, &[]) + &shown(2, &["--block-only"]);
+    // A machine that has the file already gets a further note.
+    std::fs::create_dir(scratch.path("machine\n3")).unwrap();
+    std::fs::write(config(3), &file).unwrap();
+    file += &shown(3, &[]);
+    assert!(file.contains("\n# note: "), "{file}");
+    assert_code(&check(&file), 0);
+
+    let refused = check(&(file + &shown(4, &["--strict", "65534"])));
+    assert_code(&refused, 2);
+    let cause = "a second [filter], as `hushwire init` prints without --block-only";
+    assert!(text(&refused.stderr).contains(cause), "{refused:?}");
+}
+
+#[test]
 fn init_checks_its_values_before_it_writes() {
     let scratch = Scratch::new();
     let config = scratch.path("hushwire.toml");

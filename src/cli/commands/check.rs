@@ -42,8 +42,9 @@ const INDENT: usize = 12;
 #[command(
     verbatim_doc_comment,
     after_long_help = "\
-Example, before a restart:
-  hushwire check && systemctl restart hushwire
+Example, before the first start:
+  hushwire check && systemctl enable --now hushwire
+For a later change, `hushwire reload` both checks and applies the file.
 
 Exit codes:
   0  the configuration has no errors

@@ -33,16 +33,15 @@ const README: &str = "/usr/share/doc/hushwire/README.md";
 /// Writes private.key (mode 0600) into the directory of the configuration file.
 /// Prints a `[filter]` section that allows only gossip, and the `[[peer]]` block of
 /// this machine. Neither is secret. Put `[filter]` once and the blocks of all
-/// machines into one configuration file, the same on every machine. An existing key
-/// is never overwritten.
+/// machines into one configuration file, the same on every machine. Remarks are
+/// TOML comments, so you can paste them too. An existing key is never overwritten.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
     after_long_help = "\
-Examples, for the first machine and for all others:
-  hushwire init machine1.example.org --address 10.99.0.1 > hushwire.toml
-  hushwire init machine2.example.org --address 10.99.0.2 \\
-    --block-only >> hushwire.toml
+Examples, on the first machine and on each other one:
+  hushwire init machine1.example.org --address 10.99.0.1
+  hushwire init machine2.example.org --address 10.99.0.2 --block-only
 
 Exit codes:
   0  the key is written and the block is printed
@@ -188,7 +187,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         // The image has no guides.
         if Path::new(README).exists() { README } else { "hushwire's README" },
     );
-    let mut notes = wrap::words(String::new(), 0, &wrote);
+    let mut notes = comment(&wrote);
     if is_filter_omitted {
         let strict = if arguments.strict.is_some() { ", with strict," } else { "" };
         let note = format!(
@@ -196,17 +195,24 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
              there: without it, all ports are open between the machines.",
             config.display()
         );
-        notes += &wrap::words("note: ".to_owned(), 2, &note);
+        notes += &comment(&format!("note: {note}"));
     }
     if let Some(warning) = strict_warning(arguments, &text, config) {
         // Nothing is cut until hushwire starts with this file.
-        notes += &wrap::words("note: ".to_owned(), 2, &warning);
+        notes += &comment(&format!("note: {warning}"));
     }
 
     // A closed standard error is ignored.
     let _ = write!(io::stderr(), "{notes}");
     file.keep();
     Ok(())
+}
+
+/// Wraps a remark as a TOML comment, so that all that a terminal shows can be pasted into the file.
+fn comment(remark: &str) -> String {
+    // A path can contain control characters, which TOML forbids even in a comment.
+    let wrapped = wrap::indented("# ".len(), &remark.replace(char::is_control, " "));
+    wrapped.lines().map(|line| format!("# {}\n", line.trim_start())).collect()
 }
 
 /// Prints the block of an existing key, since the shell has just emptied the file with the first output. It still fails.
