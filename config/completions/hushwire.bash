@@ -793,7 +793,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__wait)
-            opts="-h --peers --joined --cluster --timeout --interface --config --label --alert-resend --help"
+            opts="-h --peers --tunnels --joined --cluster --timeout --interface --config --label --alert-resend --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

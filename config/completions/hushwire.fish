@@ -86,6 +86,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l interface -d 
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'The Alertmanagers\' --cluster.label [default: that of the Alertmanager here]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'Also wait until each Alertmanager has run this long, so that Prometheus has resent its alerts [default: 130, enough for an evaluation interval of up to 2m]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l tunnels -d 'Also wait until all peers of the file are up, and no firewall blocks the gossip port through the tunnel. This needs no Alertmanager, and adds 17 s to the timeout'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l joined -d 'Also wait until the Alertmanager here is in one cluster with all others, moved or not, and each of them answers through the tunnel'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers have settled, reach each other, and have the same silences'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'

@@ -3,10 +3,13 @@
 //! That holds when all members reach each other ([`connectivity`]), have the same silences and notifications
 //! ([`replication`]), and can notify ([`warmup`]). The checks change nothing in the cluster. [`joined`] is the weaker
 //! check of `wait --joined`, which also holds while a cluster moves to the overlay.
+//! [`tunnels`] is the check of `wait --tunnels`, which needs no member.
 
 pub(crate) mod connectivity;
 pub(crate) mod joined;
+mod port_probe;
 mod replication;
+pub(crate) mod tunnels;
 mod warmup;
 mod witnesses;
 
@@ -90,8 +93,10 @@ impl Convergence {
         }
     }
 
-    pub(crate) fn config(&self) -> &Config {
-        &self.config
+    /// Continues with a changed configuration. The members keep the time that they have run.
+    pub(crate) fn set_config(&mut self, config: Config) {
+        self.config = config;
+        self.replication = Replication::default();
     }
 
     /// Checks the cluster once. Must be called in the network namespace of the interface.

@@ -25,6 +25,7 @@ mod package;
 pub(crate) mod reload;
 pub(crate) mod resolve;
 mod rolling;
+mod running_config;
 pub(crate) mod status;
 pub(crate) mod up;
 pub(crate) mod wait;

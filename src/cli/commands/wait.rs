@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 use clap::{ArgGroup, Args};
 
 use super::rolling::{cannot_enter, check_joined};
-use super::{Environment, Failure, interface_name, read_or_last_known_good, remark, unanswered};
-use crate::alertmanager::convergence::joined::{JoinCheck, NotJoined};
+use super::running_config::RunningConfig;
+use super::{Environment, Failure, interface_name, remark, unanswered};
+use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
+use crate::alertmanager::convergence::tunnels::TunnelCheck;
 use crate::alertmanager::convergence::{Convergence, Progress};
 use crate::cli::{Running, seconds};
+use crate::config::Netns;
 use crate::config::model::Config;
-use crate::config::{Netns, loader};
 use crate::control::uapi::{ClientError, fetch_state_within};
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
@@ -32,8 +34,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Wait until the overlay is ready: for start scripts and health checks
 ///
 /// Returns when the interface is up with its addresses, and the given number of
-/// peers are up. With --joined, it also waits until this machine's Alertmanager is
-/// in the cluster, and with --cluster, until the next Alertmanager may restart.
+/// peers are up. With --tunnels, it also waits until gossip can pass to all peers;
+/// with --joined, until this machine's Alertmanager is in the cluster; and with
+/// --cluster, until the next Alertmanager may restart.
 /// After the timeout, prints the conditions that are not met.
 #[derive(Debug, Default, Args)]
 #[command(
@@ -42,6 +45,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
     after_long_help = "\
 Example, in a start script:
   hushwire wait --timeout 10 && exec alertmanager ...
+On each machine, before the first member moves to the overlay:
+  hushwire wait --tunnels
 Before and after a member moves to the overlay:
   hushwire wait --joined
 Between two later restarts of Alertmanager:
@@ -57,6 +62,10 @@ pub(crate) struct WaitArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     #[arg(value_parser = count, allow_negative_numbers = true)]
     pub(crate) peers: usize,
+    /// Also wait until all peers of the file are up, and no firewall blocks the gossip port
+    /// through the tunnel. This needs no Alertmanager, and adds 17 s to the timeout
+    #[arg(long, group = "members")]
+    pub(crate) tunnels: bool,
     /// Also wait until the Alertmanager here is in one cluster with all others, moved or
     /// not, and each of them answers through the tunnel
     #[arg(long, group = "members")]
@@ -82,6 +91,15 @@ pub(crate) struct WaitArgs {
     pub(crate) alert_resend: Option<Duration>,
 }
 
+impl WaitArgs {
+    /// Returns the first given option that needs the configuration file.
+    fn option_with_file(&self) -> Option<&'static str> {
+        [(self.tunnels, "--tunnels"), (self.joined, "--joined"), (self.cluster, "--cluster")]
+            .into_iter()
+            .find_map(|(is_given, option)| is_given.then_some(option))
+    }
+}
+
 fn count(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| "give a number of peers, such as 0 or 2".to_owned())
 }
@@ -92,26 +110,23 @@ pub(super) fn run(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let interface = interface_name(&arguments.running)?;
-    let resend = arguments.alert_resend.unwrap_or_default();
+    let mut interface = interface_name(&arguments.running)?;
     let started = Instant::now();
-    let (mut config, mut cluster) = (None, None);
-    let mut join_check = JoinCheck::with_label(arguments.label.clone());
-    let mut progress = Progress::default();
+    let mut checks = Checks::new(arguments, environment);
     let mut has_found_daemon = false;
 
     loop {
-        let default = DEFAULT_TIMEOUT.saturating_add(resend.max(progress.start_delay));
-        let timeout = arguments.timeout.unwrap_or(default);
+        let timeout = checks.timeout();
         let left = || timeout.saturating_sub(started.elapsed());
 
         // The last request is sent at the deadline, and still needs a nonzero timeout.
-        let min_timeout = if progress.missing.is_empty() { INTERVAL } else { LAST_REPLY_TIMEOUT };
+        let has_answered = !checks.progress.missing.is_empty();
+        let min_timeout = if has_answered { LAST_REPLY_TIMEOUT } else { INTERVAL };
         let reply = fetch_state_within(&interface, left().max(min_timeout));
         has_found_daemon |= matches!(reply, Ok(_) | Err(ClientError::Silent(..)));
         // With --timeout, hushwire may still start. A plain `wait` without it is a health check, which must fail at once.
         let retries = arguments.timeout.is_some()
-            || has_found_daemon && (arguments.joined || arguments.cluster);
+            || has_found_daemon && arguments.option_with_file().is_some();
         let status = match reply {
             Ok(status) => status,
             Err(error) if !retries || left().is_zero() => {
@@ -119,114 +134,167 @@ pub(super) fn run(
             }
             Err(_) => {
                 sleep(INTERVAL.min(left()));
+                // The file may have a new name for the interface. A pipe can be read only once.
+                if arguments.running.file.path().is_file() {
+                    interface = interface_name(&arguments.running).unwrap_or(interface);
+                }
                 continue;
             }
         };
 
-        let mut missing = missing(&status, arguments.peers);
-        let (mut joined, mut pause) = (None, INTERVAL);
-        if missing.is_empty() && arguments.joined {
-            let config = match &mut config {
-                Some(config) => config,
-                none => none.insert(running_config(&status, "--joined", environment)?),
-            };
-            match check_joined(&mut join_check, config, &status, left()) {
-                Ok(cluster) => joined = Some(cluster),
-                Err(NotJoined::Yet(unmet)) => (missing, pause) = (unmet, JOINED_INTERVAL),
-                Err(NotJoined::Never(cause)) => return Err(Failure::failed(cause)),
-            }
+        checks.poll(&status, Instant::now(), &left)?;
+        if checks.progress.missing.is_empty() {
+            return checks.print_ready(&interface, &status, out);
         }
 
-        if missing.is_empty() && arguments.cluster {
-            let cluster = match &mut cluster {
-                Some(cluster) => cluster,
-                none => {
-                    let config = running_config(&status, "--cluster", environment)?;
-                    none.insert(Convergence::new(config, arguments.label.clone(), resend))
-                }
-            };
-            let next = poll(cluster, &status, left())?;
-            // A member that has responded before is not to blame if the timeout interrupts it.
-            if !(next.is_cut_short && progress.is_complete) {
-                progress = next;
-            }
-        } else {
-            progress = Progress {
-                missing,
-                pause,
-                start_delay: progress.start_delay,
-                ..Progress::default()
-            };
-        }
-
-        if progress.missing.is_empty() {
-            for what in &progress.unchecked {
-                remark(format_args!("not checked: {what}"));
-            }
-            print_ready(&interface, &status, arguments, out)?;
-            if let Some(joined) = joined {
-                out.write_all(wrap::lines(&joined.to_string()).as_bytes())?;
-                if config.as_ref().is_some_and(Config::is_strict) && !joined.outside.is_empty() {
-                    remark(format_args!(
-                        "warning: strict is on, so expect duplicate notifications until the launcher starts \
-                         Alertmanager on {}; run `hushwire doctor` there",
-                        text::list(&joined.outside)
-                    ));
-                }
-            }
-            return Ok(());
-        }
-
-        let left = left();
+        let timeout = checks.timeout();
+        let left = timeout.saturating_sub(started.elapsed());
         if left.is_zero() {
             return Err(Failure::failed(format_args!(
                 "{interface} is not ready after {} s: {}",
                 timeout.as_secs_f64(),
-                progress.missing.join("; ")
+                checks.progress.missing.join("; ")
             )));
         }
-        sleep(progress.pause.min(left));
+        sleep(checks.progress.pause.min(left));
     }
 }
 
-fn print_ready(
-    interface: &str,
-    status: &Status,
-    arguments: &WaitArgs,
-    out: &mut dyn Write,
-) -> Result<(), Failure> {
-    let up = status.peers.iter().filter(|peer| peer.up).count();
-    write!(out, "{interface} is up; {up} of {} peers are up", status.peers.len())?;
-    if arguments.cluster {
-        write!(out, "; all Alertmanagers have the same silences")?;
+/// The checks that the options ask for, with their state across polls.
+struct Checks<'a> {
+    arguments: &'a WaitArgs,
+    environment: &'a Environment,
+    config: RunningConfig,
+    tunnels: TunnelCheck,
+    join: JoinCheck,
+    cluster: Option<Convergence>,
+    /// The result of the last poll.
+    progress: Progress,
+    joined: Option<Joined>,
+    is_strict: bool,
+    has_ruled_out_firewalls: bool,
+}
+
+impl<'a> Checks<'a> {
+    fn new(arguments: &'a WaitArgs, environment: &'a Environment) -> Self {
+        Self {
+            arguments,
+            environment,
+            config: RunningConfig::default(),
+            tunnels: TunnelCheck::with_label(arguments.label.clone()),
+            join: JoinCheck::with_label(arguments.label.clone()),
+            cluster: None,
+            progress: Progress::default(),
+            joined: None,
+            is_strict: false,
+            has_ruled_out_firewalls: false,
+        }
     }
-    Ok(writeln!(out)?)
+
+    /// Returns the timeout of the command, which a poll can extend.
+    fn timeout(&self) -> Duration {
+        let resend = self.arguments.alert_resend.unwrap_or_default();
+        let default = DEFAULT_TIMEOUT.saturating_add(resend.max(self.progress.start_delay));
+        self.arguments.timeout.unwrap_or(default).saturating_add(self.tunnels.extra_time())
+    }
+
+    /// Runs the checks in order, up to the first that does not pass.
+    fn poll(
+        &mut self,
+        status: &DaemonState,
+        now: Instant,
+        left: &(impl Fn() -> Duration + Sync),
+    ) -> Result<(), Failure> {
+        let arguments = self.arguments;
+        let start_delay = self.progress.start_delay;
+        let missing = missing(status, arguments.peers);
+        let mut next = Progress { missing, pause: INTERVAL, start_delay, ..Progress::default() };
+        let Some(option) = arguments.option_with_file().filter(|_| next.missing.is_empty()) else {
+            self.tunnels.restart();
+            self.progress = next;
+            return Ok(());
+        };
+
+        let (config, is_new) = self.config.refresh(status, option, self.environment)?;
+        if is_new {
+            self.is_strict = config.is_strict();
+            self.tunnels.restart();
+            if let Some(cluster) = &mut self.cluster {
+                cluster.set_config(config.clone());
+            }
+        }
+
+        if arguments.tunnels {
+            let poll = || Ok(self.tunnels.poll(config, status, now));
+            next = Progress { start_delay, ..in_overlay_netns(config, status, poll)? };
+            self.has_ruled_out_firewalls = next.unchecked.is_empty();
+        }
+
+        if next.missing.is_empty() && arguments.joined {
+            match check_joined(&mut self.join, config, status, left()) {
+                Ok(joined) => self.joined = Some(joined),
+                Err(NotJoined::Yet(unmet)) => (next.missing, next.pause) = (unmet, JOINED_INTERVAL),
+                Err(NotJoined::Never(cause)) => return Err(Failure::failed(cause)),
+            }
+        }
+
+        if next.missing.is_empty() && arguments.cluster {
+            let cluster = self.cluster.get_or_insert_with(|| {
+                let resend = arguments.alert_resend.unwrap_or_default();
+                Convergence::new(config.clone(), arguments.label.clone(), resend)
+            });
+            let unchecked = next.unchecked;
+            next = in_overlay_netns(config, status, || cluster.poll(status, left()))?;
+            next.unchecked.extend(unchecked);
+        }
+
+        // A member that has responded before is not to blame if the timeout interrupts it.
+        if !(next.is_cut_short && self.progress.is_complete) {
+            self.progress = next;
+        }
+        Ok(())
+    }
+
+    fn print_ready(
+        &self,
+        interface: &str,
+        status: &Status,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
+        for what in &self.progress.unchecked {
+            remark(format_args!("not checked: {what}"));
+        }
+
+        let up = status.peers.iter().filter(|peer| peer.up).count();
+        write!(out, "{interface} is up; {up} of {} peers are up", status.peers.len())?;
+        if self.has_ruled_out_firewalls {
+            write!(out, "; no firewall blocks the gossip port")?;
+        }
+        if self.arguments.cluster {
+            write!(out, "; all Alertmanagers have the same silences")?;
+        }
+        writeln!(out)?;
+
+        let Some(joined) = &self.joined else { return Ok(()) };
+        out.write_all(wrap::lines(&joined.to_string()).as_bytes())?;
+        if self.is_strict && !joined.outside.is_empty() {
+            remark(format_args!(
+                "warning: strict is on, so expect duplicate notifications until the launcher starts \
+                 Alertmanager on {}; run `hushwire doctor` there",
+                text::list(&joined.outside)
+            ));
+        }
+        Ok(())
+    }
 }
 
-/// Reads the configuration of the running hushwire, which `option` needs.
-fn running_config(
-    status: &Status,
-    option: &str,
-    environment: &Environment,
-) -> Result<Config, Failure> {
-    let Some(running) = &status.configuration else {
-        let text = format!("{option} needs a configuration file, and this interface has none");
-        return Err(Failure::failed(text));
-    };
-
-    let (config, _) = read_or_last_known_good(&running.path, environment, |text| {
-        loader::parse(text, &running.path, &environment.config)
-    })?;
-    Ok(config)
-}
-
-fn poll(
-    cluster: &mut Convergence,
+/// Runs one poll in the network namespace of the interface.
+fn in_overlay_netns(
+    config: &Config,
     status: &DaemonState,
-    left: Duration,
+    poll: impl FnOnce() -> Result<Progress, String> + Send,
 ) -> Result<Progress, Failure> {
-    let netns = OverlayNetns::of(status, Some(cluster.config()));
-    match netns.inside(|| cluster.poll(status, left)) {
+    match OverlayNetns::of(status, Some(config)).inside(poll) {
         Ok(progress) => progress.map_err(Failure::failed),
         Err(error) if OverlayNetns::may_return(&error) => {
             let missing = vec![cannot_enter(&error)];

@@ -3,7 +3,7 @@
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::capture::Capture;
 use crate::support::lab::{Family, Lab, overlay};
-use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
 #[test]
@@ -33,5 +33,33 @@ fn member_of_a_removed_machine_is_marked_as_failed() {
         });
         let log = tunnels[0].process().log();
         assert!(!log.contains("corrected"), "{log}");
+    }
+}
+
+/// In Kubernetes, the new file arrives up to two minutes after Helm has returned.
+#[test]
+fn wait_follows_a_file_that_loses_a_machine() {
+    let (lab, identities) = (Lab::new(2), Identity::all(3, Family::V4, &[Family::V4]));
+    let tunnels = Tunnel::start_all(&lab, &identities[..2]);
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let path = tunnels[0].config_path().display().to_string();
+
+    tunnels[0].write_config(&shared_file(GOSSIP_ONLY, &identities));
+    let waiting = ["--cluster", "--joined", "--tunnels"].map(|option| {
+        let wait = [HUSHWIRE, "wait", option, "--timeout", "60", "--config", &path];
+        let traced = [&["-e", "trace=%file"][..], &wait].concat();
+        let process = lab.machine(1).start("strace", &traced);
+        // It reads the key after the configuration.
+        wait_for("wait to read the file", seconds(30), || {
+            process.log().contains("private.key").then_some(())
+        });
+        process
+    });
+
+    tunnels[0].write_config(&shared_file(GOSSIP_ONLY, &identities[..2]));
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+    for mut process in waiting {
+        let (status, _) = wait_for("wait to exit", seconds(90), || process.ended());
+        assert!(status.success(), "{}", process.log());
     }
 }

@@ -1,5 +1,6 @@
 //! A live cluster moves to hushwire, and restarts. [`old_cluster`] has its setups before the move.
 //!
+//! - [`tunnels`]: what `wait --tunnels` says before it moves
 //! - [`joined`]: what `wait --joined`, `doctor` and the log say while it moves by a rolling restart
 //! - [`standing`]: what `check --json` tells automation on the way
 //! - [`switch`]: it moves while all members but one are stopped, as with Ansible's `switch.yml`, and back
@@ -15,3 +16,4 @@ pub(crate) mod old_cluster;
 mod rolling;
 mod standing;
 mod switch;
+mod tunnels;

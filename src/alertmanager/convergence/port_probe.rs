@@ -1,0 +1,180 @@
+//! Probes a peer's gossip port through the tunnel, over TCP and UDP, for `wait --tunnels`.
+//!
+//! A host without a firewall responds even if nothing listens: with a reset, or an ICMP error.
+//! The probes never bind the gossip port, which would keep an Alertmanager from starting.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::net::sockopt::{self, Timeout};
+use rustix::net::{self, AddressFamily, Protocol, SocketFlags, SocketType, ipproto};
+
+use crate::alertmanager::memberlist;
+use crate::net::memberlist::ping_request;
+use crate::net::tcp::RST;
+
+/// The time for a response. It covers one retransmitted SYN.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The type of service of our SYN. Linux copies it into the reset for a closed IPv4 port, whereas
+/// a firewall's `reject with tcp reset` sends zero.
+const SYN_TOS: u8 = 0x20;
+
+/// What the probes have shown about one peer.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    Passes,
+    /// TCP passes. The program that has the port does not respond to our datagram.
+    UdpUnknown,
+    /// What was observed, as a clause.
+    Blocked(String),
+}
+
+/// The response to one probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Response {
+    /// A process has accepted the connection, or replied to the datagram.
+    Open,
+    Closed,
+    Rejected,
+    Silent,
+}
+
+/// Sends probes from this machine's overlay address, in the namespace of the calling thread.
+pub(super) struct PortProbe {
+    own: IpAddr,
+    label: String,
+    /// How the local gossip port responds to a datagram. The peers probably have the same setup.
+    own_udp: Option<Response>,
+}
+
+impl PortProbe {
+    /// `own` is the gossip address of this machine, and `label` the cluster label.
+    pub(super) fn new(own: SocketAddr, label: String) -> Self {
+        Self { own: own.ip(), own_udp: ping(own.ip(), own, &label).ok(), label }
+    }
+
+    /// Probes one peer. `is_linux` is false if its system is unknown.
+    pub(super) fn run(&self, peer: SocketAddr, is_linux: bool) -> Verdict {
+        self.try_run(peer, is_linux)
+            .unwrap_or_else(|error| Verdict::Blocked(format!("cannot probe {peer}: {error}")))
+    }
+
+    fn try_run(&self, peer: SocketAddr, is_linux: bool) -> io::Result<Verdict> {
+        let dropped = |protocol| Verdict::Blocked(format!("{protocol} to {peer} gets no response"));
+        let rejected = |protocol| Verdict::Blocked(format!("{protocol} to {peer} is rejected"));
+        let is_open = match connect(self.own, peer, is_linux)? {
+            Response::Open => true,
+            Response::Closed => false,
+            Response::Rejected => return Ok(rejected("TCP")),
+            Response::Silent => return Ok(dropped("TCP")),
+        };
+
+        let is_member = || is_open && memberlist::ping(peer, &self.label, b"", TIMEOUT);
+        Ok(match (ping(self.own, peer, &self.label)?, self.own_udp) {
+            (Response::Rejected, _) => rejected("UDP"),
+            // A member listens for both protocols, unless it has TLS or is behind a proxy.
+            (Response::Closed, Some(Response::Open)) if is_member() => rejected("UDP"),
+            (Response::Open | Response::Closed, _) => Verdict::Passes,
+            // A relay such as socat has the port.
+            (Response::Silent, Some(Response::Silent)) => Verdict::UdpUnknown,
+            (Response::Silent, _) if !is_open || is_member() || memberlist::speaks_tls(peer) => {
+                dropped("UDP")
+            }
+            // A member with another cluster label ignores the ping.
+            (Response::Silent, _) => Verdict::UdpUnknown,
+        })
+    }
+}
+
+/// Returns true if a process accepts TCP connections at an address of this machine.
+pub(super) fn is_listening(own: SocketAddr) -> bool {
+    TcpStream::connect_timeout(&own, TIMEOUT).is_ok()
+}
+
+/// Sends a memberlist ping over UDP. It names no member, so any member acknowledges it.
+fn ping(own: IpAddr, to: SocketAddr, label: &str) -> io::Result<Response> {
+    let socket = UdpSocket::bind((own, 0))?;
+    socket.connect(to)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+
+    let sent = socket.send(&ping_request(label.as_bytes(), b""));
+    Ok(match sent.and_then(|_| socket.recv(&mut [0; 1])).map_err(|error| error.kind()) {
+        Ok(_) => Response::Open,
+        Err(ErrorKind::ConnectionRefused) => Response::Closed,
+        Err(ErrorKind::WouldBlock) => Response::Silent,
+        Err(_) => Response::Rejected,
+    })
+}
+
+/// Opens a TCP connection, and closes it at once.
+fn connect(own: IpAddr, to: SocketAddr, is_linux: bool) -> io::Result<Response> {
+    let socket = TcpStream::from(bound(own, SocketType::STREAM, None)?);
+    sockopt::set_socket_timeout(&socket, Timeout::Send, Some(TIMEOUT))?;
+    if own.is_ipv4() {
+        sockopt::set_ip_tos(&socket, SYN_TOS)?;
+    }
+    let port = socket.local_addr()?.port();
+    // connect(2) has one error for a closed port and for most rejections. Without CAP_NET_RAW,
+    // only the running hushwire can tell them apart.
+    let capture = Capture::start(own, to.ip()).ok();
+
+    Ok(match net::connect(&socket, &to) {
+        Ok(()) => Response::Open,
+        Err(Errno::INPROGRESS | Errno::TIMEDOUT) => Response::Silent,
+        Err(Errno::CONNREFUSED) => match capture.map(|capture| capture.refusal(port)) {
+            Some(Refusal::Icmp) => Response::Rejected,
+            Some(Refusal::Reset { tos: Some(0) }) if is_linux => Response::Rejected,
+            _ => Response::Closed,
+        },
+        Err(_) => Response::Rejected,
+    })
+}
+
+fn bound(own: IpAddr, kind: SocketType, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
+    let family = if own.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?;
+    net::bind(&socket, &SocketAddr::new(own, 0))?;
+    Ok(socket)
+}
+
+/// The packet that has refused a connection.
+enum Refusal {
+    /// The type of service is `None` for IPv6.
+    Reset {
+        tos: Option<u8>,
+    },
+    Icmp,
+}
+
+/// A raw socket that receives a copy of each TCP segment from one peer.
+struct Capture {
+    socket: UdpSocket,
+    is_ipv4: bool,
+}
+
+impl Capture {
+    fn start(own: IpAddr, peer: IpAddr) -> io::Result<Self> {
+        // The methods of `UdpSocket` work for any datagram socket with IP addresses.
+        let socket = UdpSocket::from(bound(own, SocketType::RAW, Some(ipproto::TCP))?);
+        socket.connect((peer, 0))?;
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket, is_ipv4: own.is_ipv4() })
+    }
+
+    /// Returns what has refused the connection from a local port.
+    fn refusal(&self, port: u16) -> Refusal {
+        let mut packet = [0; 128];
+        while self.socket.recv(&mut packet).is_ok() {
+            // With IPv4, a raw socket returns the IP header too, which has at most 60 bytes.
+            let header = if self.is_ipv4 { 4 * usize::from(packet[0] & 0x0f) } else { 0 };
+            let segment = &packet[header..];
+            if segment[2..4] == port.to_be_bytes() && segment[13] & RST != 0 {
+                return Refusal::Reset { tos: self.is_ipv4.then_some(packet[1]) };
+            }
+        }
+        Refusal::Icmp
+    }
+}

@@ -1,0 +1,240 @@
+//! Decides whether the tunnels can carry gossip, for `hushwire wait --tunnels`. It needs no member.
+//!
+//! [`super::port_probe`] tests the direction from this machine to each peer. The other direction
+//! is left to the periodic probes of the running hushwires, so the check waits for their results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use super::joined::own_member;
+use super::port_probe::{self, PortProbe, Verdict};
+use super::witnesses::{Reporters, not_reported};
+use super::{Progress, connectivity, not_loaded};
+use crate::alertmanager::memberlist::Member;
+use crate::alertmanager::observe::observed::Observed;
+use crate::cause::{Cause, Context};
+use crate::config::Peer;
+use crate::config::model::Config;
+use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::health::cluster::{Cluster, GossipPort, Machine};
+use crate::health::state::DaemonState;
+use crate::sys::parallel;
+use crate::tunnel::Trouble;
+
+/// The time within which a running hushwire notices a firewall: three egress probes, 5 s apart.
+const WATCH_TIME: Duration = Duration::from_secs(16);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The state of the check, across polls.
+#[derive(Default)]
+pub(crate) struct TunnelCheck {
+    /// The cluster label, if the user has given one.
+    label: Option<String>,
+    reporters: Reporters,
+    /// The last verdict on each gossip address. Only blocked ones are probed again.
+    verdicts: BTreeMap<SocketAddr, Verdict>,
+    /// Since when no fault has been found.
+    watched_since: Option<Instant>,
+    has_watched: bool,
+}
+
+/// Another machine with which this one will gossip.
+struct Target<'a> {
+    member: Member,
+    machine: &'a Machine,
+}
+
+impl TunnelCheck {
+    pub(crate) fn with_label(label: Option<String>) -> Self {
+        Self { label, ..Self::default() }
+    }
+
+    /// Returns the time that the check needs on top of the command's timeout.
+    pub(crate) fn extra_time(&self) -> Duration {
+        if self.has_watched { WATCH_TIME + POLL_INTERVAL } else { Duration::ZERO }
+    }
+
+    /// Forgets what has passed, because the tunnels or their configuration have changed.
+    pub(crate) fn restart(&mut self) {
+        self.verdicts.clear();
+        self.watched_since = None;
+    }
+
+    /// Checks the tunnels once. Must be called in the network namespace of the interface.
+    pub(crate) fn poll(&mut self, config: &Config, status: &DaemonState, now: Instant) -> Progress {
+        let mut progress = Progress { pause: POLL_INTERVAL, ..Progress::default() };
+        progress.missing = unusable_tunnels(config, status);
+        if !progress.missing.is_empty() {
+            self.restart();
+            return progress;
+        }
+        let Some(own) = own_member(config).filter(|_| config.member_count() > 1) else {
+            progress.unchecked.push("firewalls: this machine gossips with no other".to_owned());
+            return progress;
+        };
+        let cluster = match fetch_cluster(&status.interface.name) {
+            Ok(cluster) => cluster,
+            Err(error) => return Progress { missing: vec![error.to_string()], ..progress },
+        };
+
+        // In a cluster of containers, a peer gets its interface only when its container starts.
+        let (absent, targets): (Vec<_>, Vec<_>) = targets(config, &cluster)
+            .partition(|it| status.interface.netns.is_some() && is_detached(it.machine));
+        for Target { member: Member { name, .. }, .. } in absent {
+            progress.unchecked.push(format!(
+                "the firewall of {name}, which has no overlay interface yet; run this there once \
+                 its container runs"
+            ));
+        }
+
+        // Probe despite a reported firewall: a response shows both machines that it was opened.
+        self.probe(own.address, &status.interface.name, &targets);
+        progress.missing = reported_faults(config, &cluster, &targets);
+        if progress.missing.is_empty() {
+            self.add_verdicts(&targets, &status.interface.name, &mut progress);
+        } else {
+            self.verdicts.clear();
+        }
+
+        if progress.missing.is_empty() {
+            progress.missing = self.watch(&own, status, &targets, now);
+        } else {
+            self.watched_since = None;
+        }
+        progress
+    }
+
+    /// Probes the gossip ports that have not passed yet.
+    fn probe(&mut self, own: SocketAddr, interface: &str, targets: &[Target<'_>]) {
+        self.verdicts.retain(|_, verdict| !matches!(verdict, Verdict::Blocked(_)));
+        let is_due = |target: &&Target<'_>| !self.verdicts.contains_key(&target.member.address);
+        let due: Vec<_> = targets.iter().filter(is_due).collect();
+        if due.is_empty() {
+            return;
+        }
+
+        let label = self.label.clone().or_else(|| Observed::at(&[own.ip()], own.port()).label());
+        let label = label.or_else(|| fetch_label(interface)).unwrap_or_default();
+        let probe = PortProbe::new(own, label);
+        self.verdicts.extend(parallel::map(due, |Target { member, machine }| {
+            // Only hushwire sends reports, and it runs only on Linux.
+            (member.address, probe.run(member.address, machine.report.is_some()))
+        }));
+    }
+
+    fn add_verdicts(&self, targets: &[Target<'_>], interface: &str, progress: &mut Progress) {
+        for Target { member: Member { name, address }, .. } in targets {
+            match &self.verdicts[address] {
+                Verdict::Passes => {}
+                Verdict::UdpUnknown => progress.unchecked.push(format!(
+                    "UDP to {name}, where a proxy or a member with another label may have the port"
+                )),
+                Verdict::Blocked(observed) => progress.missing.push(format!(
+                    "{observed}: allow {interface} in the firewalls of {name} and this machine"
+                )),
+            }
+        }
+    }
+
+    /// Returns what the running hushwires have yet to confirm.
+    fn watch(
+        &mut self,
+        own: &Member,
+        status: &DaemonState,
+        targets: &[Target<'_>],
+        now: Instant,
+    ) -> Vec<String> {
+        let mut missing = Vec::new();
+        for Target { machine, .. } in targets {
+            if self.reporters.awaits(&machine.public_key, machine.report.is_some()) {
+                missing.push(not_reported(machine.label()));
+            }
+        }
+
+        let Member { name, address } = own;
+        match status.interface.gossip_port {
+            GossipPort::Dropped => missing.push(firewall(Cause::IngressFirewall, name)),
+            GossipPort::Unknown => missing.push(format!("the probe of {address} has no result")),
+            GossipPort::Closed if port_probe::is_listening(*address) => missing.push(format!(
+                "TCP from the tunnel to {address} is rejected: allow {} in this machine's firewall",
+                status.interface.name
+            )),
+            GossipPort::Closed | GossipPort::Open => {}
+        }
+
+        self.has_watched = true;
+        let watched = now - *self.watched_since.get_or_insert(now);
+        if missing.is_empty() && watched < WATCH_TIME {
+            let left = (WATCH_TIME - watched).as_secs_f64().ceil();
+            missing.push(format!("the firewall probes need another {left} s"));
+        }
+        missing
+    }
+}
+
+/// Returns why the file's peers are not all up, or may not gossip.
+fn unusable_tunnels(config: &Config, status: &DaemonState) -> Vec<String> {
+    let mut missing = Vec::new();
+    if config.peers.is_empty() {
+        missing.push(format!("{} has no other machine", config.path.display()));
+    }
+    if !config.allows_gossip() {
+        missing.push(Cause::FilterBlocksGossip.message(Context::default()));
+    }
+
+    for peer in &config.peers {
+        match status.peers.iter().find(|running| has_key(peer, &running.public_key)) {
+            None => missing.push(not_loaded(&peer.label())),
+            Some(running) if !running.up => {
+                missing.push(format!("{} is {}", peer.label(), status.describe(running)));
+            }
+            Some(_) => {}
+        }
+    }
+    missing
+}
+
+fn targets<'a>(config: &Config, cluster: &'a Cluster) -> impl Iterator<Item = Target<'a>> {
+    config.peers.iter().filter(|peer| peer.has_alertmanager).filter_map(|peer| {
+        let machine = cluster.machines.iter().find(|it| has_key(peer, &it.public_key))?;
+        let address = (config.address_of(peer)?, config.gossip_port()).into();
+        Some(Target { member: Member { name: peer.label(), address }, machine })
+    })
+}
+
+/// Returns the faults that the machines report. A located firewall replaces its symptoms.
+fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -> Vec<String> {
+    let is_own = |it: &&Machine| it.public_key.parse().ok() == config.interface.public_key;
+    let own = cluster.machines.iter().filter(is_own);
+    let machines: Vec<_> = own.chain(targets.iter().map(|target| target.machine)).collect();
+
+    let mut firewalls = BTreeSet::new();
+    for machine in &machines {
+        for view in machine.report.iter().flat_map(|report| &report.peers) {
+            let cause = match view.trouble {
+                Some(Trouble::FirewallIn) => Cause::IngressFirewall,
+                Some(Trouble::FirewallOut) => Cause::EgressFirewall,
+                _ => continue,
+            };
+            firewalls.insert(firewall(cause, machine.label()));
+        }
+    }
+    match firewalls.is_empty() {
+        true => connectivity::pairs(&machines).broken,
+        false => Vec::from_iter(firewalls),
+    }
+}
+
+fn firewall(cause: Cause, machine: &str) -> String {
+    let message = cause.message(Context { machine, ..Context::default() });
+    format!("{message}: `hushwire doctor` on {machine} prints the rule to add")
+}
+
+fn has_key(peer: &Peer, key: &str) -> bool {
+    key.parse().is_ok_and(|key| peer.has_key(&key))
+}
+
+fn is_detached(machine: &Machine) -> bool {
+    machine.report.as_ref().is_some_and(|report| !report.attached)
+}

@@ -1,0 +1,57 @@
+//! Follows the configuration file of a running hushwire, which can change while `wait` runs.
+
+use std::path::PathBuf;
+
+use super::{Environment, Failure, read_or_last_known_good};
+use crate::config::model::Config;
+use crate::config::{self, loader};
+use crate::health::status::Status;
+
+/// The configuration as it was last read.
+#[derive(Default)]
+pub(super) struct RunningConfig {
+    last: Option<(Source, Config)>,
+}
+
+/// The inputs whose change makes the configuration outdated.
+#[derive(PartialEq)]
+struct Source {
+    path: PathBuf,
+    text: Option<String>,
+    /// A reload can also change the private key and the last good copy.
+    loaded_hash: u64,
+    public_key: String,
+}
+
+impl RunningConfig {
+    /// Returns the present configuration, which `option` needs, and true if it was read anew.
+    pub(super) fn refresh(
+        &mut self,
+        status: &Status,
+        option: &str,
+        environment: &Environment,
+    ) -> Result<(&Config, bool), Failure> {
+        let Some(running) = &status.configuration else {
+            let text = format!("{option} needs a configuration file, and this interface has none");
+            return Err(Failure::failed(text));
+        };
+        let source = Source {
+            path: running.path.clone(),
+            text: config::read(&running.path).ok(),
+            loaded_hash: running.hash,
+            public_key: status.interface.public_key.clone(),
+        };
+        let read = || {
+            let parse = |text: &str| loader::parse(text, &running.path, &environment.config);
+            read_or_last_known_good(&running.path, environment, parse).map(|(config, _)| config)
+        };
+
+        let (current, is_new) = match self.last.take() {
+            None => ((source, read()?), true),
+            Some(last) if last.0 == source => (last, false),
+            // The file or the key may be half written, so the next poll tries again.
+            Some(last) => read().map_or((last, false), |config| ((source, config), true)),
+        };
+        Ok((&self.last.insert(current).1, is_new))
+    }
+}
