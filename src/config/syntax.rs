@@ -62,7 +62,8 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         );
     }
 
-    // The parser treats every value that begins with t or f as a boolean.
+    // The parser reports "invalid boolean" for any unquoted value that begins with t or f, so check
+    // whether a boolean was really meant.
     let word = after.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
     let is_boolean =
         ["true", "false"].into_iter().any(|boolean| word.eq_ignore_ascii_case(boolean));
@@ -86,7 +87,8 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
             problem,
             "merge the two sections, or delete one; only [[peer]] may be repeated",
         ),
-        // If the list is unterminated, the position is on the next line.
+        // For a list without its `]`, the parser points at the next line. Point at the end of the
+        // last value instead.
         "missing comma between array elements" => {
             let hint = "write a comma between two values, and ] after the last";
             not_toml(before.trim_end().len(), problem, hint)
@@ -102,7 +104,7 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
             "text without quotes",
             "write key = \"text\" or key = [\"text\", \"text\"]",
         ),
-        // An address without quotes begins like a number.
+        // The parser takes an unquoted IP address for a malformed number.
         "invalid float" => {
             let at = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || c == '.').len();
             not_toml(
