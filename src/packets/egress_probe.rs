@@ -38,7 +38,9 @@ pub async fn send(
     }
     // The loop sends them itself, so that it expects each one and wakes up only once.
     let send = move |device: &mut Device, now| {
-        probes.iter().for_each(|(socket, members)| send_from(socket, members, device));
+        for (socket, members) in &probes {
+            send_from(socket, members, device);
+        }
         device.retransmit_lost_syns(now);
     };
     packets.with(send).await

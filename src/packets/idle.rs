@@ -67,10 +67,10 @@ impl IdleWatch {
             watchdog::feed(&self.watchdog);
         }
         let was_calm = std::mem::replace(&mut self.is_calm, device.is_calm(now));
-        if !(was_calm && self.is_calm) {
-            self.alarms.health.notify_one();
-        } else {
+        if was_calm && self.is_calm {
             device.probe_ingress_again(now);
+        } else {
+            self.alarms.health.notify_one();
         }
     }
 

@@ -287,8 +287,10 @@ impl PacketLoop {
             }
             let is_alone = ready.len() == 1;
             for event in ready.drain(..) {
+                if self.is_ended {
+                    break;
+                }
                 match event.data.u64() {
-                    _ if self.is_ended => {}
                     // A command of this round has paused it.
                     TUN if self.is_tun_paused => {}
                     TUN => self.read(now, is_alone),
@@ -302,7 +304,9 @@ impl PacketLoop {
             self.device.handle_timeout(now);
             self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
             self.seal_bulk(now);
-            self.idle.iter_mut().for_each(|idle| idle.look(now, &mut self.device));
+            if let Some(idle) = &mut self.idle {
+                idle.look(now, &mut self.device);
+            }
             // `receive` has written its packets. Commands and the device itself may have queued others.
             self.write(now);
             self.send(now);
@@ -367,7 +371,8 @@ impl PacketLoop {
     /// Seals a small packet at once, and queues a large one.
     fn seal_or_queue(&mut self, now: Instant, mut packet: Packet) {
         if !self.bulk.must_wait(&packet.offload, &packet.headers) {
-            return self.seal(now, packet, false);
+            self.seal(now, packet, false);
+            return;
         }
         let used = tun::HEADROOM + packet.headers.length;
         self.buffers.queued(now, &mut packet.buffer, used, self.bulk.len());
@@ -439,7 +444,10 @@ impl PacketLoop {
             let received = match udp.recv(socket, &mut self.received) {
                 Ok(Some(received)) => received,
                 Ok(None) => return,
-                Err(error) => return debug!(%error, "cannot receive datagrams"),
+                Err(error) => {
+                    debug!(%error, "cannot receive datagrams");
+                    return;
+                }
             };
             trace!(from = %received.from.address, bytes = received.len(), "datagrams received");
             let (contents, size) = received.burst();
@@ -474,7 +482,9 @@ impl PacketLoop {
                 trace!(?written, "packet not written to the TUN");
                 self.tun_lost.get_or_insert(now);
                 failed += packet.packets();
-                resets.extend(packet.parts().next().filter(|_| must_reset).and_then(reset::of));
+                if must_reset && let Some(reset) = packet.parts().next().and_then(reset::of) {
+                    resets.push(reset);
+                }
             }
         }
         for reset in resets {
@@ -490,7 +500,9 @@ impl PacketLoop {
     /// Runs the commands that were sent until then. An endless supply would hold up all packets.
     #[cold]
     fn run_commands(&mut self, now: Instant) {
-        self.idle.iter_mut().for_each(|idle| idle.command_received(now));
+        if let Some(idle) = &mut self.idle {
+            idle.command_received(now);
+        }
         let mut count = [0; 8];
         let _ = rustix::io::read(&*self.wake, &mut count);
         for _ in 0..u64::from_ne_bytes(count) {

@@ -43,12 +43,16 @@ impl Timer {
 
     /// Makes the next wait end at a time, or never. Returns the timeout that it needs for that.
     pub(super) fn prepare(&mut self, now: Instant, until: Option<Instant>) -> Option<Timespec> {
-        let left =
-            until.filter(|_| self.is_quiet()).map(|until| until.saturating_duration_since(now));
         // Before Linux 5.11, a timeout must fit into an int of milliseconds.
-        let left = left.filter(|left| left.as_secs() < 3600);
-        self.set(now, until.filter(|_| left.is_none()));
-        (left? + QUIET_SLACK).try_into().ok()
+        if self.is_quiet()
+            && let Some(left) = until.map(|until| until.saturating_duration_since(now))
+            && left.as_secs() < 3600
+        {
+            self.set(now, None);
+            return (left + QUIET_SLACK).try_into().ok();
+        }
+        self.set(now, until);
+        None
     }
 
     /// Sets the time, or none.

@@ -144,17 +144,20 @@ impl Device {
     ) {
         self.probes.tun_packet_read();
         let Some(id) = self.allowed_ips.route(headers.destination) else {
-            return self.drops.count(DropReason::NoPeer);
+            self.drops.count(DropReason::NoPeer);
+            return;
         };
         if self.is_own_datagram(headers) {
-            return self.drops.count(DropReason::RoutingLoop);
+            self.drops.count(DropReason::RoutingLoop);
+            return;
         }
         let Some(Role { is_gossip, step }) = self.watch_gossip(now, id, offload, headers, packet)
         else {
             return;
         };
         let Ok(mut segments) = Segments::new(offload, headers, packet) else {
-            return self.drops.count(DropReason::MalformedPacket);
+            self.drops.count(DropReason::MalformedPacket);
+            return;
         };
         let mut segment = std::mem::take(&mut self.segment);
         let must_mark = must_slow_down && headers.ecn != Ecn::NotCapable;
@@ -174,9 +177,11 @@ impl Device {
                 if let Some(step) = step {
                     cx.probes.step_sent(now, id, peer.last_heard(), step, packet);
                 }
-                if is_gossip || segments.is_done() || !peer.send_segment(cx, packet) {
-                    peer.send(cx, packet, is_gossip);
+                let can_skip_timers = !is_gossip && !segments.is_done();
+                if can_skip_timers && peer.send_segment(cx, packet) {
+                    continue;
                 }
+                peer.send(cx, packet, is_gossip);
             }
         });
         self.segment = segment;
@@ -186,6 +191,9 @@ impl Device {
     ///
     /// It would be sealed again and again (kernel: socket.c, `send4`, `ELOOP`).
     fn is_own_datagram(&self, headers: &Headers) -> bool {
+        if headers.protocol != ip::UDP {
+            return false;
+        }
         let is_endpoint = |port: Option<u16>| {
             let mut endpoints = self.peers.iter().flat_map(|(_, peer)| peer.path().rotation());
             endpoints.any(|Endpoint { address, .. }| {
@@ -194,7 +202,6 @@ impl Device {
             })
         };
         match headers.ports {
-            _ if headers.protocol != ip::UDP => false,
             Some((source, destination)) => {
                 Some(source) == self.listen_port && is_endpoint(Some(destination))
             }
@@ -359,8 +366,11 @@ impl Device {
         let id = self.peers.id_of_receiver(receiver)?;
         self.admit(now, from, response)?;
         self.with_peer(now, id, |peer, cx| {
-            peer.with_receiver(receiver, |peer| peer.receive_response(cx, from, response))
-                .unwrap_or_else(|reason| count_drop(peer, reason));
+            let result =
+                peer.with_receiver(receiver, |peer| peer.receive_response(cx, from, response));
+            if let Err(reason) = result {
+                count_drop(peer, reason);
+            }
         });
         Ok(())
     }
@@ -373,8 +383,10 @@ impl Device {
         receiver: u32,
     ) -> Result<(), DropReason> {
         self.with_peer(now, self.peers.id_of_receiver(receiver)?, |peer, _| {
-            peer.with_receiver(receiver, |peer| peer.receive_cookie_reply(reply))
-                .unwrap_or_else(|reason| count_drop(peer, reason));
+            let result = peer.with_receiver(receiver, |peer| peer.receive_cookie_reply(reply));
+            if let Err(reason) = result {
+                count_drop(peer, reason);
+            }
         });
         Ok(())
     }
@@ -590,7 +602,9 @@ impl Device {
             return;
         }
         let id = self.peers.get_or_insert(key, || Peer::new(key, now, self.gossip.as_ref()));
-        if self.peers.get_mut(id).is_some_and(|peer| peer.set_preshared_key(preshared_key)) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let must_renew = peer.set_preshared_key(preshared_key);
+        if must_renew {
             self.renew_sessions(now, id);
             self.start(now, id);
         }
@@ -642,7 +656,9 @@ impl Device {
     /// Removes every peer.
     pub fn remove_peers(&mut self) {
         let keys: Vec<_> = self.peers.iter().map(|(_, peer)| peer.public_key()).collect();
-        keys.iter().for_each(|key| self.remove_peer(key));
+        for key in &keys {
+            self.remove_peer(key);
+        }
     }
 
     /// Sets the configured UDP addresses of a peer, in order of preference.
@@ -857,10 +873,10 @@ impl Device {
         let mut ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
         let is_gossip = ports.any(|port| headers.may_be_udp_to(*port));
         let step = self.gossip_port().and_then(|port| Step::of(headers, packet, port));
-        if is_gossip && self.probes.intercept_egress(id, headers)
-            || step.is_some()
-                && self.probes.intercept_ingress(id, headers, packet, &mut self.packets)
-        {
+        if is_gossip && self.probes.intercept_egress(id, headers) {
+            return None;
+        }
+        if step.is_some() && self.probes.intercept_ingress(id, headers, packet, &mut self.packets) {
             return None;
         }
         let step = step.filter(|step| self.is_between_members(id, headers.source, *step));

@@ -85,7 +85,7 @@ impl HandshakeLimiter {
     /// [`DropReason::UnderLoad`] if the source has sent too many of these as well.
     pub(super) fn check_proven(&mut self, now: Instant, source: IpAddr) -> Result<(), DropReason> {
         let (_, proven) = self.slot(source).ok_or(DropReason::UnderLoad)?;
-        proven.take_token(now, &PER_PROVEN_SOURCE).then_some(()).ok_or(DropReason::UnderLoad)
+        if proven.take_token(now, &PER_PROVEN_SOURCE) { Ok(()) } else { Err(DropReason::UnderLoad) }
     }
 
     fn slot(&mut self, source: IpAddr) -> Option<&mut (TokenBucket, TokenBucket)> {

@@ -245,8 +245,9 @@ impl Evidence {
         has_session: bool,
     ) -> Condition {
         let deaf = self.deaf_since(now);
-        let is_silent = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT
-            || lacks_path && now >= heard + NO_PATH_TIMEOUT;
+        let is_unanswered = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT;
+        let is_unreachable = lacks_path && now >= heard + NO_PATH_TIMEOUT;
+        let is_silent = is_unanswered || is_unreachable;
         let down_since = deaf.or((is_silent || !has_session).then_some(heard));
         let is_certain = |symptom: &Symptom| match symptom.cause {
             Cause::CopiedKey | Cause::DisallowedSource => true,

@@ -85,9 +85,10 @@ impl Keyring {
         mut allocate: impl FnMut() -> u32,
     ) {
         for slot in std::iter::once(&mut self.active).chain(&mut self.standby) {
-            let preshared_key = match slot.is_second {
-                false => self.preshared_key.as_ref(),
-                true => self.second_preshared_key.as_ref(),
+            let preshared_key = if slot.is_second {
+                self.second_preshared_key.as_ref()
+            } else {
+                self.preshared_key.as_ref()
             };
             slot.sessions = identity.filter(|_| !slot.key.is_low_order()).map(|identity| {
                 let mut sessions =
@@ -104,7 +105,9 @@ impl Keyring {
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         let mut any_left = false;
         for slot in std::iter::once(&mut self.active).chain(&mut self.standby) {
-            any_left |= slot.sessions.as_mut().is_some_and(|sessions| sessions.expire(now));
+            if let Some(sessions) = &mut slot.sessions {
+                any_left |= sessions.expire(now);
+            }
         }
         any_left
     }

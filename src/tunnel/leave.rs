@@ -133,7 +133,8 @@ impl LocalMember {
         packet: &[u8],
     ) -> SegmentVerdict {
         let Some((from, to)) = headers.ports else { return SegmentVerdict::Pass };
-        if from != port && to != port || self.own != Some(headers.source) {
+        let has_gossip_port = from == port || to == port;
+        if !has_gossip_port || self.own != Some(headers.source) {
             return SegmentVerdict::Pass;
         }
         let connection = (from, SocketAddr::new(headers.destination, to));
@@ -210,7 +211,7 @@ impl LocalMember {
             // A member always lists itself. A new process knows no other member yet, unless gossip has reached it
             // before its join. Then its name is the first new one since the port was closed.
             let is_new = node.is_alive() && !self.names.contains_key(&node.name);
-            if nodes == 1 || awaits_successor && is_new {
+            if nodes == 1 || (awaits_successor && is_new) {
                 awaits_successor = false;
                 self.replace(now, &node.name);
             }

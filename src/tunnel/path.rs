@@ -175,7 +175,10 @@ impl PathSelector {
                 && (is_lossy || self.is_preferred(it.address, current))
                 && self.hold_downs.get(&it.address).is_none_or(|until| now >= *until)
         });
-        let address = candidate.filter(|_| self.active_connection(now).is_none())?.address;
+        let address = candidate?.address;
+        if self.uses_tcp(now) {
+            return None;
+        }
         debug!(to = %address, is_lossy, "trying another endpoint");
         self.hold_down(address, now + TRIAL_INTERVAL);
         self.trial = Some(address);

@@ -103,7 +103,8 @@ impl Peer {
     pub(super) fn send(&mut self, cx: &mut Context<'_>, packet: &[u8], is_gossip: bool) {
         // Gossip waits even without an endpoint: a TCP connection may be about to be replaced.
         if !is_gossip && !self.path.has_destination(cx.now) {
-            return self.drops.count(DropReason::NoEndpoint);
+            self.drops.count(DropReason::NoEndpoint);
+            return;
         }
         let is_sent =
             if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
@@ -129,8 +130,8 @@ impl Peer {
     /// Seals and queues a segment of a large packet, and leaves the timers to its last one. Returns false without a session.
     pub(super) fn send_segment(&mut self, cx: &mut Context<'_>, segment: &[u8]) -> bool {
         let purpose = Purpose::Data { is_overdue: self.timers.is_overdue(cx.now) };
-        let to = self.path.select(cx.now, purpose);
-        let Some((to, len)) = to.and_then(|to| Some((to, self.encrypt(cx, segment)?))) else {
+        let Some(to) = self.path.select(cx.now, purpose) else { return false };
+        let Some(len) = self.encrypt(cx, segment) else {
             return false;
         };
         self.queue_untimed(cx, to, Ecn::of(segment), len);
@@ -166,7 +167,9 @@ impl Peer {
 
     /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
     pub(super) fn send_query(&mut self, cx: &mut Context<'_>, packet: &[u8]) {
-        self.counters.tx_packets += u64::from(self.seal(cx, packet));
+        if self.seal(cx, packet) {
+            self.counters.tx_packets += 1;
+        }
     }
 
     /// Resends the gossip that the peer has missed.
@@ -181,10 +184,12 @@ impl Peer {
             return;
         }
         if !self.has_session(cx.now) || !self.path.has_destination(cx.now) {
-            return self.resend.postpone();
+            self.resend.postpone();
+            return;
         }
         if self.path.awaits_report(cx.now) {
-            return self.timers.batch_wanted(cx.now);
+            self.timers.batch_wanted(cx.now);
+            return;
         }
         let [lost, repeats] = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
         if !lost.is_empty() {
@@ -203,7 +208,8 @@ impl Peer {
     /// Seals and queues a packet, or a keepalive if it is empty. Returns false without a session.
     fn seal(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
         let purpose = Purpose::Data { is_overdue: self.timers.is_overdue(cx.now) };
-        self.path.select(cx.now, purpose).is_some_and(|to| self.seal_to(cx, to, packet))
+        let Some(to) = self.path.select(cx.now, purpose) else { return false };
+        self.seal_to(cx, to, packet)
     }
 
     fn seal_to(&mut self, cx: &mut Context<'_>, to: Endpoint, packet: &[u8]) -> bool {
@@ -284,7 +290,9 @@ impl Peer {
             // The peer has used the session as soon as it had our response.
             let responded = self.keys.last_initiation().map(|(at, _)| at);
             self.timers.confirmed(cx.now, responded);
-            responded.iter().for_each(|at| self.resets.set_round_trip(cx.now - *at));
+            if let Some(at) = responded {
+                self.resets.set_round_trip(cx.now - at);
+            }
             self.established(cx);
         }
         self.resend_lost(cx);
@@ -295,7 +303,8 @@ impl Peer {
         if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
             self.want_handshake(cx);
         }
-        if matches!(opened, Opened::Packet(_)) || cx.has_gossip && pause != Pause::None {
+        let is_back = cx.has_gossip && pause != Pause::None;
+        if matches!(opened, Opened::Packet(_)) || is_back {
             self.timers.ack_wanted(cx.now);
         }
         self.keep_fresh(cx, REKEY_AFTER_TIME_RECEIVING);
@@ -351,7 +360,7 @@ impl Peer {
     fn received(&mut self, cx: &mut Context<'_>, from: Endpoint, len: usize) {
         self.counters.rx_bytes += len as u64;
         if from.stream.is_none() {
-            let source = from.source.filter(|_| !self.timers.is_source_changing(cx.now));
+            let source = if self.timers.is_source_changing(cx.now) { None } else { from.source };
             self.path.roam(cx.now, Endpoint { source, ..from });
         }
         self.resend.acknowledge(cx.now, self.timers.is_set(Timer::Missing));
@@ -433,9 +442,10 @@ impl Peer {
 
     fn initiate_at(&mut self, cx: &mut Context<'_>, to: Endpoint) {
         // A peer responds to only one of two initiations in a row, so preshared keys take turns.
-        match self.keys.has_two_preshared_keys() && self.keys.is_mismatched() {
-            true => self.with_standby_key(|peer| peer.send_initiation(cx, to)),
-            false => self.send_initiation(cx, to),
+        if self.keys.has_two_preshared_keys() && self.keys.is_mismatched() {
+            self.with_standby_key(|peer| peer.send_initiation(cx, to));
+        } else {
+            self.send_initiation(cx, to);
         }
         if self.keys.has_two_public_keys()
             && (self.timers.is_silent(cx.now) || !self.has_session(cx.now))
@@ -479,9 +489,11 @@ impl Peer {
             }
         })?;
         self.timers.response_received(cx.now, round_trip.as_ref().map(|it| it.time));
-        round_trip.iter().for_each(|it| self.resets.set_round_trip(it.time));
-        if let Some(RoundTrip { time, is_exact: true }) = round_trip {
-            self.round_trip = Some(time);
+        if let Some(RoundTrip { time, is_exact }) = round_trip {
+            self.resets.set_round_trip(time);
+            if is_exact {
+                self.round_trip = Some(time);
+            }
         }
         self.heard_on(cx, &from);
         self.received(cx, from, response.len());
@@ -507,9 +519,10 @@ impl Peer {
         from: Endpoint,
         initiation: &[u8],
     ) -> Result<(), DropReason> {
-        let result = match self.keys.key() == key {
-            true => self.respond(cx, from, initiation),
-            false => self.with_standby_key(|peer| peer.respond(cx, from, initiation)),
+        let result = if self.keys.key() == key {
+            self.respond(cx, from, initiation)
+        } else {
+            self.with_standby_key(|peer| peer.respond(cx, from, initiation))
         };
         if result.is_ok() && self.keys.has_two_preshared_keys() {
             self.with_standby_key(|peer| peer.respond_again(cx, from, initiation));
@@ -596,7 +609,7 @@ impl Peer {
             self.unconnected_since = cx.now;
             cx.probes.tunnel_interrupted(cx.id);
         }
-        if let Some(endpoint) = self.path.udp_endpoint().filter(|_| was_down) {
+        if was_down && let Some(endpoint) = self.path.udp_endpoint() {
             let (peer, endpoint) = (self.public_key, endpoint.address);
             cx.events.push_back(Event::Established { peer, endpoint });
         }
@@ -813,7 +826,9 @@ impl Peer {
         if !packets.is_empty() {
             debug!(peer = %self.public_key, "no response: gossip connection attempts ended");
         }
-        packets.iter().for_each(|packet| cx.packets.inject(packet));
+        for packet in &packets {
+            cx.packets.inject(packet);
+        }
     }
 
     // State.

@@ -38,7 +38,10 @@ impl PeerTable {
 
     /// Gives a peer a second key. Returns false if that key is taken.
     pub(super) fn add_key(&mut self, id: PeerId, key: PublicKey) -> bool {
-        let Some(peer) = self.peers.get_mut(&id).filter(|_| !self.by_key.contains_key(&key)) else {
+        if self.by_key.contains_key(&key) {
+            return false;
+        }
+        let Some(peer) = self.peers.get_mut(&id) else {
             return false;
         };
         peer.set_standby_key(key);

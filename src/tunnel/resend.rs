@@ -107,7 +107,11 @@ impl ResendBuffer {
     /// Keeps a packet until it is acknowledged.
     pub(super) fn push(&mut self, created: Instant, packet: Vec<u8>) {
         while self.due.len() + self.pending.len() >= MAX_PACKETS {
-            self.due.pop_front().or_else(|| self.pending.pop_front());
+            if self.due.is_empty() {
+                self.pending.pop_front();
+            } else {
+                self.due.pop_front();
+            }
             self.expired += 1;
         }
         self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });

@@ -161,7 +161,8 @@ impl Resets {
         let is_joining = self.join_started.is_some();
         let mut packets = Vec::new();
         self.attempts.retain(|&Attempt { syn, sent }| {
-            if !(is_join_over || ends_early && now >= sent + CONNECT_TIME) {
+            let must_end = is_join_over || (ends_early && now >= sent + CONNECT_TIME);
+            if !must_end {
                 return true;
             }
             // In a cluster of two, no check passes without this member, whatever the error.

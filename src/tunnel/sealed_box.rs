@@ -52,9 +52,9 @@ fn with_key<T>(
         return None;
     }
     let mut hash = Blake2s256::new_with_prefix(LABEL);
-    [shared.as_bytes(), sender.as_bytes(), recipient.as_bytes()]
-        .iter()
-        .for_each(|it| hash.update(it));
+    for part in [shared.as_bytes(), sender.as_bytes(), recipient.as_bytes()] {
+        hash.update(part);
+    }
     let key: Zeroizing<[u8; KEY_LEN]> = Zeroizing::new(hash.finalize().into());
     let key = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &*key).ok()?);
     run(&key, Nonce::assume_unique_for_key(NONCE))

@@ -367,8 +367,10 @@ impl Sessions {
             .and_then(Option::as_mut)
             .filter(|session| session.index == receiver)
             .ok_or(DropReason::UnknownIndex)?;
-        let counter = message::counter(data).filter(|_| now < session.usable_until);
-        let counter = counter.ok_or(DropReason::SessionExpired)?;
+        if now >= session.usable_until {
+            return Err(DropReason::SessionExpired);
+        }
+        let counter = message::counter(data).ok_or(DropReason::SessionExpired)?;
         // `Tunn` panics if `out` is too short.
         if out.len() < data.len() {
             return Err(DropReason::MalformedMessage);

@@ -192,10 +192,14 @@ impl Timers {
 
     /// Handles a new interval of persistent keepalives, in seconds; 0 turns them off. The first one is sent at once.
     pub(super) fn keepalive_changed(&mut self, now: Instant, seconds: u16) {
-        match std::mem::replace(&mut self.persistent_keepalive, seconds) {
-            _ if seconds == 0 => self.clear(Timer::PersistentKeepalive),
-            0 => self.set(Timer::PersistentKeepalive, now),
-            _ => self.set(Timer::PersistentKeepalive, now + Duration::from_secs(seconds.into())),
+        let was_off = self.persistent_keepalive == 0;
+        self.persistent_keepalive = seconds;
+        if seconds == 0 {
+            self.clear(Timer::PersistentKeepalive);
+        } else if was_off {
+            self.set(Timer::PersistentKeepalive, now);
+        } else {
+            self.set(Timer::PersistentKeepalive, now + Duration::from_secs(seconds.into()));
         }
     }
 
@@ -247,14 +251,19 @@ impl Timers {
     /// Handles an initiation that was sent to one of several addresses, which are tried in turn.
     pub(super) fn initiated(&mut self, now: Instant, addresses: usize, rng: &mut fastrand::Rng) {
         let tried = self.attempts as usize + 1;
-        let delay = match tried / addresses.max(1) {
-            _ if !tried.is_multiple_of(addresses.max(1)) => NEXT_ENDPOINT_DELAY,
+        let delay = if !tried.is_multiple_of(addresses.max(1)) {
+            NEXT_ENDPOINT_DELAY
+        } else if self.responds_slowly && !self.is_silent(now) {
             // The session still works, so there is time to measure how long the response takes.
-            _ if self.responds_slowly && !self.is_silent(now) => REKEY_TIMEOUT,
-            1 => FIRST_RETRY,
-            2 if self.persistent_keepalive == 0 => SECOND_RETRY,
-            _ if self.persistent_keepalive == 0 => REKEY_TIMEOUT + jitter(rng),
-            _ => KEEPALIVE_RETRY + jitter(rng),
+            REKEY_TIMEOUT
+        } else {
+            let rounds = tried / addresses.max(1);
+            match rounds {
+                1 => FIRST_RETRY,
+                2 if self.persistent_keepalive == 0 => SECOND_RETRY,
+                _ if self.persistent_keepalive == 0 => REKEY_TIMEOUT + jitter(rng),
+                _ => KEEPALIVE_RETRY + jitter(rng),
+            }
         };
         self.set(Timer::Retry, now + delay);
         self.attempts = self.attempts.saturating_add(1);
@@ -357,10 +366,12 @@ impl Timers {
     /// Handles transport data of the peer: a packet or a keepalive. Returns how long it had sent nothing.
     pub(super) fn heard(&mut self, now: Instant, is_keepalive: bool) -> Pause {
         let is_away = self.last_heard.is_some_and(|at| now >= at + AWAY_AFTER);
-        let pause = match self.is_silent(now) {
-            _ if is_away => Pause::Away,
-            true => Pause::Silent,
-            false => Pause::None,
+        let pause = if is_away {
+            Pause::Away
+        } else if self.is_silent(now) {
+            Pause::Silent
+        } else {
+            Pause::None
         };
         self.last_heard = Some(now);
         // A passive peer sends single keepalives, too: 10 s after a packet that it has not responded to.
@@ -378,9 +389,10 @@ impl Timers {
 
     /// Handles a gap in the peer's counters, or the arrival of the last missing datagram.
     pub(super) fn missing_changed(&mut self, now: Instant, is_missing: bool) {
-        match is_missing {
-            true => self.set_once(Timer::Missing, now + REORDER_WINDOW),
-            false => self.clear(Timer::Missing),
+        if is_missing {
+            self.set_once(Timer::Missing, now + REORDER_WINDOW);
+        } else {
+            self.clear(Timer::Missing);
         }
     }
 
@@ -406,10 +418,13 @@ impl Timers {
 
     /// Restarts the interval of the persistent keepalive. A device with gossip sends more of them to a silent peer.
     pub(super) fn restart_keepalive(&mut self, now: Instant, has_session: bool) {
-        let interval = match self.persistent_keepalive {
-            0 => return,
-            _ if has_session && self.is_overdue(now) => SILENT_KEEPALIVE,
-            seconds => Duration::from_secs(seconds.into()),
+        if self.persistent_keepalive == 0 {
+            return;
+        }
+        let interval = if has_session && self.is_overdue(now) {
+            SILENT_KEEPALIVE
+        } else {
+            Duration::from_secs(self.persistent_keepalive.into())
         };
         self.set(Timer::PersistentKeepalive, now + interval);
     }
@@ -475,7 +490,7 @@ impl Timers {
     /// after a lost response, this takes [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
     pub(super) fn is_slow(&self, now: Instant) -> bool {
         let is_unanswered = self.unanswered_initiations > 0;
-        self.responds_slowly || is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT
+        self.responds_slowly || (is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT)
     }
 
     /// Returns true if an initiation comes too soon after one that was answered at `last`.

@@ -37,7 +37,9 @@ pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -
 
 fn hash(parts: &[&[u8]]) -> [u8; 32] {
     let mut hash = Blake2s256::new();
-    parts.iter().for_each(|part| Digest::update(&mut hash, part));
+    for part in parts {
+        Digest::update(&mut hash, part);
+    }
     hash.finalize().into()
 }
 
@@ -50,6 +52,8 @@ fn derive(chain: &[u8], input: &[u8]) -> Option<[[u8; 32]; 2]> {
 
 fn mac(key: &[u8], parts: &[&[u8]]) -> Option<[u8; 32]> {
     let mut mac = SimpleHmac::<Blake2s256>::new_from_slice(key).ok()?;
-    parts.iter().for_each(|part| mac.update(part));
+    for part in parts {
+        mac.update(part);
+    }
     Some(mac.finalize_fixed().into())
 }

@@ -49,7 +49,8 @@ impl Framed {
     /// # Errors
     /// `WouldBlock` if too many wait.
     pub(super) fn queue(&mut self, transmit: &Transmit<'_>, is_gossip: bool) -> io::Result<()> {
-        if self.queued >= if is_gossip { MAX_QUEUED } else { BUSY_THRESHOLD } {
+        let limit = if is_gossip { MAX_QUEUED } else { BUSY_THRESHOLD };
+        if self.queued >= limit {
             return Err(ErrorKind::WouldBlock.into());
         }
         let count = transmit.datagrams().len();

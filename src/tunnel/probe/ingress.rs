@@ -106,7 +106,8 @@ impl IngressProbe {
         was_reliable: bool,
     ) -> Option<Vec<u8>> {
         let (peer, own) = self.members?;
-        if std::mem::take(&mut self.is_pending) && was_reliable {
+        let was_pending = std::mem::take(&mut self.is_pending);
+        if was_pending && was_reliable {
             self.lost += 1;
         }
         if self.lost >= LOSS_THRESHOLD {
@@ -157,6 +158,6 @@ impl IngressProbe {
 
     /// Returns true if the next probe helps to decide whether there is a firewall, or a listener.
     pub(super) fn is_undecided(&self) -> bool {
-        self.is_outdated || self.is_pending && self.result != GossipPort::Dropped
+        self.is_outdated || (self.is_pending && self.result != GossipPort::Dropped)
     }
 }

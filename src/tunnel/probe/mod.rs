@@ -172,7 +172,9 @@ impl Probes {
         let Some(response) = self.round.response(headers, packet) else { return false };
         let result = if response.flags == SYN | ACK {
             // Abort the handshake before Alertmanager accepts the connection.
-            response.reset().to_packet().iter().for_each(|reset| tun.inject(reset));
+            if let Some(reset) = response.reset().to_packet() {
+                tun.inject(&reset);
+            }
             GossipPort::Open
         } else if response.flags & RST != 0 {
             GossipPort::Closed
@@ -199,7 +201,8 @@ impl Probes {
         peers: impl Iterator<Item = PeerId>,
     ) {
         let [v4, v6] = &mut self.egress_ports;
-        *(if is_ipv4 { v4 } else { v6 }) = Some(port);
+        let egress_port = if is_ipv4 { v4 } else { v6 };
+        *egress_port = Some(port);
         for id in peers {
             let lost = &mut self.peer(id).lost_egress;
             *lost = lost.saturating_add(1);
@@ -273,9 +276,12 @@ mod tests {
         let at = |second: u32| start + SECOND * second;
         for (is_ours, expected) in [(true, Trouble::FirewallThere), (false, Trouble::FirewallIn)] {
             let mut probes = Probes::default();
-            let handle = |probes: &mut Probes, now, step, from_us| match from_us {
-                true => probes.step_sent(now, PEER, now, step, &[]),
-                false => probes.step_received(now, PEER, step),
+            let handle = |probes: &mut Probes, now, step, from_us| {
+                if from_us {
+                    probes.step_sent(now, PEER, now, step, &[]);
+                } else {
+                    probes.step_received(now, PEER, step);
+                }
             };
             let trouble =
                 |probes: &Probes, now| probes.trouble(now, PEER, now).and_then(Trouble::of);

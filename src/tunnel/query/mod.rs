@@ -105,9 +105,10 @@ impl Queries {
         cx: &mut Context<'_>,
         packet: Incoming<'_>,
     ) -> Option<Outgoing> {
-        match packet.message.is_response {
-            true => self.receive_response(cx, packet),
-            false => self.receive_request(cx, packet),
+        if packet.message.is_response {
+            self.receive_response(cx, packet)
+        } else {
+            self.receive_request(cx, packet)
         }
     }
 
