@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use base64ct::{Base64, Encoding};
+use subtle::ConstantTimeEq;
 use x25519_dalek::StaticSecret;
 use zeroize::{Zeroize, Zeroizing};
 
@@ -100,8 +101,7 @@ macro_rules! secret_key {
         impl PartialEq for $name {
             /// Compares in constant time.
             fn eq(&self, other: &Self) -> bool {
-                let pairs = self.0.iter().zip(other.0.iter());
-                pairs.fold(0, |differ, (a, b)| differ | (a ^ b)) == 0
+                self.as_bytes().ct_eq(other.as_bytes()).into()
             }
         }
 
