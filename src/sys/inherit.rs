@@ -18,9 +18,15 @@ static TAKEN: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
 /// Returns the owner of an inherited descriptor, and sets close-on-exec.
 ///
+/// **Nothing else in this process may own or use the descriptor.** This function cannot check that,
+/// and a second owner would go on using the number after it is closed or reused. So call it only at
+/// startup, with a number that the starting process has passed. It is public and not `unsafe` only
+/// for compatibility with earlier versions.
+///
 /// # Errors
 ///
 /// Fails if the descriptor is not open, is a standard one, or was taken before.
+#[doc(hidden)]
 pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
     let mut taken = TAKEN.lock().map_err(|_| io::Error::other("descriptor list poisoned"))?;
     if number <= libc::STDERR_FILENO || taken.contains(&number) {
@@ -36,13 +42,17 @@ pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
         io::Error::new(error.kind(), format!("descriptor {number} is not open: {error}"))
     })?;
     taken.push(number);
-    // SAFETY: the descriptor is open and has no other owner: hushwire opens its own later, and the
-    // standard ones and a second call are refused.
+    // SAFETY: the descriptor is open, and the caller guarantees that it has no other owner. The
+    // standard descriptors and a second call for the same number were refused above.
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }
 
 /// Returns the descriptors of a service manager with their names, without those that cannot be taken.
 /// `count` is `$LISTEN_FDS`, `names` is `$LISTEN_FDNAMES`.
+///
+/// **Nothing else in this process may own or use the `count` descriptors from 3 on**, for the same
+/// reason as in [`take_descriptor`].
+#[doc(hidden)]
 pub fn take_listen_descriptors(count: usize, names: &str) -> Vec<(String, OwnedFd)> {
     let names = names.split(':').chain(std::iter::repeat(""));
     let numbers = libc::STDERR_FILENO + 1..;
