@@ -9,6 +9,10 @@ updates:
     # Most of the cryptography is in indirect dependencies.
     allow:
       - dependency-type: all
+    ignore:
+      # We pass its key types to boringtun, so both must use the same major version.
+      - dependency-name: x25519-dalek
+        update-types: ["version-update:semver-major"]
     groups:
       # The tunnel relies on details of boringtun, so its updates need a review of their own.
       boringtun:
@@ -16,6 +20,8 @@ updates:
       crates:
         patterns: ["*"]
         exclude-patterns: [boringtun]
+        # A breaking version gets a pull request of its own. For Cargo, 0.1 to 0.2 counts as major.
+        update-types: [minor, patch]
     commit-message:
       prefix: cargo
 
