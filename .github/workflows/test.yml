@@ -31,7 +31,7 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
       # Pull requests start with the compiled dependencies of main. This file names the compiler.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: |
             /usr/local/cargo/registry
@@ -43,6 +43,18 @@ jobs:
             target/workspace/debug/deps
           key: cargo-${{ runner.arch }}-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock', 'tests/Cargo.*') }}
       - run: scripts/test.sh
+
+  # cargo-deny checks the crates for known vulnerabilities, and their licences and sources.
+  dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # With micromamba, the script fetches cargo-deny instead of compiling it.
+      - uses: mamba-org/setup-micromamba@v3
+      - run: scripts/test.sh --part dependencies
 
   # As a new user builds: with rustup in the home directory, Ubuntu's umask, and no history. Only apt runs through sudo.
   without-root:
