@@ -1,21 +1,24 @@
 //! Detects that the system clock was set ahead.
 //!
-//! That happens after a boot without a battery for the clock, after a suspend, and after the restart of a virtual machine
-//! from a snapshot with its memory. The sessions of that memory reuse counters, and peers refuse initiations with the old
-//! time.
+//! That happens after a boot without a battery-backed clock, after a suspend, and when a virtual
+//! machine resumes from a memory snapshot. The device then needs new sessions: restored sessions
+//! would reuse nonces, and peers would reject initiations with the old time as replays.
 
 use std::time::{Duration, Instant, SystemTime};
 
-/// The smallest difference that counts. Both clocks advance at nearly the same speed.
+/// How far the system clock must get ahead of the monotonic clock to count as a jump. Drift between
+/// the two is much smaller.
 const STEP_THRESHOLD: Duration = Duration::from_secs(1);
 
-/// The latest time of the system clock, compared with the time that has passed.
+/// A reading of the monotonic clock and of the system clock, taken at the start or the last jump.
 #[derive(Debug, Default)]
 pub(super) struct Clock(Option<(Instant, SystemTime)>);
 
 impl Clock {
-    /// Returns true if the system clock was set ahead. Setting it back and ahead again does not count: handshakes need an
-    /// increasing timestamp.
+    /// Returns true if the system clock has jumped ahead.
+    ///
+    /// Setting it back does not count, because handshakes need increasing timestamps. Nor does
+    /// returning it to the previous time.
     pub(super) fn was_set_ahead(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (at, latest) = *self.0.get_or_insert((now, wall));
         let expected = latest + now.saturating_duration_since(at);

@@ -41,17 +41,17 @@ use crate::net::offload::{Joined, Joiner, Offload, Segments, VnetHeader};
 use crate::net::tcp::Segment;
 use crate::sys::locked::Locked;
 
-/// The MTU before [`Device::set_mtu`], as for any WireGuard device.
+/// The MTU until [`Device::set_mtu`] is called. It is WireGuard's usual default.
 const DEFAULT_MTU: u16 = 1420;
 
 /// A WireGuard device without sockets.
 pub struct Device {
     private_key: Option<PrivateKey>,
     identity: Option<Locked<Identity>>,
-    /// True if peers may still know another key of this host.
+    /// True during a rotation of our private key, when peers may send handshakes for our other key.
     is_key_changing: bool,
     mtu: usize,
-    /// The source port of our datagrams; `None` without sockets, when no handshake starts.
+    /// The source port of our datagrams. `None` while there are no sockets to start a handshake on.
     listen_port: Option<u16>,
     is_online: bool,
     /// The overlay addresses of this host, if they are known.
@@ -83,7 +83,7 @@ pub struct Device {
 struct Role {
     /// True for a gossip datagram, which is kept for a resend.
     is_gossip: bool,
-    /// Its step in a TCP handshake between two members.
+    /// Set if the packet is part of a TCP handshake between two members.
     step: Option<Step>,
 }
 
@@ -120,7 +120,7 @@ impl Device {
 
     // Packets from the TUN.
 
-    /// Handles a packet from the TUN whose sender need not slow down. `offload` is its virtio header.
+    /// Handles a packet from the TUN, without a congestion signal. `offload` is its virtio header.
     pub fn handle_tun(
         &mut self,
         now: Instant,
@@ -133,7 +133,8 @@ impl Device {
 
     /// Handles a packet from the TUN that may have waited in a queue.
     ///
-    /// If its sender must slow down, the packet gets a congestion mark, or without ECN loses its first segment.
+    /// `must_slow_down` signals congestion to the sender: the packet gets an ECN mark, or loses its
+    /// first segment if the sender does not support ECN.
     pub fn handle_queued(
         &mut self,
         now: Instant,
@@ -231,7 +232,7 @@ impl Device {
         size: usize,
     ) {
         let mut rest = bytes.chunks(size.max(1)).peekable();
-        // A datagram may be empty.
+        // An empty datagram yields no chunk, but must still be counted as malformed.
         let mut next = rest.next().or(Some(bytes));
         while let Some(datagram) = next {
             let result = match Message::parse(datagram) {
@@ -258,7 +259,7 @@ impl Device {
         }
     }
 
-    /// Opens transport data, and those of the next datagrams that belong to the same session.
+    /// Decrypts the transport data `first`, and the datagrams of the same session that follow it.
     fn receive_data<'a>(
         &mut self,
         now: Instant,
@@ -430,7 +431,7 @@ impl Device {
         }
     }
 
-    /// Returns the peer at an endpoint, or else one with the same IP address.
+    /// Returns the peer whose endpoint is `address`, or else a peer with the same IP address.
     fn peer_at(&mut self, address: SocketAddr) -> Option<&mut Peer> {
         let is_exact = |peer: &Peer| peer.path().address() == Some(address);
         let peers = self.peers.iter().filter(|(_, peer)| peer.path().has_ip(address.ip()));
@@ -440,10 +441,11 @@ impl Device {
 
     // Time.
 
-    /// Compares the system clock with the time that has passed. Call this before packets are sealed.
+    /// Checks whether the system clock has jumped ahead. Call this before packets are sealed.
     ///
-    /// If the clock was set ahead, every session ends, and gossip waits for a new one: a virtual machine may have resumed
-    /// from a memory snapshot, whose counters are used up. Handshakes carry the new time.
+    /// After a jump, every session ends, and gossip waits for a new session. The reason is that a
+    /// virtual machine may have resumed from a memory snapshot, and would reuse the nonces of its
+    /// old sessions. The new handshakes carry the corrected time.
     pub fn handle_clock(&mut self, now: Instant, wall: SystemTime) {
         if self.clock.was_set_ahead(now, wall) {
             debug!("the system clock was set ahead: starting new sessions");
@@ -465,7 +467,7 @@ impl Device {
             self.with_each_peer(now, Peer::handle_timeout);
         }
         if self.member.deadline().is_some_and(|deadline| deadline <= now) {
-            // The first copy may have been lost.
+            // Send the leave again before the held packets, in case its first copy was lost.
             self.send_leaves(now);
             for (offload, headers, packet) in self.member.release() {
                 self.handle_tun(now, &offload, &headers, &packet);
@@ -478,14 +480,16 @@ impl Device {
         self.due.into_iter().chain(self.member.deadline()).min()
     }
 
-    /// Makes [`Device::next_timeout`] exact, which visits all peers. Otherwise it may be that of a canceled timer.
+    /// Recomputes [`Device::next_timeout`] from the timers of all peers.
+    ///
+    /// Without this call, it may return the time of a canceled timer, and cause a needless wakeup.
     pub(crate) fn refresh_timeout(&mut self, now: Instant) {
         self.due = self.peers.iter().filter_map(|(_, peer)| peer.next_timeout(now)).min();
     }
 
     // Output, and failures to send it.
 
-    /// Returns the next datagrams to send on the underlay, and their peer, which a cookie reply does not have.
+    /// Returns the next datagrams to send, and their peer. The peer is `None` for a cookie reply.
     pub fn poll_transmit(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
         self.datagrams.pop()
     }
@@ -528,7 +532,8 @@ impl Device {
         }
     }
 
-    /// Lets the kernel choose the source address for a peer again, because the last one is gone.
+    /// Lets the kernel choose a new source address for a peer, because the host has lost the old
+    /// one.
     #[cold]
     pub fn source_gone(&mut self, peer: Option<PeerId>) {
         if let Some(peer) = peer.and_then(|id| self.peers.get_mut(id)) {
@@ -560,7 +565,8 @@ impl Device {
         }
     }
 
-    /// Records that our key is being rotated, which explains handshakes for the other one.
+    /// Records that our key is being rotated, so that handshakes for our other key raise no
+    /// warning.
     pub fn set_key_changing(&mut self) {
         self.is_key_changing = true;
     }
@@ -575,7 +581,8 @@ impl Device {
         self.mtu = mtu.into();
     }
 
-    /// Sets which packets [`Device::poll_packet`] may join. The default is none.
+    /// Sets which kinds of packets [`Device::poll_packet`] may coalesce. By default, it coalesces
+    /// none.
     pub fn set_offload(&mut self, offload: Offload) {
         self.packets.set_offload(offload);
     }
@@ -622,7 +629,8 @@ impl Device {
 
     /// Adds a second preshared key that a peer may use during a rotation; `None` stands for no key.
     ///
-    /// It replaces a second public key. [`Device::set_peer`] removes it.
+    /// A peer has only one standby key, so this replaces a second public key from
+    /// [`Device::add_key`]. [`Device::set_peer`] removes the second preshared key again.
     pub fn add_preshared_key(&mut self, now: Instant, peer: &PublicKey, key: Option<PresharedKey>) {
         if let Some(id) = self.peers.id_of(peer)
             && let Some(peer) = self.peers.get_mut(id)
@@ -675,14 +683,14 @@ impl Device {
         }
     }
 
-    /// Records that neither this host nor a peer has an endpoint, which explains its silence.
+    /// Records that neither this host nor the peer has an endpoint, so that health can report it.
     pub fn set_no_endpoint(&mut self, key: &PublicKey) {
         if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
             peer.path_mut().set_no_endpoint();
         }
     }
 
-    /// Lets the kernel choose the source address for a peer again, because the last one belongs to another uplink.
+    /// Lets the kernel choose a new source address for a peer, after its route has changed uplinks.
     pub fn change_source(&mut self, now: Instant, key: &PublicKey) {
         if let Some(id) = self.peers.id_of(key) {
             self.with_peer(now, id, Peer::change_source);
@@ -719,7 +727,8 @@ impl Device {
 
     // TCP connections. path.rs decides which datagrams take them.
 
-    /// Sets the addresses that this host dials, by which the device recognizes refused handshakes of the peer.
+    /// Sets the TCP endpoints of a peer, so that rejected handshakes from there are attributed to
+    /// it.
     pub(crate) fn set_tcp_endpoints(&mut self, key: &PublicKey, endpoints: Vec<SocketAddr>) {
         if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
             peer.path_mut().set_tcp_endpoints(endpoints);
@@ -759,7 +768,7 @@ impl Device {
         })
     }
 
-    /// Returns the keys of the peers without a connection, each with the time for which it has had none.
+    /// Returns the peers without a TCP connection, and for how long each has lacked one.
     pub(crate) fn unconnected(&self, now: Instant) -> Vec<(PublicKey, Duration)> {
         let unconnected_for = |id| self.peers.get(id)?.unconnected_for(now);
         self.peers.keys().filter_map(|(key, id)| Some((*key, unconnected_for(id)?))).collect()
@@ -789,9 +798,10 @@ impl Device {
         }
     }
 
-    /// Handles a report whether our UDP datagrams arrive.
+    /// Handles a peer's report, sent over TCP, of whether it receives our UDP datagrams.
     ///
-    /// It is not authenticated: whoever can inject it into the connection can also drop all datagrams.
+    /// Reports are not authenticated. An attacker who can inject one into the connection is on the
+    /// path, and could drop all datagrams anyway.
     fn receive_report(&mut self, now: Instant, stream: Stream, receives_udp: bool) {
         if let Some(id) = self.owner_of(stream) {
             self.with_peer(now, id, |peer, cx| peer.receive_report(cx, receives_udp));
@@ -860,7 +870,11 @@ impl Device {
 
     // The local Alertmanager, and probes for host firewalls.
 
-    /// Shows a packet for a peer to the probes, the leave and the resets. Returns `None` if one of them has taken it.
+    /// Inspects an outgoing packet for firewall probes, the local member's name, and TCP
+    /// connections that may need a reset.
+    ///
+    /// Returns `None` if the packet must not be sent now: it belongs to a probe, or is held back
+    /// until the peers have a leave message.
     #[inline(always)]
     fn watch_gossip(
         &mut self,
@@ -906,14 +920,16 @@ impl Device {
 
     /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
     ///
-    /// The peer silently drops other sources, and hosts in a subnet behind it may be off.
+    /// Other handshakes can fail without any firewall or outage: the peer silently drops packets
+    /// from other sources, and a host in a subnet behind the peer may be switched off.
     fn is_between_members(&self, id: PeerId, source: IpAddr, step: Step) -> bool {
         let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
         (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
             && !matches!(step, Step::Syn(address) if !is_peer(address))
     }
 
-    /// Shows a TCP segment for a peer's gossip port to the resets.
+    /// Tracks a TCP segment to a peer's gossip port, so that a stuck connection attempt can be
+    /// ended.
     fn track_connection(&mut self, now: Instant, id: PeerId, headers: &Headers, packet: &[u8]) {
         if self.is_between_members(id, headers.source, Step::Syn(headers.destination))
             && let Some(segment) = Segment::of(headers, packet)
@@ -923,7 +939,7 @@ impl Device {
         }
     }
 
-    /// Ends the connection attempts to unreachable peers that are due.
+    /// Ends Alertmanager's connection attempts to each unreachable peer whose deadline has passed.
     fn reset_connections(&mut self, now: Instant) {
         for id in self.peers.ids() {
             let deadline = self.peers.get(id).and_then(|peer| peer.reset_deadline(now));
@@ -939,7 +955,10 @@ impl Device {
         }
     }
 
-    /// Handles the local Alertmanager's whole state on its way to a member, which supersedes earlier gossip.
+    /// Handles the start of a state exchange with a member.
+    ///
+    /// The full state supersedes the gossip that the member has acknowledged, so that is not
+    /// resent.
     #[cold]
     fn state_sent(&mut self, id: PeerId, member: SocketAddr) {
         if let Some(peer) = self.peers.get_mut(id) {
@@ -947,7 +966,7 @@ impl Device {
         }
     }
 
-    /// Handles the start of the local Alertmanager, some time ago. It now connects to each peer.
+    /// Records that the local Alertmanager started `ago` before `now`, and is joining its peers.
     pub(crate) fn begin_join(&mut self, now: Instant, ago: Duration) {
         let started = now.checked_sub(ago).unwrap_or(now);
         self.member.started();
@@ -964,7 +983,9 @@ impl Device {
         self.member.set_enabled(sends_leave);
     }
 
-    /// Handles the observation that no process had the gossip port at an earlier time. Call this after each poll.
+    /// Sends leave messages, because no process had the gossip port open at the time `observed`.
+    ///
+    /// Call this after every check that finds the port closed, so that lost messages are repeated.
     pub(crate) fn gossip_port_closed(&mut self, now: Instant, observed: Instant) {
         if self.member.port_closed(observed) {
             self.send_leaves(now);
@@ -1036,8 +1057,9 @@ impl Device {
 
     /// Sends ingress probes to the local gossip port, if they are due.
     ///
-    /// `can_respond` gets the overlay addresses of a peer and of this host. It returns false if a response cannot come
-    /// through the interface, whatever a firewall does.
+    /// `can_respond` is called with the overlay addresses of a peer and of this host. It must
+    /// return false if the kernel's response would miss the interface for a reason other than a
+    /// firewall, such as a wrong route. No probe is sent for that peer.
     pub fn probe_ingress(&mut self, now: Instant, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
         self.probes.set_can_respond(can_respond);
         self.probe_ingress_again(now);
@@ -1052,13 +1074,13 @@ impl Device {
 
     /// Expects an egress probe to each of these peers: a datagram that the caller sends from `port` to its gossip port.
     ///
-    /// The device does not forward it. IPv4 and IPv6 have a port each.
+    /// The device consumes each probe, so none reaches a peer. Call this once for each IP version.
     pub fn begin_egress_probe(&mut self, port: u16, is_ipv4: bool, peers: &[PublicKey]) {
         let peers = peers.iter().filter_map(|key| self.peers.id_of(key));
         self.probes.begin_egress(port, is_ipv4, peers);
     }
 
-    /// Discards an egress probe that could not be sent, for another reason than a firewall.
+    /// Cancels an egress probe whose sending failed for a reason other than a firewall.
     pub fn cancel_egress_probe(&mut self, key: &PublicKey) {
         if let Some(id) = self.peers.id_of(key) {
             self.probes.end_egress(id);
@@ -1106,7 +1128,9 @@ impl Device {
         peers.map(|(id, peer)| (peer.public_key(), self.health_of(now, id, peer))).collect()
     }
 
-    /// Returns true if all peers are up without a symptom or lost gossip, and no ingress probe lacks its response.
+    /// Returns true if nothing needs attention.
+    ///
+    /// All peers are then up, none has a symptom or lost gossip, and no ingress probe is undecided.
     pub(crate) fn is_calm(&self, now: Instant) -> bool {
         let is_well = |(id, peer): (PeerId, &Peer)| {
             let Condition { down_since, symptom } = self.health_of(now, id, peer);
@@ -1126,7 +1150,9 @@ impl Device {
         Condition { symptom: Symptom::foremost([health.symptom, observed]), ..health }
     }
 
-    /// Returns the best result of the ingress probes: a firewall may admit only some peers.
+    /// Returns the state of the local gossip port, as the ingress probes have found it.
+    ///
+    /// A firewall may admit only some peers, so this is the most open result of any peer's probe.
     pub fn gossip_port_state(&self) -> GossipPort {
         self.probes.gossip_port()
     }

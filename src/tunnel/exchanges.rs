@@ -6,11 +6,14 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// The launcher's interval of 5 s, and the time to merge a large state.
+/// The longest pause between two exchanges that counts as frequent: the launcher's interval of 5 s,
+/// plus the time to merge a large state.
 const MAX_PAUSE: Duration = Duration::from_millis(5800);
-/// The end of a longer exchange is unknown: in an outage, its FIN can leave long after Alertmanager has given it up.
+/// The longest exchange whose FIN is trusted to mark its end. In an outage, the FIN can leave long
+/// after Alertmanager has given up, and the following pause would seem too short.
 const MAX_DURATION: Duration = Duration::from_secs(5);
-/// How long a short pause counts, in case a restart with other flags goes unnoticed.
+/// How long one short pause counts as proof of frequent exchanges. It expires in case Alertmanager
+/// has restarted with other flags, and we have not noticed.
 const EVIDENCE_TTL: Duration = Duration::from_secs(300);
 
 /// The local port and the remote address of a TCP connection.
@@ -19,15 +22,16 @@ pub(super) type Connection = (u16, SocketAddr);
 /// The periodic state exchanges that one process of Alertmanager has begun.
 #[derive(Debug, Default)]
 pub(super) struct Exchanges {
-    /// The connection of the last one and its start, until it is closed.
+    /// The connection and the start time of the exchange in progress.
     open: Option<(Connection, Instant)>,
-    /// When the last one ended, if that is known. After the peer's RST, the local kernel sends nothing.
+    /// When the last exchange ended. `None` if we did not see that, as when the peer resets the
+    /// connection.
     end: Option<Instant>,
     last_short_pause: Option<Instant>,
 }
 
 impl Exchanges {
-    /// Handles the first data of an exchange, on a connection that was dialed at an earlier time.
+    /// Handles the first data of an exchange. `dialed` is the time of the connection's SYN.
     pub(super) fn begun(&mut self, now: Instant, connection: Connection, dialed: Instant) {
         if self.end.is_some_and(|end| dialed <= end + MAX_PAUSE) {
             self.last_short_pause = Some(now);

@@ -18,8 +18,8 @@ const PER_SOURCE: Rate = Rate { per_second: 20, burst: 10 };
 const PER_PROVEN_SOURCE: Rate = Rate { per_second: 50, burst: 50 };
 /// Handshake messages without a cookie from all sources together. Answering 500 a second takes 5 % of one core.
 const ALL_SOURCES: Rate = Rate { per_second: 500, burst: 500 };
-/// Number of limits for sources. Sources with the same hash share one; the hash has a random key, so that an
-/// attacker cannot choose them.
+/// The number of hash slots for the limits per source. Sources in the same slot share a limit. The
+/// hash has a random key, so an attacker cannot aim at a peer's slot.
 const SLOTS: usize = 1024;
 
 struct Rate {

@@ -1,8 +1,11 @@
 //! Whether packets pass between this machine and a peer, and if not, why.
 //!
-//! A device with gossip sends a keepalive to each peer every second. After [`SILENCE_TIMEOUT`] without a datagram, it starts
-//! a handshake, which any WireGuard answers. A peer to which there is no path, such as after the end of its only TCP
-//! connection, is down after the same time. This file only observes: the table in [`crate::cause`] ranks and names.
+//! A device with gossip sends a keepalive to each peer every second. After [`SILENCE_TIMEOUT`]
+//! without a datagram, it starts a handshake, which any WireGuard answers. If three initiations go
+//! unanswered, the peer is down. A peer to which there is no path, for example because its only TCP
+//! connection has ended, is down after [`NO_PATH_TIMEOUT`].
+//!
+//! This file only collects evidence. The table in [`crate::cause`] ranks and words the causes.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -15,7 +18,8 @@ use super::symptom::{Detail, Symptom};
 use super::timers::{NO_PATH_TIMEOUT, SILENCE_TIMEOUT};
 use crate::cause::{Cause, Side};
 
-/// Observations that count as evidence. A single handshake message may be lost, and a single datagram forged.
+/// How often something must be observed before it is reported. A single handshake message may be
+/// lost, and a single datagram may be forged.
 const EVIDENCE_THRESHOLD: u32 = 3;
 /// How long an observation is remembered, unless another one follows.
 const EVIDENCE_TTL: Duration = Duration::from_secs(10);
@@ -23,9 +27,10 @@ const EVIDENCE_TTL: Duration = Duration::from_secs(10);
 /// Defines [`Trouble`] from rows of `Variant = cause, side`. A row does not compile unless its cause has a label for that side.
 macro_rules! troubles {
     ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty, $kind:ident))? = $cause:ident, $side:ident;)+) => {
-        /// The reason why packets of a peer are lost: a view of the symptoms that version 0.3 knew.
+        /// The reason why packets of a peer are lost. This is the public form of a [`Symptom`].
         ///
-        /// It cannot gain a variant. A new cause is a [`Symptom`] alone.
+        /// A new variant would break the API of version 0.3, so a new cause exists only as a
+        /// [`Symptom`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         pub enum Trouble {
@@ -43,7 +48,7 @@ macro_rules! troubles {
                 }
             }
 
-            /// Returns the view of a symptom; `None` if version 0.3 did not know it.
+            /// Converts a symptom. Returns `None` if this enum has no variant for it.
             pub(crate) fn of(symptom: Symptom) -> Option<Self> {
                 match symptom {
                     $(Symptom {
@@ -128,7 +133,7 @@ impl fmt::Display for Trouble {
 pub(crate) struct Condition {
     /// The time since which packets do not pass in both directions; `None` if they do.
     pub(crate) down_since: Option<Instant>,
-    /// The cause, or another problem of a peer that is up.
+    /// Why the peer is down, or a problem that it has although it is up.
     pub(crate) symptom: Option<Symptom>,
 }
 
@@ -143,7 +148,7 @@ impl Condition {
 pub struct Health {
     /// The time since which packets do not pass in both directions; `None` if they do.
     pub down_since: Option<Instant>,
-    /// The cause, or another problem of a peer that is up.
+    /// Why the peer is down, or a problem that it has although it is up.
     pub trouble: Option<Trouble>,
 }
 
@@ -172,7 +177,7 @@ impl<T> Streak<T> {
     }
 }
 
-/// Counts an observation. The count restarts after a pause.
+/// Counts an observation. The count restarts after [`EVIDENCE_TTL`] without one.
 fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, of: T) {
     let (since, count) = match slot {
         Some(streak) if streak.is_recent(now) => (streak.since, streak.count + 1),
@@ -186,14 +191,15 @@ fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, of: T) {
 pub(super) struct Evidence {
     /// Observations that point to one cause.
     cause: Option<Streak<Symptom>>,
-    /// Initiations of the peer that we responded to, without it using the session.
+    /// Our handshake responses since the peer last confirmed a session by using it.
     unconfirmed: Option<Streak<()>>,
     /// True if the peer has used the newest session since the last sign of a copied key.
     has_used_newest: bool,
 }
 
 impl Evidence {
-    /// Counts an observation. The count restarts with another kind.
+    /// Counts an observation of a symptom. The count restarts if the previous symptom was
+    /// different.
     pub(super) fn note(&mut self, now: Instant, symptom: impl Into<Symptom>) {
         let symptom = symptom.into();
         self.cause.take_if(|streak| streak.of.label() != symptom.label());
@@ -251,7 +257,7 @@ impl Evidence {
         let down_since = deaf.or((is_silent || !has_session).then_some(heard));
         let is_certain = |symptom: &Symptom| match symptom.cause {
             Cause::CopiedKey | Cause::DisallowedSource => true,
-            // Anyone can send such datagrams, and they explain nothing while packets pass.
+            // The evidence for other causes can be forged, so report them only if the peer is down.
             _ => down_since.is_some(),
         };
         let cause = self.cause.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.of);
@@ -268,7 +274,8 @@ impl Evidence {
 mod tests {
     use super::*;
 
-    /// Earlier versions read a symptom as a trouble, and write a trouble that is read as a symptom.
+    /// Earlier versions parse our JSON of a `Symptom` as a `Trouble`, and we parse theirs as a
+    /// `Symptom`.
     #[test]
     fn every_trouble_has_the_label_and_the_json_of_its_symptom() {
         let key = format!("\"{}\"", PublicKey::from_bytes([9; 32]));

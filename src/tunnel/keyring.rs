@@ -1,8 +1,8 @@
 //! The keys of one peer, and the sessions under each.
 //!
-//! During a rotation a peer has two public keys, or two preshared keys. The active one is that under which a session was
-//! last established.
-//! Paths, buffered gossip and counters belong to the peer, and are the same for both.
+//! During a rotation, a peer has two public keys or two preshared keys. The key of the last
+//! established session is the active key, and the other is the standby key. Paths, buffered gossip
+//! and counters belong to the peer, and are the same for both keys.
 
 use std::mem;
 use std::time::Instant;
@@ -13,7 +13,7 @@ use super::sessions::{Identity, Sessions};
 /// One public key, with its sessions.
 struct Slot {
     key: PublicKey,
-    /// True if it uses [`Keyring::second_preshared_key`].
+    /// True if this slot uses [`Keyring::second_preshared_key`].
     is_second: bool,
     /// `None` while the device has no private key.
     sessions: Option<Sessions>,
@@ -31,11 +31,13 @@ impl Slot {
 pub(super) struct Keyring {
     active: Slot,
     standby: Option<Slot>,
-    /// True while the standby key is active for one message, and no session has resulted from it.
+    /// True while the standby key is swapped in to handle one message. It is swapped out
+    /// afterwards, unless that message establishes a session.
     is_provisional: bool,
     preshared_key: Option<PresharedKey>,
     second_preshared_key: Option<PresharedKey>,
-    /// The [`Slot::is_second`] whose preshared key did not fit the last response.
+    /// The slot, identified by its [`Slot::is_second`], whose preshared key failed to authenticate
+    /// the last handshake response.
     mismatch: Option<bool>,
 }
 
@@ -101,7 +103,7 @@ impl Keyring {
         }
     }
 
-    /// Wipes the keys of expired sessions. Returns true if a session or an initiation is left.
+    /// Discards expired sessions. Returns true if a session or an initiation is left.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         let mut any_left = false;
         for slot in std::iter::once(&mut self.active).chain(&mut self.standby) {

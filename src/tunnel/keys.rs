@@ -177,7 +177,8 @@ impl PublicKey {
     ///
     /// No private key has such a public key, and anyone who knows our public key could pose as its owner.
     pub fn is_low_order(&self) -> bool {
-        // Any private key will do: all are multiples of eight, which take these few points to zero.
+        // Any private key works for this test. Clamping makes it a multiple of 8, and multiplying a
+        // point of low order by 8 gives zero.
         let any = StaticSecret::from([1; KEY_LEN]);
         !any.diffie_hellman(&x25519_dalek::PublicKey::from(self.0)).was_contributory()
     }

@@ -1,8 +1,10 @@
-//! Tells the peers that the local Alertmanager has gone, with the message that it sends itself when it stops.
+//! Tells the peers that the local Alertmanager has gone, by sending memberlist's leave message for
+//! it.
 //!
-//! Its name and incarnation are read from the gossip that it sends. Only one process can have the gossip port, so a name
-//! at this machine's address is dead if the port is closed, or if a process with another name has it. No other name is
-//! ever used, and no gossip is changed.
+//! The message needs the member's name and incarnation number, which we read from its outgoing
+//! gossip. Only one process can have the gossip port. So a name at this machine's address is dead
+//! if the port is closed, or if a new process with another name, a *successor*, has the port. We
+//! never send a leave for any other name, and never change gossip.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead};
@@ -20,17 +22,23 @@ use crate::net::offload::VnetHeader;
 use crate::net::tcp::{self, SYN, Segment};
 use crate::net::udp;
 
-/// How long the leave is repeated to a peer that is up, while the port stays closed. Peers ignore the copies.
+/// How long the leave is repeated after the gossip port has closed, or after a peer has come back
+/// up. Peers ignore duplicates.
 const REPEAT_PERIOD: Duration = Duration::from_secs(10);
-/// The lead of the leave over the join of a successor. In the other order, peers count the address as failed.
+/// How long a restarted Alertmanager's join is held back, so that the leave for its old name
+/// arrives first. In the opposite order, peers would count the address as failed.
 const HOLD_TIME: Duration = Duration::from_millis(100);
-/// More than TCP sends before an acknowledgement. Further packets pass.
+/// Maximum number of packets that are held back; further packets pass. TCP sends fewer than this
+/// before it waits for an acknowledgement.
 const MAX_HELD: usize = 64;
-/// Connections that have not sent data yet. The oldest is forgotten, because it has probably failed.
+/// Maximum number of tracked connections that have not sent data yet. Beyond it, the oldest is
+/// forgotten, because it has probably failed.
 const MAX_CONNECTIONS: usize = 32;
-/// Names at this machine's address: the present one, and stale ones that the member still lists.
+/// Maximum number of member names that are tracked for this machine's address: the current name,
+/// and those of earlier processes that the member still lists.
 const MAX_NAMES: usize = 8;
-/// Nodes that are read of one state, which bounds the time in the packet loop.
+/// Maximum number of nodes that are parsed in one state exchange, to keep the packet loop
+/// responsive.
 const MAX_NODES: u64 = 256;
 
 /// Member names, each with its incarnation.
@@ -42,11 +50,12 @@ type Packet = (VnetHeader, Headers, Vec<u8>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SegmentVerdict {
     Pass,
-    /// It passes, and begins the whole state of the member.
+    /// Send the segment. It begins the member's full state, in a state exchange.
     State,
-    /// [`LocalMember::release`] will return it.
+    /// Do not send the segment now. [`LocalMember::release`] will return it.
     Held,
-    /// It is held, and comes from a successor: send the leave for the previous process.
+    /// Like `Held`, and the segment has revealed a new Alertmanager process. Send the leave for the
+    /// previous process now.
     Replaced,
 }
 
@@ -57,7 +66,7 @@ pub(super) struct LocalMember {
     own: Option<IpAddr>,
     peers: BTreeMap<PeerId, IpAddr>,
     label: Vec<u8>,
-    /// The names that its gossip has shown alive at this machine's address.
+    /// The names that the member's gossip has listed as alive at this machine's address.
     names: Names,
     /// Each new connection, with the time of its first SYN or SYN-ACK.
     connections: VecDeque<(Connection, Instant)>,
@@ -69,7 +78,8 @@ pub(super) struct LocalMember {
     hold: Option<Hold>,
 }
 
-/// The first packets of a successor, which wait until the peers have processed the leave.
+/// The first packets of a restarted Alertmanager, which wait until the peers have processed the
+/// leave for its old name.
 #[derive(Debug)]
 struct Hold {
     until: Instant,
@@ -98,23 +108,24 @@ impl LocalMember {
         &self.label
     }
 
-    /// Returns true if it is seen to exchange its state as often as with the launcher's timers.
+    /// Returns true if the member is seen to exchange its state at least every 5 s.
     pub(super) fn exchanges_frequently(&self, now: Instant) -> bool {
         self.exchanges.are_frequent(now)
     }
 
-    /// Handles a new process, which may have other timers.
+    /// Forgets the observed exchange interval, because a new Alertmanager process may have other
+    /// flags.
     pub(super) fn started(&mut self) {
         self.exchanges = Exchanges::default();
     }
 
-    /// Handles the payload of a datagram from the gossip port. A member announces each new incarnation in one.
+    /// Reads the cluster label and new incarnation numbers from an outgoing gossip datagram.
     pub(super) fn datagram_sent(&mut self, now: Instant, payload: &[u8]) {
         let (label, message) = memberlist::split_label(payload);
         label.clone_into(&mut self.label);
         self.last_active = Some(now);
         if !self.names.is_empty() {
-            // What cannot be parsed is not memberlist's, or is a fragment.
+            // Ignore parse errors: the datagram is then a fragment, or of another protocol.
             let _ = memberlist::read_alive(message, |node| {
                 if let Some(known) = self.names.get_mut(&node.name) {
                     *known = node.incarnation.max(*known);
@@ -123,7 +134,9 @@ impl LocalMember {
         }
     }
 
-    /// Handles a TCP segment for a peer. A state exchange begins with the list of members.
+    /// Inspects an outgoing TCP segment, and decides whether to send it now.
+    ///
+    /// If the segment begins a state exchange, its list of members reveals the local member's name.
     pub(super) fn segment_sent(
         &mut self,
         now: Instant,
@@ -144,9 +157,10 @@ impl LocalMember {
             && let Some((StateHeader { nodes, is_join, .. }, reader)) = open_state(data)
         {
             verdict = SegmentVerdict::State;
-            // A truncated list has still shown its first nodes.
+            // The list may continue in the next segment. The nodes before that error still count.
             let _ = self.read_nodes(now, SocketAddr::new(headers.source, port), nodes, reader);
-            // A response follows the timer of the other member.
+            // Only periodic exchanges that our member begins show its interval. Its responses
+            // follow the other member's timer.
             if to == port && !is_join {
                 self.exchanges.begun(now, connection, opened);
             }
@@ -163,9 +177,11 @@ impl LocalMember {
         }
     }
 
-    /// Returns the data of a segment, without a label, if it is the first of its connection, and when that was opened.
+    /// Returns the payload of a connection's first data segment, and when the connection was
+    /// opened.
     ///
-    /// A retransmission does not count: the kernel sends it even after the process has died.
+    /// The cluster label is stripped. Returns `None` for all other segments, including
+    /// retransmissions, which the kernel sends even after the process has died.
     fn first_data<'a>(
         &mut self,
         now: Instant,
@@ -208,8 +224,9 @@ impl LocalMember {
                 continue;
             }
             self.closed_since = None;
-            // A member always lists itself. A new process knows no other member yet, unless gossip has reached it
-            // before its join. Then its name is the first new one since the port was closed.
+            // Find the sender's own name. A member always lists itself, and a new process usually
+            // lists nobody else. If gossip has reached it before its join, the list is longer. Its
+            // name is then the first unknown one at our address since the port was closed.
             let is_new = node.is_alive() && !self.names.contains_key(&node.name);
             if nodes == 1 || (awaits_successor && is_new) {
                 awaits_successor = false;
@@ -225,7 +242,8 @@ impl LocalMember {
         Ok(())
     }
 
-    /// Handles the name of the process that has the port. All others are dead.
+    /// Records the name of the process that now has the gossip port, and prepares a leave for all
+    /// other names at this address.
     fn replace(&mut self, now: Instant, name: &[u8]) {
         self.started();
         let mut dead = std::mem::take(&mut self.names);
@@ -239,11 +257,13 @@ impl LocalMember {
         }
     }
 
-    /// Handles the observation that the gossip port was closed. Returns true if the names are dead.
+    /// Records that the gossip port was closed at `observed`. Returns true if leaves should be
+    /// sent.
     ///
-    /// They stay until a successor replaces them: an outage may outlast any number of leave messages.
+    /// The dead names are kept until a new process replaces them, because a peer that is
+    /// unreachable now needs the leave when it is back.
     pub(super) fn port_closed(&mut self, observed: Instant) -> bool {
-        // A successor with the same name may have started since.
+        // Activity after `observed` may be that of a new process with the same name.
         if self.names.is_empty() || self.last_active > Some(observed) || self.hold.is_some() {
             return false;
         }
@@ -258,7 +278,8 @@ impl LocalMember {
         true
     }
 
-    /// Returns true if a peer that last came up at this time may still lack the leave.
+    /// Returns true if a peer whose tunnel came up at `up_since` may not have received the leave
+    /// yet.
     pub(super) fn is_leave_due(&self, now: Instant, up_since: Option<Instant>) -> bool {
         self.hold.is_some()
             || self.closed_since.max(up_since).is_some_and(|since| now <= since + REPEAT_PERIOD)
@@ -288,7 +309,9 @@ impl LocalMember {
     }
 }
 
-/// Returns the header and the reader of the nodes, if the data begins a member's state. hushwire's own requests have no node.
+/// Parses the start of a member's state exchange. Returns its header, and a reader for its nodes.
+///
+/// Returns `None` for other data, and for hushwire's own requests for a state, which list no nodes.
 fn open_state(data: &[u8]) -> Option<(StateHeader, Reader<impl BufRead>)> {
     let (PUSH_PULL, mut reader) = memberlist::open(data).ok()? else { return None };
     let header = StateHeader::read(&mut reader).ok()?;

@@ -4,21 +4,34 @@
 //! packets. Bytes from a peer cannot cause a panic here, and each packet that is not delivered has a
 //! [`DropReason`].
 //!
-//! The protocol, from the outside in:
+//! The modules that implement WireGuard, from the outside in:
 //!
-//! - `device`: routes packets by `allowed_ips`, and each `message` by `peer_table`; `handshake_limiter` demands cookies
-//! - `peer`: handshakes and transport data, on the schedule of `timers`
-//! - `keyring`, `sessions`, `session`: a peer's `keys`, and the cryptography under them
+//! - `device`: finds the peer of each packet in `allowed_ips`, and the peer of each WireGuard
+//!   `message` in `peer_table`. Under load, `handshake_limiter` makes it demand cookies
+//! - `peer`: sends and receives handshakes and transport data, when `timers` says so
+//! - `keyring`, `sessions`, `session`: a peer's `keys`, and the sessions that are derived from them
 //!
-//! What hushwire adds, each a type that sends nothing itself:
+//! The modules that add to WireGuard. They only decide or build packets, and the device sends them:
 //!
 //! - `path`: failover between endpoints, and the TCP fallback
-//! - `resend`: gossip that a peer has missed; `sealed_box` encrypts it for the next worker
-//! - `resets`: keeps an unreachable peer from delaying Alertmanager's start, or its gossip with the others; `exchanges`
-//!   observes whether a message that this loses would be repaired in time
+//! - `resend`: keeps gossip that a peer has missed. `sealed_box` encrypts that gossip for the
+//!   handover to the next worker
+//! - `resets`: aborts Alertmanager's connection attempts to an unreachable peer, which would delay
+//!   its start or its other gossip. `exchanges` observes whether a state exchange would soon repair
+//!   the message that is lost with such an attempt
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
 //! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
+//!
+//! Terms in these modules:
+//!
+//! - A *packet* travels inside the tunnel, and a *datagram* on the underlay. To *seal* a packet is
+//!   to encrypt it, and to *open* it is to decrypt it.
+//! - A *peer* is another machine's end of the tunnel, and a *member* is an Alertmanager.
+//! - A peer is *heard* when its transport data or handshake response arrives and authenticates.
+//! - A *device with gossip* is that of `hushwire up`. A *bare device* is that of `hushwire NAME`: a
+//!   plain WireGuard that knows nothing of Alertmanager.
+//! - Section numbers refer to the WireGuard paper, and "kernel" to Linux's drivers/net/wireguard.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -83,6 +96,7 @@ pub enum Event {
     UnknownPeer { key: PublicKey, from: SocketAddr },
     /// A peer has sent a request. [`Device::send_response`] takes a payload of up to `room` bytes.
     Question { from: PublicKey, number: u64, room: usize, text: Vec<u8> },
-    /// A peer has responded to [`Device::send_request`], itself or for the host `about`.
+    /// A response to [`Device::send_request`] has arrived. If `about` is set, the peer `from` has
+    /// only forwarded the response of that host.
     Answer { from: PublicKey, about: Option<PublicKey>, text: Vec<u8> },
 }

@@ -3,11 +3,14 @@
 //! Datagrams go to the endpoint at which the peer was last heard (roaming). While the peer is silent, they rotate through
 //! all candidates, and the peer responds on the path that works.
 //!
-//! A working path is left for a preferred one (failback), or because it loses datagrams. The other path gets a trial first: a
-//! handshake, which proves both directions with any WireGuard. Traffic stays where it is unless the response arrives.
+//! We leave a working path if a preferred path is back (failback), or if it loses datagrams. The
+//! other path first gets a *trial*: a handshake, which tests both directions with any WireGuard.
+//! Traffic moves only if the response arrives. A *hold-down* is a time in which a path gets no
+//! trial.
 //!
-//! A TCP connection is a standby for each direction. Over it, each end reports twice a second whether it receives the other's
-//! UDP datagrams. While it does not, all datagrams take the connection, and keepalives keep probing UDP.
+//! A TCP connection is a standby, and each direction fails over to it separately. On it, each end
+//! *reports* twice a second whether it receives the other's UDP datagrams. While the peer reports
+//! that it does not, our datagrams take the connection, and keepalives keep probing UDP.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,21 +24,26 @@ use crate::net::datagram::{Endpoint, Stream};
 
 /// The time for which datagrams on a previous path may still arrive.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
-/// UDP is reported as blocked after this time. One lost keepalive causes a shorter gap.
+/// How long UDP must fail before `status` shows it as blocked. This tolerates one lost keepalive.
 const UDP_BLOCKED_AFTER: Duration = Duration::from_secs(2);
 
 /// Hold-down of an endpoint after a failover from it. A link that has just failed may fail again.
 const FAILBACK_DELAY: Duration = Duration::from_secs(30);
-/// Hold-down of an endpoint after a trial. At this interval, trials take the place of the regular rekeys.
+/// How long an endpoint waits between two trials. A trial is a handshake, so at this interval it
+/// replaces the regular rekey, and adds no traffic.
 const TRIAL_INTERVAL: Duration = REKEY_AFTER_TIME;
-/// Hold-down of an endpoint that was losing datagrams. A trial often succeeds despite the loss.
+/// How long we avoid an endpoint that was losing datagrams. The time is long, because a trial often
+/// succeeds despite the loss, and would move us back.
 const LOSSY_HOLD_DOWN: Duration = Duration::from_secs(600);
 /// A gap in the peer's counters adds this to the loss score, and a datagram in order subtracts 1. So the score rises above
 /// about 9 % loss, and a short outage counts only once.
 const GAP_PENALTY: u32 = 10;
 /// The loss score at which another endpoint gets a trial: after about 30 datagrams at 30 % loss.
 const LOSS_THRESHOLD: u32 = 5 * GAP_PENALTY;
-/// The score from which an endpoint that is left counts as lossy. The peer may reach the threshold first, and move us.
+/// The loss score at which an endpoint counts as lossy when we roam away from it.
+///
+/// It is below [`LOSS_THRESHOLD`], because the peer may notice the loss and change paths before we
+/// do.
 const SUSPECT_THRESHOLD: u32 = GAP_PENALTY + 1;
 
 /// A UDP address at which a peer may be reachable.
@@ -83,11 +91,12 @@ pub(super) struct PathSelector {
     candidates: Vec<Candidate>,
     /// Candidates that did not respond when they were last in use, while another one did.
     silent: Vec<SocketAddr>,
-    /// Candidates that get no trial before a time.
+    /// For each candidate in hold-down, the earliest time of its next trial.
     hold_downs: HashMap<SocketAddr, Instant>,
     /// The candidate whose handshake is in progress.
     trial: Option<SocketAddr>,
-    /// After a trial, datagrams that are still in flight on other paths cause no roaming until then.
+    /// Roaming is suspended until this time, so that datagrams that are still in flight on the old
+    /// path do not undo a trial.
     pinned_until: Option<Instant>,
     /// The loss score of `current`.
     loss: u32,
@@ -107,18 +116,18 @@ pub(super) struct PathSelector {
 struct Fallback {
     /// The connection on which the peer was last heard.
     connection: Option<Endpoint>,
-    /// The IP address of that connection, also after its end.
+    /// The peer's IP address on the last connection. It is kept after the connection has closed.
     last_ip: Option<IpAddr>,
     /// The addresses that this host dials.
     endpoints: Vec<SocketAddr>,
-    /// True if the host had no route to any of them when it last dialed.
+    /// True if the host had no route to any of `endpoints` when it last dialed.
     is_unroutable: bool,
-    /// When its last authenticated datagram arrived by TCP, and by UDP.
+    /// When the peer's last authenticated datagram arrived by TCP, and by UDP.
     heard_by_tcp: Option<Instant>,
     heard_by_udp: Option<Instant>,
     /// The peer's last report: true if it receives our UDP datagrams. `None` before the first one.
     report: Option<bool>,
-    /// When it last reported that it does.
+    /// When the peer last reported that it receives our UDP datagrams.
     udp_confirmed: Option<Instant>,
     /// When anything last arrived on the connection.
     last_activity: Option<Instant>,
@@ -138,7 +147,8 @@ impl PathSelector {
                 self.attempted();
                 self.rotate()
             }
-            // Data must not shift the order of initiations: each round of them covers every endpoint.
+            // Initiations ignore the cursor, which data also advances. So consecutive initiations
+            // cover every endpoint.
             (Purpose::Initiation { attempt }, None) => self.nth(attempt as usize),
         }
     }
@@ -196,7 +206,7 @@ impl PathSelector {
     fn is_preferred(&self, address: SocketAddr, other: SocketAddr) -> bool {
         let position = |address| self.candidates.iter().position(|it| it.address == address);
         match (self.origin(address), self.origin(other)) {
-            // A peer that has roamed stays where it is.
+            // A learned address has no rank, so there is no failback from it or to it.
             (Origin::Learned, _) | (_, Origin::Learned) => false,
             (origin @ Origin::Resolved { .. }, other) if origin == other => false,
             _ => position(address) < position(other),
@@ -270,7 +280,8 @@ impl PathSelector {
         if std::mem::take(&mut self.loss) >= SUSPECT_THRESHOLD {
             self.hold_down(from, now + LOSSY_HOLD_DOWN);
             if self.trial == Some(to) {
-                // The peer may move us back to the lossy path.
+                // Allow another trial of the new endpoint at once, in case the peer's datagrams
+                // make us roam back to the lossy one.
                 self.hold_downs.remove(&to);
             }
         } else if self.is_preferred(from, to) {
@@ -278,7 +289,10 @@ impl PathSelector {
         }
     }
 
-    /// Scores a UDP datagram by the number of those missing before it; -1 if it was missing itself.
+    /// Updates the loss score for a received UDP datagram.
+    ///
+    /// `missing` is the number of datagrams that it has skipped, or -1 if it is late and fills a
+    /// gap.
     pub(super) fn score(&mut self, missing: i64) {
         self.loss = match missing {
             0 => self.loss.saturating_sub(1),
@@ -331,7 +345,9 @@ impl PathSelector {
         }
     }
 
-    /// Records a datagram that tries an endpoint. If the previous one had a route, the count of routing errors restarts.
+    /// Records an attempt to reach an endpoint.
+    ///
+    /// If the previous attempt caused no routing error, the count of such errors restarts.
     pub(super) fn attempted(&mut self) {
         if std::mem::replace(&mut self.has_tried, true) {
             self.unroutable = 0;
@@ -367,7 +383,9 @@ impl PathSelector {
         self.tcp.report == Some(true)
     }
 
-    /// Returns true if datagrams take UDP only until the first report on a new connection says whether they arrive.
+    /// Returns true if a new TCP connection has not delivered the peer's first report yet.
+    ///
+    /// Our datagrams take UDP meanwhile, but we do not know whether they arrive.
     pub(super) fn awaits_report(&self, now: Instant) -> bool {
         self.tcp.connection.is_some()
             && self.tcp.report.is_none()
@@ -402,7 +420,9 @@ impl PathSelector {
             || self.tcp.last_ip == Some(address)
     }
 
-    /// Returns true unless the host had no route to any UDP endpoint, or without one, to any TCP endpoint.
+    /// Returns false if the host has no route to any UDP endpoint of the peer.
+    ///
+    /// For a peer without UDP endpoints, the TCP endpoints count instead.
     pub(super) fn has_route(&self) -> bool {
         match self.current {
             Some(_) => self.unroutable < self.rotation_len(),

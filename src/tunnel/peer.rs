@@ -34,14 +34,15 @@ use crate::sys::locked::Locked;
 
 /// Packets that may wait for a session (`MAX_STAGED_PACKETS` in the kernel's messages.h).
 const MAX_STAGED: usize = 128;
-/// A clock that is behind by less catches up before anybody reads the warning, and a datagram may be that late.
+/// How far a peer's clock must go back before we warn. A smaller step corrects itself within
+/// seconds, and could also be a delayed handshake.
 const CLOCK_SKEW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The parts of the device that a peer's methods use.
 pub(super) struct Context<'a> {
     pub(super) now: Instant,
     pub(super) id: PeerId,
-    /// False in a bare device.
+    /// True if the device carries Alertmanager's gossip; false in a bare WireGuard device.
     pub(super) has_gossip: bool,
     pub(super) identity: Option<&'a Locked<Identity>>,
     pub(super) allowed_ips: &'a AllowedIps,
@@ -54,7 +55,7 @@ pub(super) struct Context<'a> {
 }
 
 pub(super) struct Peer {
-    /// The key by which the device's owner knows the peer, whichever key is active.
+    /// The key that identifies the peer to the device's owner. It stays the same in a key rotation.
     public_key: PublicKey,
     keys: Keyring,
     path: PathSelector,
@@ -67,10 +68,11 @@ pub(super) struct Peer {
     added: Instant,
     /// When the tunnel last came up, after an outage in either direction.
     up_since: Option<Instant>,
-    /// When there last was a TCP connection, or the tunnel came up, whichever is later.
+    /// The time from which a missing TCP connection is counted: our last report on a connection, or
+    /// the time at which the tunnel came up, whichever is later.
     unconnected_since: Instant,
     round_trip: Option<Duration>,
-    /// Datagrams of the peer that have not arrived, lost or late.
+    /// The number of the peer's datagrams that gaps in its counters show to be lost or late.
     missing: i64,
     counters: Counters,
     drops: Drops,
@@ -101,7 +103,8 @@ impl Peer {
 
     /// Seals a padded packet and queues it. Without a session, the packet waits for one.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, packet: &[u8], is_gossip: bool) {
-        // Gossip waits even without an endpoint: a TCP connection may be about to be replaced.
+        // Gossip is kept even if there is no path to the peer, because a closed TCP connection may
+        // be replaced in a moment.
         if !is_gossip && !self.path.has_destination(cx.now) {
             self.drops.count(DropReason::NoEndpoint);
             return;
@@ -127,7 +130,9 @@ impl Peer {
         self.want_handshake(cx);
     }
 
-    /// Seals and queues a segment of a large packet, and leaves the timers to its last one. Returns false without a session.
+    /// Seals and queues a segment of a large packet. Returns false without a session.
+    ///
+    /// To save time, this updates no timer. Pass the last segment to [`Self::send`], which does.
     pub(super) fn send_segment(&mut self, cx: &mut Context<'_>, segment: &[u8]) -> bool {
         let purpose = Purpose::Data { is_overdue: self.timers.is_overdue(cx.now) };
         let Some(to) = self.path.select(cx.now, purpose) else { return false };
@@ -148,7 +153,8 @@ impl Peer {
         is_sent
     }
 
-    /// Like [`Self::send_data`], but a busy TCP connection does not drop the packet.
+    /// Like [`Self::send_data`], but marks the datagram as gossip, for which a congested TCP
+    /// connection keeps extra room.
     pub(super) fn send_gossip(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
         let is_sent = self.seal(cx, packet);
         if is_sent {
@@ -165,7 +171,10 @@ impl Peer {
         self.keep_fresh(cx, REKEY_AFTER_TIME);
     }
 
-    /// Seals and queues a query. Other WireGuard implementations ignore it, so their silence starts no handshake.
+    /// Seals and queues a query, without expecting an acknowledgement.
+    ///
+    /// Other WireGuard implementations ignore queries, so a missing reply must not start a
+    /// handshake.
     pub(super) fn send_query(&mut self, cx: &mut Context<'_>, packet: &[u8]) {
         if self.seal(cx, packet) {
             self.counters.tx_packets += 1;
@@ -178,7 +187,8 @@ impl Peer {
         self.resend_batch(cx);
     }
 
-    /// Sends the next batch of the gossip that is due, unless the last one is too recent.
+    /// Resends the next batch of gossip, unless the pause after the previous batch is still
+    /// running.
     fn resend_batch(&mut self, cx: &mut Context<'_>) {
         if !self.resend.has_due() || self.timers.is_set(Timer::Batch) {
             return;
@@ -225,13 +235,13 @@ impl Peer {
         self.keys.sessions_mut()?.seal(cx.now, packet, out)
     }
 
-    /// Queues the authenticated message that was written last, which postpones the next keepalive.
+    /// Queues the message that was just written to the outbox, and postpones the next keepalive.
     fn queue(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
         self.queue_untimed(cx, to, ecn, len);
         self.timers.sent(cx.now, self.has_session(cx.now));
     }
 
-    /// Queues the message that was written last, and leaves the timers alone.
+    /// Queues the message that was just written to the outbox, without updating any timer.
     #[inline]
     fn queue_untimed(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
         cx.datagrams.push(Envelope { peer: Some(cx.id), to, ecn }, len);
@@ -247,7 +257,7 @@ impl Peer {
 
     // Receiving transport data.
 
-    /// Decrypts transport data into the buffer for the next packet, and does not queue it.
+    /// Decrypts transport data into the next buffer for the TUN. The caller checks and queues it.
     ///
     /// `follows_packet` is true if a packet of the same burst and session has just updated the timers and the path.
     pub(super) fn receive_data(
@@ -287,7 +297,8 @@ impl Peer {
             self.path.score(missing);
         }
         if is_newer {
-            // The peer has used the session as soon as it had our response.
+            // An initiator uses its new session as soon as our response arrives, so the time since
+            // that response is one round trip.
             let responded = self.keys.last_initiation().map(|(at, _)| at);
             self.timers.confirmed(cx.now, responded);
             if let Some(at) = responded {
@@ -297,7 +308,8 @@ impl Peer {
         }
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
-            // Datagrams of the peer were lost, while ours may have arrived. A handshake tells it so.
+            // Some of the peer's datagrams were lost. If ours kept arriving, the peer took them for
+            // acknowledgements. An early handshake makes it resend its recent gossip.
             self.want_handshake(cx);
         }
         if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
@@ -337,7 +349,8 @@ impl Peer {
         self.evidence.older_session_used(now, suspect.address);
     }
 
-    /// Counts a delivered packet, and a congestion mark that it could not carry.
+    /// Counts a delivered packet. Also counts if the datagram's congestion mark was discarded,
+    /// because the packet does not support ECN.
     pub(super) fn delivered(&mut self, inner: Ecn, outer: Ecn) {
         self.counters.rx_packets += 1;
         if (inner, outer) == (Ecn::NotCapable, Ecn::Congested) {
@@ -347,8 +360,9 @@ impl Peer {
 
     /// Handles a packet whose source is not in the allowed IPs of the peer.
     ///
-    /// While its overlay is down, an Alertmanager connects from another address of its host, and retransmits that SYN for
-    /// up to a minute. Its later connections are correct, so TCP is no evidence.
+    /// A TCP packet does not count as evidence of a wrong configuration. While the overlay is down,
+    /// an Alertmanager connects from another address of its host, and that SYN is retransmitted for
+    /// up to a minute after the overlay is back.
     pub(super) fn refuse_source(&mut self, now: Instant, inner: &Headers) {
         self.drops.count(DropReason::DisallowedSource);
         if !self.path.has_ip(inner.source) && inner.protocol != ip::TCP {
@@ -377,7 +391,9 @@ impl Peer {
         }
     }
 
-    /// Starts a handshake on a TCP connection that this host has dialed. The peer closes it without one.
+    /// Starts a handshake on a TCP connection that this host has dialed.
+    ///
+    /// The peer closes any connection that does not begin with a handshake.
     pub(super) fn start_on(&mut self, cx: &mut Context<'_>, connection: Endpoint) {
         self.timers.handshake_wanted(cx.now);
         if !self.timers.is_set(Timer::Retry) {
@@ -422,8 +438,9 @@ impl Peer {
             self.drops.add(DropReason::StagedExpired, self.staged.drain(..).count());
         }
         if is_wanted || self.timers.persistent_keepalive() != 0 {
-            // The source address may have stopped working (kernel: timers.c, `wg_expired_retransmit_handshake`). A failed
-            // trial, which is no attempt, says nothing about it.
+            // Let the kernel choose a new source address, because the old one may have stopped
+            // working (kernel: timers.c, `wg_expired_retransmit_handshake`). Keep it if only the
+            // trial of another endpoint has failed, which does not count in `attempts`.
             if self.timers.attempts() > 0 {
                 self.path.forget_source();
             }
@@ -441,7 +458,8 @@ impl Peer {
     }
 
     fn initiate_at(&mut self, cx: &mut Context<'_>, to: Endpoint) {
-        // A peer responds to only one of two initiations in a row, so preshared keys take turns.
+        // With two preshared keys, use the standby key if the active one has just failed. We cannot
+        // try both at once, because a peer responds to only one of two initiations in a row.
         if self.keys.has_two_preshared_keys() && self.keys.is_mismatched() {
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         } else {
@@ -456,7 +474,8 @@ impl Peer {
         self.path.attempted();
         let round = self.path.rotation_len();
         self.timers.initiated(cx.now, round, cx.rng);
-        // Its host name may have another address by now: report after a second, then about every 5 s.
+        // Tell the device's owner, who may want to resolve the peer's host name again: first after
+        // about a second, and then about every 5 s.
         if self.timers.attempts() as usize % (4 * round) == 2 * round {
             cx.events.push_back(Event::Unanswered { peer: self.public_key });
         }
@@ -465,7 +484,8 @@ impl Peer {
     fn send_initiation(&mut self, cx: &mut Context<'_>, to: Endpoint) {
         let Some(sessions) = self.keys.sessions_mut() else { return };
         let out = cx.datagrams.reserve(INITIATION_LEN);
-        // A TCP connection needs an initiation that the peer has not seen yet.
+        // Never repeat an old initiation on TCP: the peer would reject it as a replay, and close
+        // the connection.
         let retransmit = to.stream.is_none() && self.timers.is_slow(cx.now);
         if let Some(len) = sessions.initiate(cx.now, out, retransmit) {
             self.queue(cx, to, Ecn::NotCapable, len);
@@ -546,7 +566,8 @@ impl Peer {
         }
         let len = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))?;
         self.keys.set_last_initiation(cx.now, initiation);
-        // A peer that receives our datagrams has no reason for a handshake yet, or for a second one.
+        // An initiation long before the rekey is due, or a second one after our response, suggests
+        // that our datagrams have not reached the peer.
         let has_missed_us = self.timers.is_handshake_early(cx.now)
             || self.evidence.has_unconfirmed_response(cx.now);
         self.evidence.response_sent(cx.now);
@@ -560,7 +581,8 @@ impl Peer {
         debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
         self.timers.response_sent(cx.now);
         if has_missed_us {
-            // We may reach it at another endpoint, and it then responds from there.
+            // Send a keepalive to the peer's other endpoints. If one arrives, the peer replies on
+            // that path, and we roam to it.
             for other in self.path.rotation().skip(1).collect::<Vec<_>>() {
                 self.seal_to(cx, other, &[]);
             }
@@ -578,9 +600,9 @@ impl Peer {
         }
     }
 
-    /// Handles an initiation of a silent peer that is older than its last one.
+    /// Handles an initiation from a silent peer that was rejected for its old timestamp.
     ///
-    /// Its clock was probably set back, so it cannot start a session. We start one instead.
+    /// The peer's clock was probably set back, so it cannot start a session. We start one instead.
     fn handle_old_initiation(&mut self, cx: &mut Context<'_>, old: &[u8]) {
         let Some((at, last)) = self.keys.last_initiation().filter(|(_, last)| *last != old) else {
             return;
@@ -648,7 +670,7 @@ impl Peer {
         self.timers.keys_changed();
     }
 
-    /// Runs a method under the key that owns one of our receiver indices.
+    /// Runs a method with the key, active or standby, whose sessions have this receiver index.
     pub(super) fn with_receiver<T>(&mut self, index: u32, run: impl FnOnce(&mut Self) -> T) -> T {
         if self.keys.is_standby_index(index) { self.with_standby_key(run) } else { run(self) }
     }
@@ -663,7 +685,10 @@ impl Peer {
 
     // Paths.
 
-    /// Handles new sockets, or that there are none. They may have other routes (kernel: netlink.c, `set_port`).
+    /// Handles the replacement or removal of the UDP sockets.
+    ///
+    /// New sockets may be routed differently, so the kernel chooses the source address again
+    /// (kernel: netlink.c, `set_port`).
     pub(super) fn sockets_changed(&mut self, now: Instant, is_open: bool) {
         self.path.forget_source();
         if is_open {
@@ -678,7 +703,9 @@ impl Peer {
         self.seal(cx, &[]);
     }
 
-    /// Sends an initiation to an endpoint that may be better. Without a response, the handshake completes on the current one.
+    /// Tests an endpoint that may be better than the current one, by sending an initiation to it.
+    ///
+    /// If no response arrives, the handshake is retried on the current endpoint.
     fn try_better_path(&mut self, cx: &mut Context<'_>) {
         // A bare device only roams, as any WireGuard does.
         if cx.has_gossip
@@ -690,7 +717,9 @@ impl Peer {
         }
     }
 
-    /// Records the transport of an authenticated datagram. A new TCP connection needs a report at once.
+    /// Records whether an authenticated datagram came by UDP or TCP.
+    ///
+    /// On a new TCP connection, we report at once whether the peer's UDP datagrams arrive.
     fn heard_on(&mut self, cx: &Context<'_>, from: &Endpoint) {
         if self.path.heard(cx.now, from) {
             debug!(peer = %self.public_key, from = %from.address, "receiving from the peer over TCP");
@@ -713,9 +742,12 @@ impl Peer {
         self.check_transport(cx);
     }
 
-    /// Sends a report that is almost due together with a datagram, which spares both ends a wakeup.
+    /// Sends the next report on the TCP connection now, if it is almost due.
+    ///
+    /// The caller has just sent a datagram, so both ends wake up once instead of twice.
     fn report_early(&mut self, cx: &mut Context<'_>) {
-        // It must say the same as at its time, or a failover would be later.
+        // Report early only if UDP would still count as working at the regular time. Otherwise, the
+        // peer would learn of a failure one report later.
         let is_standby = |due| self.path.receives_udp(due) && !self.path.uses_tcp(cx.now);
         if self.timers.report_near(cx.now).is_some_and(is_standby) {
             self.send_report(cx);
@@ -730,7 +762,8 @@ impl Peer {
 
     /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have lost it.
     ///
-    /// After a stall of the connection, UDP may still be blocked. A handshake tests that, so that no resend is wasted.
+    /// If we leave TCP only because the connection has stalled, UDP may still be blocked. The
+    /// gossip then waits for a successful handshake, because it can be resent only a few times.
     fn check_transport(&mut self, cx: &mut Context<'_>) {
         if self.path.poll_transport_change(cx.now) {
             cx.probes.tunnel_interrupted(cx.id);
@@ -744,7 +777,10 @@ impl Peer {
         }
     }
 
-    /// Handles the end of the TCP connection, and holds the gossip that may have been stuck in it until a handshake.
+    /// Handles the end of the TCP connection.
+    ///
+    /// If the connection was in use, recent gossip may have been lost with it, and is resent after
+    /// the next handshake.
     pub(super) fn connection_closed(&mut self) {
         if self.path.connection_closed() {
             self.resend.hold();
@@ -774,7 +810,8 @@ impl Peer {
                     self.report_early(cx);
                 }
                 Timer::Unanswered => {
-                    // As in `retry` (kernel: timers.c, `wg_expired_new_handshake`).
+                    // The source address may have stopped working (kernel: timers.c,
+                    // `wg_expired_new_handshake`).
                     self.path.forget_source();
                     self.want_handshake(cx);
                 }
@@ -793,7 +830,8 @@ impl Peer {
                 Timer::Report => self.send_report(cx),
                 Timer::PersistentKeepalive => {
                     if self.seal(cx, &[]) {
-                        // As after any packet (kernel: send.c, `keep_key_fresh`).
+                        // A keepalive triggers a due rekey, as any packet does (kernel: send.c,
+                        // `keep_key_fresh`).
                         self.keep_fresh(cx, REKEY_AFTER_TIME);
                         self.report_early(cx);
                     } else {
@@ -884,7 +922,7 @@ impl Peer {
         }
     }
 
-    /// Returns when the peer was last heard; before that, when it was added.
+    /// Returns when the peer was last heard, or when it was added if it has never been heard.
     pub(super) fn last_heard(&self) -> Instant {
         self.timers.last_heard().unwrap_or(self.added)
     }
@@ -909,13 +947,14 @@ impl Peer {
         self.session_state(now) != SessionState::Idle
     }
 
-    /// Returns the state of the tunnel to the peer. Host firewalls are the matter of [`Probes`].
+    /// Returns the state of the tunnel to the peer, without the host firewalls that [`Probes`]
+    /// finds.
     pub(super) fn health(&self, now: Instant) -> Condition {
         let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
         let lacks_path = self.timers.has_heartbeat() && !self.path.has_destination(now);
         let health =
             self.evidence.health(now, heard, unanswered, lacks_path, self.has_session(now));
-        // The peer's initiations arrive, so one of the two has an endpoint.
+        // If the peer's initiations arrive, missing endpoints cannot be the cause.
         let is_heard = health.has(Cause::OneDirection);
         let is_silent = is_heard || health.has(Cause::Silent);
         let is_isolated = health.down_since.is_some() && !is_heard && self.path.has_no_endpoint();
@@ -927,7 +966,8 @@ impl Peer {
         Condition { symptom, ..health }
     }
 
-    /// Returns the first signs of an outage, which [`Self::health`] reports only seconds later.
+    /// Returns the state of the tunnel for [`Resets`]. It shows an outage seconds before
+    /// [`Self::health`] does.
     pub(super) fn link(&self, now: Instant) -> Link {
         let state = if let Some(since) = self.evidence.deaf_since(now) {
             LinkState::OneDirection(since)

@@ -17,7 +17,7 @@ pub(super) struct PeerTable {
     next_id: u32,
     /// A peer has two entries during a key rotation.
     by_key: HashMap<PublicKey, PeerId>,
-    /// By the upper 24 bits of a receiver index. The session chooses the lower 8.
+    /// Maps the upper 24 bits of a receiver index to its peer. The lower 8 bits select the session.
     by_index: BTreeMap<u32, PeerId>,
 }
 

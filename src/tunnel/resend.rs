@@ -4,14 +4,17 @@
 //! later. hushwire acknowledges each packet within 200 ms, if necessary by a keepalive, so unacknowledged gossip was lost.
 //! On a healthy link, nothing is sent twice.
 //!
-//! A peer that receives nothing still sends, and its datagrams look like acknowledgements. It then starts a handshake, which
-//! makes the gossip of the last seconds count as lost. That gossip is held until a handshake completes: only this proves that
-//! the peer receives us again.
+//! In a one-way outage, the peer receives nothing but still sends, and its datagrams look like
+//! acknowledgements. After a few seconds it starts a handshake, from which we learn that the recent
+//! gossip was lost. We hold that gossip until a handshake completes, because only that proves that
+//! the peer receives our datagrams again.
 //!
-//! A restarted peer starts a handshake too, and may have a new Alertmanager, in which old gossip would revive dead names. So
-//! gossip that seems to have arrived is not resent after a state exchange, which begins every join, nor if it names its receiver.
+//! A restarted peer also starts a handshake. It may have a new Alertmanager, in which old gossip
+//! would revive the names of dead members. So acknowledged gossip is not resent in two cases: if a
+//! state exchange has followed it, as in every join, or if it announces a member at the receiver's
+//! own address.
 //!
-//! A resend leaves in batches. All at once, it would overflow the socket of the peer's Alertmanager.
+//! Gossip is resent in batches, so that it does not overflow the socket of the peer's Alertmanager.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -21,9 +24,11 @@ use super::keys::PublicKey;
 use crate::net::ip::Headers;
 use crate::net::memberlist;
 
-/// A packet that is unacknowledged after this time was lost: the acknowledgement can be 300 ms in transit.
+/// The time after which an unacknowledged packet counts as lost: 200 ms for the peer's delayed
+/// acknowledgement, plus 300 ms in transit.
 const ACK_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long gossip is kept after its last transmission: enough for a one-way outage that gets a member marked as failed.
+/// How long acknowledged gossip is kept after it was last sent, in case the acknowledgement was
+/// false. This covers a one-way outage that is long enough to get a member marked as failed.
 const HISTORY_TTL: Duration = Duration::from_secs(10);
 /// Packets kept for one peer: more than a cluster sends in 30 s of gossip at full rate, every 200 ms.
 const MAX_PACKETS: usize = 512;
@@ -31,13 +36,14 @@ const MAX_PACKETS: usize = 512;
 const MAX_RESENDS: u8 = 3;
 /// Packets that are resent together: a third of what a socket buffer of Linux's default size holds.
 const BATCH_LEN: usize = 32;
-/// Maximum number of copies of kept packets that can wait for a slow connection.
+/// The most datagrams that all resends of a full buffer can add to the queue of a TCP connection.
 pub(crate) const MAX_RESENT: usize = MAX_PACKETS * MAX_RESENDS as usize;
 
-/// Defines gossip, which is resent to a peer that has missed it.
+/// Settings that say which packets are gossip, and how long they are kept for a resend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gossip {
-    /// The cluster ports: that of Alertmanager, then those of others with the same gossip. UDP datagrams to them are gossip.
+    /// The gossip ports: Alertmanager's first, then those of other memberlist clusters. UDP
+    /// datagrams to these ports count as gossip.
     pub ports: Vec<u16>,
     /// How long gossip to a silent peer is kept for a resend. Zero turns this off.
     pub resend: Duration,
@@ -67,7 +73,8 @@ enum State {
     InFlight,
     /// The peer has missed them, and gets them when it is next heard.
     Lost,
-    /// The peer receives nothing, so its datagrams mean nothing.
+    /// The peer may not be receiving from us, so its datagrams acknowledge nothing. The packets
+    /// wait for a completed handshake.
     Held,
 }
 
@@ -81,9 +88,9 @@ pub(super) struct ResendBuffer {
     due: VecDeque<Entry>,
     /// Packets that seem to have arrived.
     history: VecDeque<Entry>,
-    /// Packets that were resent, and will be repeated.
+    /// Packets that were just resent, and will be sent once more after about a second.
     repeats: Vec<Vec<u8>>,
-    /// Those of them that wait for their batch.
+    /// Packets from `repeats` whose time has come, and which wait for their batch.
     due_repeats: VecDeque<Vec<u8>>,
     /// Unacknowledged packets that were discarded as too old or too many.
     expired: u64,
@@ -117,7 +124,9 @@ impl ResendBuffer {
         self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });
     }
 
-    /// Handles a datagram of the peer, which has either received all pending packets or missed them.
+    /// Takes a datagram from the peer as the acknowledgement of all pending packets.
+    ///
+    /// If the oldest has waited for longer than [`ACK_TIMEOUT`], they all count as lost instead.
     ///
     /// `has_gap` is true while earlier datagrams of the peer are missing: ours may have been lost with them.
     pub(super) fn acknowledge(&mut self, now: Instant, has_gap: bool) {
@@ -164,12 +173,13 @@ impl ResendBuffer {
         self.state = State::Held;
     }
 
-    /// Returns true until [`Self::release`].
+    /// Returns true between [`Self::hold`] and [`Self::release`].
     pub(super) fn is_held(&self) -> bool {
         self.state == State::Held
     }
 
-    /// Handles the proof that the peer receives us.
+    /// Lets the held packets be resent, because a handshake has proved that the peer receives from
+    /// us.
     pub(super) fn release(&mut self) {
         if self.state == State::Held {
             self.state = State::Lost;
@@ -185,7 +195,7 @@ impl ResendBuffer {
         }
     }
 
-    /// Makes the packets due once more that were resent since the last call.
+    /// Schedules a second copy of each packet that was resent since the last call.
     pub(super) fn schedule_repeats(&mut self) {
         self.due_repeats.extend(self.repeats.drain(..));
     }
@@ -195,12 +205,14 @@ impl ResendBuffer {
         !self.due.is_empty() || !self.due_repeats.is_empty()
     }
 
-    /// Returns the next lost packets, and the next repeats. Gossip that is resent on a reliable path is not repeated.
+    /// Returns the next batch to send: the lost packets, and the second copies of earlier resends.
+    ///
+    /// If the path `is_reliable`, as TCP is, the lost packets get no second copy later.
     pub(super) fn take_batch(&mut self, now: Instant, is_reliable: bool) -> [Vec<Vec<u8>>; 2] {
         let mut lost = Vec::new();
         for entry in self.due.drain(..self.due.len().min(BATCH_LEN)) {
             lost.push(entry.packet.clone());
-            // The peer may still receive nothing.
+            // Keep the packet for another resend, in case the peer misses this one too.
             if entry.resends + 1 < MAX_RESENDS {
                 self.history.push_back(Entry { sent: now, resends: entry.resends + 1, ..entry });
             }
@@ -270,7 +282,9 @@ impl ResendBuffer {
     }
 }
 
-/// Returns true if a packet declares a member alive at its own destination, as gossip does just after that member's join.
+/// Returns true if a packet announces a live member at the packet's own destination address.
+///
+/// Gossip does so just after that member has joined.
 fn names_receiver(packet: &[u8]) -> bool {
     let Some(headers) = Headers::of(packet) else { return false };
     let (_, message) = memberlist::split_label(headers.payload(packet));
@@ -287,7 +301,7 @@ fn names_receiver(packet: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// The fuzz target `datagrams` limits duplicates accordingly.
+    /// The fuzz target `datagrams` relies on these numbers for its limit on duplicates.
     #[test]
     fn packet_is_resent_after_three_outages_and_repeated_once_each_time() {
         let (mut buffer, now) = (ResendBuffer::new(Duration::from_secs(30)), Instant::now());

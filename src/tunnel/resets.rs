@@ -1,12 +1,16 @@
 //! Ends the local Alertmanager's connection attempts to an unreachable peer, for each of which it would wait 10 s.
 //!
-//! - Its initial join delays its API. So the first attempt to each peer ends after a grace period that all peers share.
-//! - Later, large messages and state exchanges for the other members queue behind an attempt. Ending it loses its message
-//!   until the next exchange. So attempts end only if exchanges are frequent, and another member is reachable. Otherwise
-//!   they stay, and survive a short outage by retransmission.
-//! - An open connection is never reset. With TLS it is the only one, and memberlist suspects no member that it cannot dial.
+//! - At its start, Alertmanager serves no API until it has tried to join each peer. So the first
+//!   attempt to each peer is ended after a grace period, which runs for all peers at once.
+//! - Later, large messages and state exchanges for the other members queue behind a stuck attempt.
+//!   Ending the attempt loses its message until the next state exchange. So we end it only if
+//!   exchanges are frequent, and another member is reachable. Otherwise the attempt stays, and
+//!   survives a short outage by retransmission.
+//! - An open connection is never reset. With TLS, all gossip uses one connection, and memberlist
+//!   would not notice a dead member if it failed already when dialing.
 //!
-//! A SYN gets ICMP's "host unreachable". A RST would read as "connection refused", which says that Alertmanager is stopped.
+//! We end an attempt with ICMP's "host unreachable". A RST would cause "connection refused", which
+//! wrongly suggests that the peer's Alertmanager is stopped.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -14,26 +18,31 @@ use std::time::{Duration, Instant};
 use crate::net::icmp;
 use crate::net::tcp::{SYN, Segment};
 
-/// The time for machines that boot together to come up. The start is noticed up to half a second late.
+/// How long the initial join may wait for a peer, so that machines that boot together find each
+/// other. It counts from when we notice Alertmanager's start, which is up to half a second late.
 const GRACE_PERIOD: Duration = Duration::from_millis(2600);
-/// A response up to this long before the notice belongs to the join.
+/// How late we may notice Alertmanager's start. SYNs and responses within this time before we
+/// notice it are taken as part of its join.
 const NOTICE_DELAY: Duration = Duration::from_millis(600);
-/// A connection that begins later is not part of the join, even after a slow transfer of the state.
+/// How long after Alertmanager's start a new connection can still belong to its initial join. This
+/// allows for a slow state transfer from an earlier peer.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time for a response in addition to the round trip.
+/// Extra time that a peer gets to respond, on top of the time derived from its round trip.
 const MARGIN: Duration = Duration::from_millis(80);
-/// A handshake that took longer has lost a datagram.
+/// Upper limit for the measured round trip. A handshake that took longer has probably lost a
+/// datagram.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 /// The time without a sign that packets pass, after which a peer is unreachable.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// How far apart the last keepalives of two peers can be if one outage cuts off both.
 const KEEPALIVE_SPREAD: Duration = Duration::from_millis(1500);
-/// Linux ignores an ICMP error while connect(2) still holds the socket's lock.
+/// Minimum age of a SYN before we end its attempt. Linux ignores an ICMP error that arrives while
+/// connect(2) still holds the socket's lock.
 const CONNECT_TIME: Duration = Duration::from_millis(5);
 /// Interval of checks for another reachable member, while attempts wait.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Alertmanager has given up an attempt that has sent nothing for this long.
+/// How long an attempt is tracked after its last SYN. By then, Alertmanager has given it up.
 const ATTEMPT_TTL: Duration = Duration::from_secs(10);
 /// Attempts that are tracked for one peer. A forgotten SYN is tracked again when it is retransmitted.
 const MAX_ATTEMPTS: usize = 64;
@@ -41,7 +50,7 @@ const MAX_ATTEMPTS: usize = 64;
 /// What is known about the tunnel to a peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
-    /// The last datagram in a session; before the first, when the peer was added.
+    /// When the peer was last heard, or when it was added if it has never been heard.
     pub(super) heard: Instant,
     pub(super) state: LinkState,
 }
@@ -61,16 +70,18 @@ pub(super) enum LinkState {
 }
 
 impl Link {
-    /// Returns true if this tunnel has no part in the outage that made another peer unreachable at a time.
+    /// Returns true if this tunnel works despite an outage of another peer, dated `unreachable`.
     ///
-    /// When this host itself is cut off, its peers fall silent and return one after the other.
+    /// It is not enough that the tunnel is up. If this host itself is cut off, its peers fall
+    /// silent one after the other, and return in the same way. So this peer must have been heard
+    /// well into the outage, and must have been up for some seconds.
     fn is_unaffected(&self, now: Instant, unreachable: Instant) -> bool {
         matches!(self.state, LinkState::Up(since) if now >= since + UNREACHABLE_AFTER)
             && self.heard + KEEPALIVE_SPREAD >= unreachable
     }
 }
 
-/// What the decision about one peer depends on, apart from its own tunnel.
+/// The facts about the rest of the cluster that decide whether attempts to one peer are ended.
 #[derive(Debug)]
 pub(super) struct Cluster {
     /// The tunnels to the other members.
@@ -82,7 +93,7 @@ pub(super) struct Cluster {
 /// The connection attempts from this host to the gossip port of one peer.
 #[derive(Debug, Default)]
 pub(super) struct Resets {
-    /// Those without a response, the least recently sent first.
+    /// The attempts that have had no response, the least recently sent first.
     attempts: VecDeque<Attempt>,
     /// When Alertmanager's start was noticed; `None` once the join to this peer is over.
     join_started: Option<Instant>,
@@ -119,7 +130,8 @@ impl Resets {
             return;
         }
 
-        // Linux retransmits each second, which would postpone the end of a join again and again on a slow path.
+        // After the grace period, a retransmitted SYN keeps the time of the previous one. Linux
+        // retransmits each second, so on a slow path the join's deadline would never be reached.
         let is_late = self.join_started.is_some_and(|started| now > started + GRACE_PERIOD);
         let retransmitted = previous.filter(|previous| is_late && previous.syn == segment);
         if self.attempts.len() == MAX_ATTEMPTS {
@@ -128,7 +140,7 @@ impl Resets {
         self.attempts.push_back(retransmitted.unwrap_or(Attempt { syn: segment, sent: now }));
     }
 
-    /// Handles the peer's response to a SYN: a segment, or else an ICMP error.
+    /// Handles the peer's response to a SYN. `response` is `None` for an ICMP error.
     pub(super) fn responded(&mut self, now: Instant, response: Option<Segment>) {
         (self.join_started, self.responded) = (None, Some(now));
         self.attempts.retain(|attempt| response.is_some_and(|it| it.to != attempt.syn.from));
@@ -165,11 +177,13 @@ impl Resets {
             if !must_end {
                 return true;
             }
-            // In a cluster of two, no check passes without this member, whatever the error.
+            // The ICMP error keeps checks from taking the member for stopped, and passing without
+            // it. A cluster of two needs none: there, they fail whatever the error is.
             if !others.is_empty() {
                 packets.extend(icmp::host_unreachable(&syn));
             }
-            // A join must also end behind a firewall that drops ICMP. Elsewhere, its RST finds no connection any more.
+            // A join also gets a RST, in case a host firewall drops the ICMP error. If that error
+            // has arrived, the kernel ignores the RST.
             if is_joining {
                 packets.extend(syn.reset().to_packet());
             }
@@ -179,7 +193,9 @@ impl Resets {
         packets
     }
 
-    /// Returns when the initial join ends. A peer that may still respond gets the time for that.
+    /// Returns when to end the initial join to this peer.
+    ///
+    /// That is after the grace period, and after a reachable peer could have answered the last SYN.
     fn join_deadline(&self, link: Link) -> Option<Instant> {
         let (started, sent) = (self.join_started?, self.attempts.back()?.sent);
         let is_unreachable = self.unreachable_at(link).is_some_and(|at| at <= sent);
@@ -193,7 +209,8 @@ impl Resets {
         match link.state {
             LinkState::Up(_) | LinkState::Unconfirmed => None,
             LinkState::Unanswered(since) => Some(silent.max(since + self.response_time())),
-            // The next handshake can take seconds, while any response to a SYN shows that the outage is over.
+            // A later response to a SYN proves that the outage is over, seconds before the next
+            // handshake would.
             LinkState::OneDirection(since) => (self.responded < Some(since)).then_some(since),
             LinkState::NoPath => Some(silent),
         }

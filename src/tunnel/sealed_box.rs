@@ -13,7 +13,7 @@ use crate::sys::locked::wipe_stack;
 
 /// Keeps the derived key apart from those of WireGuard's handshake.
 const LABEL: &[u8] = b"hushwire sealed box 1";
-/// Each derived key is used once.
+/// A constant nonce is safe, because each derived key encrypts only one box.
 const NONCE: [u8; 12] = [0; 12];
 
 /// Returns a box for a recipient; `None` if that is no valid public key. `ephemeral` must be random, and used only here.

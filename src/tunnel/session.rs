@@ -15,10 +15,11 @@ pub(super) struct Session {
     pub(super) index: u32,
     /// The time of the handshake, or up to 10 s earlier.
     pub(super) at: Instant,
-    /// The ages for each packet, computed once: when to renew the session, and when to stop using it.
+    /// When the session is due for a rekey, and when it expires. Both are computed in advance,
+    /// because every packet checks them.
     pub(super) fresh_until: Instant,
     pub(super) usable_until: Instant,
-    /// True if we sent the initiation: then we also send the next one (section 6.2).
+    /// True if we initiated the session, which makes us responsible for its rekey (section 6.2).
     pub(super) initiator: bool,
     /// The counter of the next datagram, if none is lost.
     expected: u64,
@@ -34,7 +35,9 @@ impl Session {
         now.saturating_duration_since(self.at)
     }
 
-    /// Handles the counter of a datagram. Returns how many are missing before it; -1 if it was missing itself.
+    /// Records the counter of a datagram, and returns how many datagrams it has skipped.
+    ///
+    /// Returns -1 for a late datagram, which fills an earlier gap.
     pub(super) fn count(&mut self, counter: u64) -> i64 {
         match counter.checked_sub(self.expected) {
             Some(missing) => {
@@ -59,7 +62,7 @@ pub(super) enum Opened {
 /// Transport data that was decrypted.
 pub(super) struct Received {
     pub(super) opened: Opened,
-    /// Datagrams that were sent before this one and have not arrived; -1 if this is such a datagram.
+    /// The number of datagrams that this one has skipped, or -1 if it is late and fills a gap.
     pub(super) missing: i64,
     /// True if the peer used an older session than we do.
     pub(super) is_older: bool,
@@ -74,7 +77,9 @@ pub(super) struct RoundTrip {
     pub(super) is_exact: bool,
 }
 
-/// Refused datagrams of one session whose counters rise, as those of a sender do.
+/// A run of rejected datagrams with the same session and rising counters.
+///
+/// Such a run suggests a live peer that is out of step with us, and not a duplicated datagram.
 #[derive(Default)]
 pub(super) struct Refused {
     receiver: u32,

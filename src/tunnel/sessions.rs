@@ -1,11 +1,12 @@
 //! Handshakes and sessions of one peer. `Tunn` of boringtun does the cryptography, and no other file uses it. peer.rs
 //! decides when a handshake starts.
 //!
-//! `Tunn` reads the clock itself and has its own schedule, and this file contains both:
+//! `Tunn` reads the clock itself and has its own timers. This file keeps both under our control:
 //!
 //! - `Tunn` reads the clock only in `update_timers`, and uses that time until the next call. [`Sessions`] calls it just
-//!   before a handshake message and when old keys must be wiped, never periodically.
-//! - The buffer of that call is too small for an initiation, so `Tunn` cannot start a handshake.
+//!   before a handshake message and when sessions expire, never periodically.
+//! - `update_timers` gets a buffer that is too small for an initiation, so `Tunn` cannot start a
+//!   handshake by itself.
 //! - [`Sessions`] measures the ages of sessions itself, and neither uses nor accepts one that is older than 180 s.
 //!
 //! `Tunn` does not wipe its keys. Its memory is wiped completely when it is dropped; until then, the keys of an expired
@@ -119,13 +120,14 @@ pub(super) struct Sessions {
     established: [Option<Session>; SESSIONS],
     /// The session that seals packets: the newest one that is known to work in both directions.
     current: Option<Session>,
-    /// The sender index of our newest initiation while `Tunn` waits for its response. After 90 s of waiting, `Tunn`
-    /// wipes everything, including sessions.
+    /// The sender index of our newest initiation while `Tunn` waits for its response. After 90 s of
+    /// waiting, `Tunn` discards all its sessions.
     awaited: Option<u32>,
-    /// The two handshakes for which `Tunn` accepts a response, the newest first. Each handshake message that it creates
-    /// displaces the older one, even if the peer is the initiator.
+    /// Our initiations for which `Tunn` still accepts a response, the newest first.
+    ///
+    /// `Tunn` remembers only its last two handshakes, including those that the peer has initiated.
     initiations: [Option<Initiation>; 2],
-    /// The last index that `Tunn` has used. It increments them.
+    /// The last local index that `Tunn` has assigned. Each handshake takes the next one.
     last_index: u32,
     /// Datagrams that were refused since the last good one.
     refused: Refused,
@@ -168,10 +170,13 @@ impl Sessions {
         index >> 8 == self.index
     }
 
-    /// Makes a new session refuse the initiations that the last one has seen. `newest` is the last one of them.
+    /// Carries the replay protection for initiations over from the sessions that these replace.
+    ///
+    /// `newest` is the last initiation that we accepted. It and all older ones are rejected.
     pub(super) fn refuse_older_than(&mut self, newest: &[u8]) {
-        // `Tunn` keeps only the time of the initiation. The response is not sent, so the peer never uses its session. `Tunn`
-        // does not respond if our key has changed.
+        // Pass the initiation to `Tunn` again, so that it stores the timestamp. We discard the
+        // response, so the peer never uses the resulting session. If our private key has changed,
+        // `Tunn` rejects the initiation, as it does all older ones.
         let mut response = [0; INITIATION_LEN];
         if let TunnResult::WriteToNetwork(response) =
             self.tunn.decapsulate(None, newest, &mut response)
@@ -183,9 +188,9 @@ impl Sessions {
 
     /// Returns the session that would seal a packet now.
     ///
-    /// If both peers have sent initiations at the same time, each seals with the session that the other one
-    /// initiated. That one counts as initiated by us if we initiated one of the same age; otherwise neither
-    /// side would renew it.
+    /// If both peers initiate at the same time, each may seal with the session that the other has
+    /// initiated, and neither would rekey. So `initiator` is also true if we have initiated another
+    /// session that is at least as new.
     pub(super) fn current(&self, now: Instant) -> Option<Session> {
         let mut current = self.usable(now)?;
         let ours = |session: &Session| session.initiator && session.at >= current.at;
@@ -211,7 +216,8 @@ impl Sessions {
     /// Writes a handshake initiation to `out` (at least [`INITIATION_LEN`] bytes). The response to the one before it is
     /// still accepted.
     ///
-    /// With `retransmit`, that is the last one again for [`REKEY_TIMEOUT`], so that its response may take as long.
+    /// With `retransmit`, an unanswered initiation that is younger than [`REKEY_TIMEOUT`] is
+    /// written again instead of a new one. That gives a slow peer more time to respond.
     pub(super) fn initiate(
         &mut self,
         now: Instant,
@@ -256,7 +262,8 @@ impl Sessions {
         self.last_index = message::sender_index(response).unwrap_or_default();
         let len = response.len();
         self.displace(None);
-        // `Tunn` still accepts a response to our own initiation, but no longer wipes everything without one.
+        // `Tunn` still accepts a response to our own initiation, but it will no longer discard its
+        // sessions if none arrives.
         self.awaited = None;
         self.add(Session::new(self.last_index, self.stamp, false));
         Ok(len)
@@ -302,7 +309,7 @@ impl Sessions {
     pub(super) fn store_cookie(&mut self, reply: &[u8]) -> Result<(), DropReason> {
         match self.tunn.decapsulate(None, reply, &mut []) {
             TunnResult::Done => {
-                // The next initiation needs the cookie.
+                // Do not retransmit an earlier initiation, because it lacks the cookie.
                 self.initiations = [None, None];
                 Ok(())
             }
@@ -390,15 +397,18 @@ impl Sessions {
         Ok(Received { opened, missing, is_older, is_newer: self.switch_to(session) })
     }
 
-    /// Wipes the keys of expired sessions, and gives up an initiation after 90 s without a response. Returns
-    /// true if a session or initiation is left.
+    /// Discards expired sessions, and gives up an initiation after 90 s without a response.
+    ///
+    /// Returns true if a session or an initiation is left.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         self.update_time(now);
         self.awaited.is_some() || self.established.iter().any(Option::is_some)
     }
 
-    /// Makes `Tunn` read the clock. Its schedule may write a keepalive to the buffer, which is ignored (`Tunn` panics
-    /// without space for it). The buffer is too small for an initiation, so `Tunn` creates none.
+    /// Makes `Tunn` read the clock, and forgets the sessions that have expired.
+    ///
+    /// `Tunn` also runs its own timers then. The buffer has room for a keepalive, which we discard,
+    /// because `Tunn` would panic otherwise. It has no room for an initiation, so none is created.
     fn update_time(&mut self, now: Instant) {
         let mut keepalive = [0; DATA_OVERHEAD];
         let result = self.tunn.update_timers(&mut keepalive);
@@ -409,12 +419,14 @@ impl Sessions {
             }
         }
         if let TunnResult::Err(WireGuardError::ConnectionExpired) = result {
-            // 90 s without a response or 540 s without a session: `Tunn` has wiped everything.
+            // `Tunn` has discarded all sessions, after 90 s without a response or 540 s without a
+            // new session.
             self.established = [None; SESSIONS];
             self.current = None;
             self.awaited = None;
         } else if self.tunn.time_since_last_handshake().is_none() {
-            // `Tunn` counts the time in suspend, `Instant` does not: `Tunn` may have wiped more sessions.
+            // `Tunn` has expired the session before we did: its clock runs while the machine is
+            // suspended, and `Instant` does not.
             self.current = None;
         }
     }
@@ -425,8 +437,11 @@ impl Sessions {
         }
     }
 
-    /// Makes `Tunn` skip the index whose session would overwrite the one in use, by an initiation that is not sent.
-    /// During an outage, each retry takes an index, and the peer may still use that session when it is back.
+    /// Keeps the next handshake from overwriting the current session in `Tunn`.
+    ///
+    /// Each retry in an outage takes the next of eight slots, and the peer may still use the
+    /// current session when it is back. To skip that session's slot, we create an initiation and
+    /// discard it.
     fn spare_current(&mut self) {
         let next = self.last_index.wrapping_add(1);
         if self.current.is_some_and(|it| it.index as usize % SESSIONS == next as usize % SESSIONS) {
@@ -436,7 +451,10 @@ impl Sessions {
         }
     }
 
-    /// Follows `Tunn`, which has created a handshake message: our initiation, or none that can be answered.
+    /// Updates `initiations` after `Tunn` has created a handshake message, and forgotten an old
+    /// one.
+    ///
+    /// `newest` is `None` if that message was a response, or an initiation that we do not send.
     fn displace(&mut self, newest: Option<Initiation>) {
         let [last, _] = std::mem::take(&mut self.initiations);
         self.initiations = [newest, last];

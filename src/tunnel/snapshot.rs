@@ -27,16 +27,16 @@ pub struct Snapshot {
 pub struct PeerSnapshot {
     pub public_key: PublicKey,
     pub preshared_key: Option<PresharedKey>,
-    /// The destination of datagrams to it.
+    /// The address to which datagrams for the peer are sent.
     pub endpoint: Option<SocketAddr>,
     /// Other endpoints that did not answer when they were last tried.
     pub silent_endpoints: Vec<SocketAddr>,
     /// Seconds between persistent keepalives; 0 is off.
     pub persistent_keepalive: u16,
-    /// Its prefixes, in the order in which they were added.
+    /// The peer's prefixes, in the order in which they were added.
     pub allowed_ips: Vec<IpNet>,
     pub session: SessionState,
-    /// Handshake initiations since the last one that it has answered.
+    /// The number of our handshake initiations since a session was last established.
     pub unanswered_initiations: u32,
     pub health: Health,
     pub tcp: Tcp,
@@ -44,10 +44,10 @@ pub struct PeerSnapshot {
     pub last_handshake: Option<Instant>,
     /// The time between the last initiation that was answered and its response.
     pub round_trip: Option<Duration>,
-    /// The time of its last authenticated message.
+    /// When the peer's last transport data or handshake response arrived.
     pub last_heard: Option<Instant>,
     pub counters: Counters,
-    /// Dropped packets from or to it.
+    /// Dropped packets from or to the peer.
     pub drops: Drops,
 }
 
@@ -63,7 +63,7 @@ pub struct Tcp {
 }
 
 impl Tcp {
-    /// Returns the reason in words; `None` if UDP passes.
+    /// Describes in which directions UDP is blocked; `None` if it passes in both.
     pub fn reason(self) -> Option<&'static str> {
         match (self.to, self.from) {
             (true, true) => Some("no UDP passes"),
@@ -77,17 +77,17 @@ impl Tcp {
 /// The traffic of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Counters {
-    /// Bytes of its authenticated datagrams, as `wg show` counts them.
+    /// Bytes of authenticated datagrams from the peer, as `wg show` counts them.
     pub rx_bytes: u64,
-    /// Bytes of datagrams to it.
+    /// Bytes of datagrams to the peer.
     pub tx_bytes: u64,
-    /// Packets from it that were delivered.
+    /// Packets from the peer that were delivered.
     pub rx_packets: u64,
-    /// Packets to it.
+    /// Packets to the peer.
     pub tx_packets: u64,
-    /// Datagrams from it that were lost in transit, according to the gaps in their counters.
+    /// Datagrams from the peer that were lost in transit, according to the gaps in their counters.
     pub rx_lost: u64,
-    /// Gossip datagrams that were resent to it, because it may have missed them.
+    /// Gossip datagrams that were resent, because the peer may have missed them.
     pub gossip_resent: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A symptom of a peer: a row of the table of causes, the end that has it, and the evidence.
+//! A symptom of a peer: its cause, the end of the tunnel that is at fault, and a detail.
 //!
 //! Nothing here lists causes. A row with `trouble:` in [`crate::cause`] and its detector are enough for a symptom to reach
 //! the log, the status, the metrics, the outage log and the other machines.
@@ -22,7 +22,9 @@ pub(crate) struct Symptom {
     pub(super) detail: Option<Detail>,
 }
 
-/// The evidence for a symptom. It is never free text, because peers send it, and terminals show it.
+/// The value that a symptom's message names.
+///
+/// It is never free text, because it can come from a peer, and is printed to a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Detail {

@@ -1,4 +1,4 @@
-//! The schedule of one peer: after which event something is due, and when.
+//! The timers of one peer: which event sets or clears each timer, and all their durations.
 //!
 //! peer.rs reports each event, and does what is due. Nothing here sends a datagram.
 //!
@@ -15,80 +15,101 @@ pub(super) const REKEY_AFTER_TIME: Duration = Duration::from_secs(120);
 /// An initiator that only receives starts the next handshake after this age, before the session expires (section 6.2).
 pub(super) const REKEY_AFTER_TIME_RECEIVING: Duration =
     REJECT_AFTER_TIME.saturating_sub(KEEPALIVE_TIMEOUT).saturating_sub(REKEY_TIMEOUT);
-/// Keys are wiped at this age. The extra second is for boringtun, which wipes only keys that are older than 180 s.
+/// The age at which a session is discarded. The extra second is for boringtun, which discards only
+/// sessions that are older than 180 s.
 const WIPE_AFTER: Duration = REJECT_AFTER_TIME.saturating_add(Duration::from_secs(1));
 
-/// Interval of retries after the first ones (section 6.4).
+/// Interval of handshake retries, after the quick first two (section 6.4).
 pub(super) const REKEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Random addition to [`REKEY_TIMEOUT`], in milliseconds (section 6.4).
 const REKEY_JITTER_MS: u64 = 333;
 /// How long a handshake is retried after the last packet that needs it (section 6.4).
 const REKEY_ATTEMPT_TIME: Duration = Duration::from_secs(90);
-/// The same for the first handshake in a device without gossip: three initiations. They make the peer replace a session
-/// with the previous process. After that, an idle device is silent, as any WireGuard is.
+/// How long a bare device retries the handshake at its start: enough for three initiations.
+///
+/// That handshake makes the peer replace its session with our previous process. Afterwards, an idle
+/// bare device is silent, as any WireGuard is.
 const BARE_START_TIME: Duration = Duration::from_secs(5);
-/// Delays of the first retries. Every implementation answers initiations that are 20 ms apart, and a cluster of two or
-/// three marks a member as failed after 4 s.
+/// Delays of the first two handshake retries.
+///
+/// They are shorter than WireGuard's 5 s, because a cluster of two or three marks a member as
+/// failed after 4 s. That is safe, since peers accept an initiation every 20 ms.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const SECOND_RETRY: Duration = Duration::from_secs(2);
 /// Interval of retries to a peer with a persistent keepalive, whose return must be noticed soon.
 const KEEPALIVE_RETRY: Duration = Duration::from_secs(1);
 /// Delay before the next of several addresses is tried (RFC 8305 section 8).
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(250);
-/// Time for the response to a trial of another endpoint. It ends before the responder's [`CONFIRM_TIMEOUT`].
+/// How long we wait for the response when we test another endpoint.
+///
+/// It is shorter than [`CONFIRM_TIMEOUT`], so that we retry before the peer starts a handshake too.
 const TRIAL_TIMEOUT: Duration = Duration::from_millis(750);
-/// With a longer round trip, the next initiation is sent before the response to this one arrives. boringtun then refuses
-/// the response if the peer has sent an initiation, too.
+/// The round trip above which a peer counts as slow, and gets more time to respond.
+///
+/// Otherwise, we would send a new initiation before the response to the previous one arrives.
+/// boringtun then rejects that response if the peer has sent an initiation too.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(900);
 
-/// Minimum interval of answered initiations of one peer (`INITIATIONS_PER_SECOND` in the kernel's messages.h).
+/// Minimum time between two initiations of a peer that we respond to (`INITIATIONS_PER_SECOND` in
+/// the kernel's messages.h).
 const INITIATION_SPACING: Duration = Duration::from_millis(20);
-/// The initiator uses a new session at once. If it has not after this time, our response was lost.
+/// How long we wait for the peer to use a session after our handshake response. An initiator uses
+/// it at once, so a longer wait means that the response was lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// Tolerance for initiations that arrive just after a new session, because both peers sent one, or a little early,
-/// because the initiator counts the age of a session from its own initiation.
+/// The margin after a handshake, and before a regular rekey, in which an initiation is normal.
+///
+/// One can arrive just after a handshake if both peers initiated at once. A rekey can seem early,
+/// because the initiator counts the age of a session from the moment it sent its initiation.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 /// Minimum age of a session that is replaced because the peer reuses its counters.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
 /// Data is acknowledged within this time, if necessary by a keepalive (section 6.5).
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same in a device with gossip, which learns from it that nothing was lost.
+/// The time within which a device with gossip acknowledges data. It is short, because the sender
+/// takes unacknowledged gossip for lost.
 const ACK_DELAY: Duration = Duration::from_millis(200);
 /// Seconds between keepalives to the peers of a device with gossip. They show within seconds that a peer is gone, and
 /// NAT does not forget its mappings.
 const HEARTBEAT: u16 = 1;
 /// A peer that has sent nothing for this time may be unreachable.
 pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1250);
-/// Interval of keepalives to such a peer, in a device with gossip. It learns by them that we are back: Alertmanager
-/// sends nothing for up to 10 s to a member that it has marked as failed.
+/// Interval of keepalives to a silent peer, in a device with gossip.
+///
+/// They show the peer at once when the path works again. Gossip would not: Alertmanager sends
+/// nothing for up to 10 s to a member that it has marked as failed.
 const SILENT_KEEPALIVE: Duration = Duration::from_millis(250);
-/// A peer that was silent for this time has lost more than one of its keepalives, which it sends each second.
+/// The silence after which at least two of the peer's keepalives, one each second, are missing.
 const AWAY_AFTER: Duration = Duration::from_millis(2100);
 /// The time without a datagram after which a handshake tests whether the peer is there, in a device with gossip.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time without a datagram after which a peer is down although no handshake could test it. A path would have had
-/// three initiations by then.
+/// The silence after which a peer counts as down if there is no path to send a handshake on.
+///
+/// With a path, three unanswered initiations lead to the same result at about the same time.
 pub(super) const NO_PATH_TIMEOUT: Duration = SILENCE_TIMEOUT.saturating_add(SECOND_RETRY);
-/// The same for a passive peer, which only responds to handshakes. Another WireGuard has no keepalives of its own while
-/// it receives ours.
+/// Replaces [`SILENCE_TIMEOUT`] for a passive peer, which only responds to handshakes.
+///
+/// Other WireGuard implementations are passive when idle: they send no keepalives while they
+/// receive ours.
 const PASSIVE_SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Consecutive responses without transport data after which a peer counts as passive.
 const PASSIVE_THRESHOLD: u32 = 3;
 
 /// Interval of reports on a TCP connection, and of keepalives that probe UDP meanwhile.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// How much earlier a report may be sent with another datagram: Alertmanager's gossip interval.
+/// How much earlier than due a report may be sent, to share a wakeup with another datagram. It
+/// equals Alertmanager's gossip interval.
 const REPORT_LEAD: Duration = Duration::from_millis(200);
 
-/// A datagram that other ones have overtaken by this time was lost.
+/// How long we wait for a datagram that later ones have overtaken, before it counts as lost.
 const REORDER_WINDOW: Duration = Duration::from_millis(100);
 /// Delay between the first and second repetition of lost gossip. After an outage, the kernel may still drop
 /// packets to a neighbour that did not answer ARP (net/core/neighbour.c, `neigh_timer_handler`).
 const REPEAT_AFTER: Duration = Duration::from_millis(1050);
 /// Interval between the batches of a resend. A full buffer takes 150 ms.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
-/// Time for the peer to learn our new address by two keepalives. Until then, it sends to the old one.
+/// How long we ignore the destination address of the peer's datagrams after our source address has
+/// changed. That is enough for two keepalives, from which the peer learns the new address.
 const SOURCE_CHANGE: Duration = Duration::from_millis(1500);
 
 /// Something that is due at a time.
@@ -112,7 +133,7 @@ pub(super) enum Timer {
     PersistentKeepalive,
     /// Start a handshake, because the peer has not used the new session: our response may be lost.
     Unconfirmed,
-    /// Wipe the keys of old sessions.
+    /// Discard expired sessions.
     Expire,
 }
 
@@ -132,11 +153,11 @@ const TIMERS: [Timer; 10] = [
 /// How long a peer had sent nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// Not longer than usual.
+    /// Less than [`SILENT_AFTER`], which is normal.
     None,
-    /// For [`SILENT_AFTER`], or it was never heard.
+    /// At least [`SILENT_AFTER`], or the peer was never heard before.
     Silent,
-    /// For [`AWAY_AFTER`].
+    /// At least [`AWAY_AFTER`].
     Away,
 }
 
@@ -158,11 +179,12 @@ pub(super) struct Timers {
     /// The time at which the current handshake is given up.
     wanted_until: Option<Instant>,
     unanswered_initiations: u32,
-    /// The time of the first of them.
+    /// When the first of the unanswered initiations was sent.
     unanswered_since: Instant,
     /// True if the last handshake took longer than [`SLOW_ROUND_TRIP`].
     responds_slowly: bool,
-    /// Until then, the kernel chooses the local address, and not the peer.
+    /// Until this time, the kernel chooses our source address. Normally, we reply from the address
+    /// to which the peer has sent.
     source_changes_until: Option<Instant>,
 }
 
@@ -230,7 +252,7 @@ impl Timers {
         self.wanted_until = self.wanted_until.max(Some(now + REKEY_ATTEMPT_TIME));
     }
 
-    /// Handles a start of the device, which wants a handshake without a packet.
+    /// Handles the start of the device, which needs a handshake although no packet is waiting.
     pub(super) fn start_wanted(&mut self, now: Instant) {
         let time = if self.has_gossip { REKEY_ATTEMPT_TIME } else { BARE_START_TIME };
         self.wanted_until = self.wanted_until.max(Some(now + time));
@@ -254,7 +276,7 @@ impl Timers {
         let delay = if !tried.is_multiple_of(addresses.max(1)) {
             NEXT_ENDPOINT_DELAY
         } else if self.responds_slowly && !self.is_silent(now) {
-            // The session still works, so there is time to measure how long the response takes.
+            // The current session still works, so we can wait for a slow response before we retry.
             REKEY_TIMEOUT
         } else {
             let rounds = tried / addresses.max(1);
@@ -292,7 +314,8 @@ impl Timers {
         self.set(Timer::Expire, now + WIPE_AFTER);
     }
 
-    /// Handles a handshake response, which has taken this time if that is known.
+    /// Handles a handshake response. `round_trip` is the time since its initiation, if that is
+    /// known.
     pub(super) fn response_received(&mut self, now: Instant, round_trip: Option<Duration>) {
         self.responds_slowly =
             round_trip.map_or(self.responds_slowly, |time| time > SLOW_ROUND_TRIP);
@@ -300,12 +323,16 @@ impl Timers {
         self.only_responses = self.only_responses.saturating_add(1);
     }
 
-    /// Handles the first use of a session by the peer, whose initiation was answered at this time.
+    /// Handles the peer's first use of a session. `answered` is when we sent the handshake
+    /// response.
     pub(super) fn confirmed(&mut self, now: Instant, answered: Option<Instant>) {
         self.responds_slowly = answered.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
     }
 
-    /// Handles a session that is ready for packets. `at` is the time of its handshake; a newer one may be unfinished.
+    /// Handles a session that is ready for packets.
+    ///
+    /// `at` is the time of its handshake. `awaits_response` is true if we have sent a later
+    /// initiation that is still unanswered.
     ///
     /// Returns true if the peer was down before.
     pub(super) fn established(
@@ -317,8 +344,8 @@ impl Timers {
         let was_down = self.last_handshake.is_none_or(|at| now >= at + REJECT_AFTER_TIME)
             || self.unanswered_initiations > 1;
         if awaits_response {
-            // Retry the newer initiation: 90 s after an unanswered one, boringtun wipes every session. Its response
-            // may take as long as this one.
+            // The later initiation must be retried, because boringtun discards every session 90 s
+            // after an unanswered one. Wait the full timeout first, since the response may be slow.
             self.wanted_until = Some(now + REKEY_ATTEMPT_TIME);
             self.set(Timer::Retry, now + REKEY_TIMEOUT);
         } else {
@@ -331,7 +358,7 @@ impl Timers {
         was_down
     }
 
-    /// Handles a wipe of old keys after which some remain.
+    /// Schedules another expiry, because a session or an initiation has survived this one.
     pub(super) fn keys_left(&mut self, now: Instant) {
         self.set(Timer::Expire, now + WIPE_AFTER);
     }
@@ -354,7 +381,8 @@ impl Timers {
     /// Handles any authenticated message of the peer.
     pub(super) fn received(&mut self, now: Instant) {
         if self.has_gossip {
-            // Keep the time of the next keepalive: the peer must receive from us, too.
+            // Unlike WireGuard, do not postpone our next keepalive: the peer expects one each
+            // second.
             let silence = if self.is_passive() { PASSIVE_SILENCE_TIMEOUT } else { SILENCE_TIMEOUT };
             self.set(Timer::Unanswered, now + silence);
         } else {
@@ -374,7 +402,8 @@ impl Timers {
             Pause::None
         };
         self.last_heard = Some(now);
-        // A passive peer sends single keepalives, too: 10 s after a packet that it has not responded to.
+        // An isolated keepalive does not make a passive peer active. Any WireGuard sends one 10 s
+        // after a packet that it has not replied to.
         if !(self.is_passive() && is_keepalive && pause != Pause::None) {
             self.only_responses = 0;
         }
@@ -401,7 +430,8 @@ impl Timers {
         self.set(Timer::Report, now);
     }
 
-    /// Handles a report that was sent. An early one does not move the next.
+    /// Schedules the next report. If this one was sent early, the interval counts from its due
+    /// time.
     pub(super) fn reported(&mut self, now: Instant) {
         self.set(Timer::Report, self.report_near(now).unwrap_or(now).max(now) + REPORT_INTERVAL);
     }
@@ -411,7 +441,7 @@ impl Timers {
         self.set_once(Timer::Repeat, now + REPEAT_AFTER);
     }
 
-    /// Handles a batch of gossip after which more is due.
+    /// Schedules the next batch of resent gossip.
     pub(super) fn batch_wanted(&mut self, now: Instant) {
         self.set(Timer::Batch, now + BATCH_INTERVAL);
     }
@@ -440,7 +470,7 @@ impl Timers {
         self.persistent_keepalive
     }
 
-    /// Returns the time of the last authenticated message of the peer.
+    /// Returns when the peer's last transport data or handshake response arrived.
     pub(super) fn last_heard(&self) -> Option<Instant> {
         self.last_heard
     }
@@ -459,7 +489,7 @@ impl Timers {
         self.unanswered_initiations
     }
 
-    /// Returns the time of the first of those initiations.
+    /// Returns when the first unanswered initiation was sent; `None` if there is none.
     pub(super) fn unanswered_since(&self) -> Option<Instant> {
         (self.unanswered_initiations > 0).then_some(self.unanswered_since)
     }
@@ -469,7 +499,7 @@ impl Timers {
         self.wanted_until.is_some_and(|until| now < until)
     }
 
-    /// Returns true if the peer has sent nothing for a moment.
+    /// Returns true if the peer has not been heard for [`SILENT_AFTER`].
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         self.last_heard.is_none_or(|at| now >= at + SILENT_AFTER)
     }
@@ -484,10 +514,11 @@ impl Timers {
         self.only_responses >= PASSIVE_THRESHOLD
     }
 
-    /// Returns true if the responses of the peer take long, or if that may be the reason why none has arrived.
+    /// Returns true if the peer's last handshake was slow, or ours has been unanswered for 5 s.
     ///
-    /// Its initiations are then retransmitted, so that there is time for the response. The peer answers each one only once:
-    /// after a lost response, this takes [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
+    /// We then retransmit the same initiation instead of creating a new one, so that a late
+    /// response is still valid. The price is that the peer answers each initiation only once: a
+    /// lost response then costs [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
     pub(super) fn is_slow(&self, now: Instant) -> bool {
         let is_unanswered = self.unanswered_initiations > 0;
         self.responds_slowly || (is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT)
@@ -498,18 +529,20 @@ impl Timers {
         now < last + INITIATION_SPACING
     }
 
-    /// Returns true if a peer that had the session and received our datagrams would not start a handshake yet.
+    /// Returns true if an initiation from the peer would now be too early for a regular rekey.
+    ///
+    /// Such a peer has lost its session, or does not receive our datagrams.
     pub(super) fn is_handshake_early(&self, now: Instant) -> bool {
         let age = self.last_handshake.map(|at| now.saturating_duration_since(at));
         age.is_some_and(|age| age > IN_FLIGHT && age < REKEY_AFTER_TIME - IN_FLIGHT)
     }
 
-    /// Returns true if the peer had time to use the last session.
+    /// Returns true if the peer has had time to switch to the newest session.
     pub(super) fn is_session_settled(&self, now: Instant) -> bool {
         self.last_handshake.is_some_and(|at| now >= at + IN_FLIGHT)
     }
 
-    /// Returns true if the last session is old enough to replace it before its time.
+    /// Returns true if the newest session is old enough to be replaced ahead of its regular rekey.
     pub(super) fn is_session_replaceable(&self, now: Instant) -> bool {
         self.last_handshake.is_none_or(|at| now >= at + REPLACE_AFTER)
     }
@@ -519,7 +552,7 @@ impl Timers {
         self.source_changes_until.is_some_and(|until| now < until)
     }
 
-    /// Returns the time of the next report, if it may be sent now.
+    /// Returns when the next report is due, if that is within [`REPORT_LEAD`].
     pub(super) fn report_near(&self, now: Instant) -> Option<Instant> {
         self.due.get(Timer::Report as usize)?.filter(|due| *due <= now + REPORT_LEAD)
     }

@@ -1,7 +1,7 @@
 //! Reads the time in a handshake initiation, which boringtun compares but does not return.
 //!
-//! An initiation must be newer than the last one of its sender, so a peer whose clock was set back is refused. Two
-//! of its initiations tell by how much.
+//! An initiation must be newer than its sender's previous one, so a peer whose clock was set back
+//! is rejected. Comparing the timestamps of the two shows how far the clock went back.
 
 use std::time::Duration;
 

@@ -12,12 +12,14 @@ use serde::{Deserialize, Serialize};
 use crate::net::ip::Headers;
 use crate::net::tcp::{SYN, Segment};
 
-/// Interval of the probes. Some firewalls allow six new connections from one address in 30 s, as `ufw limit` does.
+/// Interval of the probes. It stays below the rate at which `ufw limit` blocks an address: six new
+/// connections in 30 s.
 const INTERVAL: Duration = Duration::from_secs(7);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Consecutive lost probes that indicate a firewall. A busy host may lose one.
 const LOSS_THRESHOLD: u32 = 3;
-/// The ephemeral ports of Linux. A firewall may admit no others.
+/// The source ports of the probes. They are Linux's ephemeral ports, because a firewall may admit
+/// no others.
 const SOURCE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 /// The length of the TUN's queue. After this many packets, it may have overflowed and dropped a response.
 const TUN_QUEUE_LEN: usize = 500;
@@ -62,12 +64,16 @@ impl Round {
         self.began.is_none_or(|began| now >= began + interval)
     }
 
-    /// Returns true if the TUN cannot have dropped a response.
+    /// Returns true if too few packets have passed for the TUN's queue to overflow and drop a
+    /// response.
     pub(super) fn is_reliable(&self) -> bool {
         self.packets < TUN_QUEUE_LEN
     }
 
-    /// Returns the segment in a packet from the TUN if it responds to this round. For an ICMP error, that is the quoted SYN.
+    /// Returns the TCP segment of a packet from the TUN, if the packet responds to this round's
+    /// probes.
+    ///
+    /// For an ICMP error, it returns the probe's SYN, which the error quotes.
     pub(super) fn response(&self, headers: &Headers, packet: &[u8]) -> Option<Segment> {
         if let Some(response) = Segment::of(headers, packet) {
             let is_ours = response.to.port() == self.port
@@ -98,7 +104,9 @@ impl IngressProbe {
         self.members = Some((peer, own));
     }
 
-    /// Returns the SYN for a new round. The previous one counts as lost without a response, if that round `was_reliable`.
+    /// Returns the SYN for a new round.
+    ///
+    /// An unanswered previous probe counts as lost, but only if its round `was_reliable`.
     pub(super) fn next_syn(
         &mut self,
         round: &Round,
@@ -138,7 +146,9 @@ impl IngressProbe {
         }
     }
 
-    /// Withdraws a refusal until the next response, which is then due within a second.
+    /// Marks a result of `Closed` as outdated, because Alertmanager may have started since.
+    ///
+    /// The result is `Unknown` until the next probe, which is then due within a second.
     pub(super) fn doubt_refusal(&mut self) {
         self.is_outdated = self.result == GossipPort::Closed;
     }
@@ -156,7 +166,9 @@ impl IngressProbe {
         if self.is_outdated { GossipPort::Unknown } else { self.result }
     }
 
-    /// Returns true if the next probe helps to decide whether there is a firewall, or a listener.
+    /// Returns true if the next probe should follow soon: the last one is unanswered, or outdated.
+    ///
+    /// An unanswered probe no longer counts once a firewall has been found.
     pub(super) fn is_undecided(&self) -> bool {
         self.is_outdated || (self.is_pending && self.result != GossipPort::Dropped)
     }

@@ -42,7 +42,8 @@ struct PeerProbes {
     lost_egress: u32,
     /// True if there is no gossip with this peer.
     is_ignored: bool,
-    /// True if no response to an ingress probe can come through the interface, whatever a firewall does.
+    /// True if a response to an ingress probe would miss the interface for a reason other than a
+    /// firewall, such as a wrong route.
     is_blind: bool,
 }
 
@@ -75,7 +76,8 @@ impl Probes {
         self.peer(id).syns.sent(now, heard, step, packet);
         let flags = || Some(Segment::of(&Headers::of(packet)?, packet)?.flags);
         match step {
-            // An Alertmanager joins before it sends its first datagram. But other programs connect too.
+            // An outgoing SYN may be the join of an Alertmanager that has just opened its port.
+            // Other programs connect too, so let the next probe decide.
             Step::Syn(_) => {
                 for peer in self.peers.values_mut() {
                     peer.ingress.doubt_refusal();
@@ -103,9 +105,10 @@ impl Probes {
         self.peer(id).syns.reset_outgoing();
     }
 
-    /// Returns the last SYN to a peer if its firewall drops them.
+    /// Returns our last SYN to a peer, if the peer's firewall seems to drop our SYNs.
     ///
-    /// A retransmission soon shows that the firewall was opened: Alertmanager usually connects only once a minute.
+    /// The caller retransmits it, to notice soon when the firewall is fixed. By default,
+    /// Alertmanager itself connects only once a minute.
     pub(super) fn lost_syn(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Vec<u8>> {
         let syns = &self.peers.get(&id)?.syns;
         syns.are_outgoing_lost(now, heard).then(|| syns.last_outgoing().to_vec())
@@ -118,7 +121,7 @@ impl Probes {
 
     // The ingress probe.
 
-    /// Records for which overlay addresses of a peer and of this host a response can come.
+    /// Records for each peer whether the response to an ingress probe can reach the interface.
     pub(super) fn set_can_respond(&mut self, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
         for peer in self.peers.values_mut() {
             peer.is_blind =
@@ -135,7 +138,7 @@ impl Probes {
         tun: &mut Joiner,
     ) {
         for peer in self.peers.values_mut().filter(|peer| peer.is_blind) {
-            // What was lost is no evidence of a firewall.
+            // Responses cannot reach the interface, so their absence is no evidence of a firewall.
             peer.ingress.reset();
             peer.syns.reset_incoming();
         }
@@ -226,7 +229,9 @@ impl Probes {
 
     // Results.
 
-    /// Returns the firewall that drops gossip with a peer, which was last heard at `heard`.
+    /// Returns the symptom of a host firewall that drops gossip with a peer, if there is one.
+    ///
+    /// `heard` is when the peer was last heard.
     pub(super) fn trouble(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Symptom> {
         let peer = self.peers.get(&id).filter(|peer| !peer.is_ignored)?;
         let drops_incoming =
@@ -238,7 +243,7 @@ impl Probes {
         ])
     }
 
-    /// Returns the best result of the ingress probes.
+    /// Returns the most open state of the gossip port that any peer's ingress probe has found.
     pub(super) fn gossip_port(&self) -> GossipPort {
         self.peers.values().map(PeerProbes::gossip_port).max().unwrap_or_default()
     }

@@ -33,7 +33,7 @@ pub(in crate::tunnel) enum Step {
 }
 
 impl Step {
-    /// Returns the step that a packet is, if it is one.
+    /// Classifies a packet. Returns `None` if it is no part of a TCP handshake with `port`.
     pub(in crate::tunnel) fn of(headers: &Headers, packet: &[u8], port: u16) -> Option<Self> {
         let byte = |at| packet.get(headers.transport + at).copied();
         match (headers.protocol, headers.ports) {
@@ -54,7 +54,7 @@ impl Step {
         }
     }
 
-    /// Returns a rejection if an ICMP error quotes a SYN to its own sender.
+    /// Returns `Rejection` if an ICMP error quotes a SYN, and comes from that SYN's destination.
     fn rejection(error: &Headers, packet: &[u8], port: u16) -> Option<Self> {
         let quoted = packet.get(error.transport + 8..error.length)?;
         let step = Self::of(&Headers::of(quoted)?, quoted, port)?;
@@ -112,12 +112,14 @@ impl SynTracker {
     }
 }
 
-/// Handles a step of one host. `own` are its SYNs, and `others` those that it can respond to.
+/// Records a handshake step that one of the two hosts has sent.
+///
+/// `own` tracks the SYNs of that host, and `others` the SYNs that were sent to it.
 fn track(now: Instant, heard: Instant, step: Step, own: &mut Unanswered, others: &mut Unanswered) {
     match step {
         Step::Syn(_) => own.add(now, heard),
         Step::Response => *others = Unanswered::default(),
-        // A rejection is proof at once.
+        // One explicit rejection proves a firewall, so skip to the threshold.
         Step::Rejection => *others = Unanswered { lost: LOSS_THRESHOLD, last: Some(now) },
     }
 }

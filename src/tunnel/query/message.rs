@@ -18,9 +18,10 @@ const REPLY_V6: u8 = 129;
 
 /// The first bytes of the echo data. An ordinary ping has other bytes there.
 const MAGIC: [u8; 8] = *b"hushwire";
-/// The header of an echo message, the magic, the number, the key prefix and the payload length.
+/// The bytes between the IP headers and the payload: echo header, magic, request number, key prefix
+/// and payload length.
 const OVERHEAD: usize = 8 + 8 + 8 + 8 + 2;
-/// The headers of IPv4, and of IPv6 with an option.
+/// The length of the IP headers. For IPv6, it includes the hop-by-hop options.
 const HEADERS_V4: usize = 20;
 const HEADERS_V6: usize = 40 + 8;
 
@@ -77,7 +78,7 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// Returns the packet from one overlay address to another. `length` is at least that of its contents.
+    /// Encodes the message as an IP packet, padded to `length`. Returns `None` if it does not fit.
     pub(super) fn to_packet(self, from: IpAddr, to: IpAddr, length: usize) -> Option<Vec<u8>> {
         let total = u16::try_from(length).ok()?;
         let (mut packet, kind) = match (from, to) {
@@ -138,7 +139,8 @@ mod tests {
         }
     }
 
-    /// A checksum has two representations of zero, so a changed one could be right as well.
+    /// Zero has two representations in a checksum, so a checksum could stay valid although we alter
+    /// it.
     #[test]
     fn checksum_is_wrong_for_every_address() {
         for last in 0..=u16::MAX {

@@ -16,9 +16,10 @@ use super::peer_table::PeerTable;
 use super::{Event, PeerId};
 use crate::net::ip::Headers;
 
-/// How long a request is remembered. Until then, a peer cannot have another one forwarded to the same host.
+/// How long a request is remembered. Within this time, we forward only one request from a given
+/// peer to a given host.
 const REQUEST_TTL: Duration = Duration::from_secs(1);
-/// Maximum number of requests per peer in that time.
+/// Maximum number of requests that are accepted from one peer within [`REQUEST_TTL`].
 const MAX_REQUESTS: usize = 16;
 
 /// The parts of the device that queries use.
@@ -59,7 +60,7 @@ struct SentRequest {
     to: PeerId,
     number: u64,
     length: usize,
-    /// The host to which the peer forwards it.
+    /// The host to which the peer should forward the request; `None` if it is for the peer itself.
     about: Option<PublicKey>,
     /// The request that this one forwards; `None` if it is our own.
     original: Option<ReceivedRequest>,
@@ -78,7 +79,9 @@ struct ReceivedRequest {
 }
 
 impl Queries {
-    /// Returns a request to a peer, or through it to the host `about`, for a response of up to `max_len` bytes.
+    /// Builds a request to a peer, or through that peer to the host `about`.
+    ///
+    /// The request is padded, so that its response may have a payload of `max_len` bytes.
     pub(super) fn request(
         &mut self,
         cx: &mut Context<'_>,
@@ -90,7 +93,8 @@ impl Queries {
         self.send(cx, to, about.copied(), payload, max_len.max(payload.len()), None)
     }
 
-    /// Returns the response to a request of a peer, unless it already has one.
+    /// Builds the response to a peer's request. Returns `None` if that is unknown or already
+    /// answered.
     pub(super) fn respond(&mut self, to: PeerId, number: u64, payload: &[u8]) -> Option<Outgoing> {
         let mut received = self.received.iter_mut();
         let request =
