@@ -9,14 +9,16 @@ use crate::sys::tun;
 
 /// Size of the largest packet with its virtio header. Joined datagrams are not larger.
 pub(super) const BUFFER: usize = tun::HEADROOM + (1 << 16);
-/// Maximum number of spare buffers, and the queue length up to which short packets keep a full one. One stream needs fewer.
+/// Maximum number of spare buffers, which is more than one TCP stream needs.
+///
+/// It is also the queue length from which short packets are copied into smaller buffers.
 const MAX_SPARE: usize = 128;
-/// Time without a queue after which the spare buffers are freed.
+/// The spare buffers are freed when no packet has had to wait behind another for this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Buffers {
-    /// The last one was used last, and may still be in the cache.
+    /// Unused buffers, as a stack: the most recently used one may still be in the CPU's cache.
     spare: Vec<Vec<u8>>,
     /// When a packet last had to wait behind another; `None` if the spare buffers were freed since.
     last_busy: Option<Instant>,
@@ -33,7 +35,9 @@ impl Buffers {
         }
     }
 
-    /// Handles a buffer with `used` bytes that is queued behind others. In a long queue, a short one is trimmed.
+    /// Records that a packet of `used` bytes is queued behind `ahead` others.
+    ///
+    /// If the queue is long, a short packet is moved to a buffer of its own size, to save memory.
     pub(super) fn queued(&mut self, now: Instant, buffer: &mut Vec<u8>, used: usize, ahead: usize) {
         if ahead > 0 {
             self.last_busy = Some(now);

@@ -19,15 +19,19 @@ use crate::net::offload::VnetHeader;
 /// The longest wait before a stream is told to slow down. This trades throughput for latency: with twice as much, a stream
 /// on two CPUs is about a tenth faster, but gossip waits a third longer behind it in the peer's socket.
 const MAX_WAIT: Duration = Duration::from_millis(4);
-/// A stream with no more bytes than these in the queue need not slow down. It is one of many, or it was the packet loop that
-/// waited for a CPU.
+/// How many bytes a stream may have in the queue without being told to slow down.
+///
+/// A stream with fewer has not caused the delay: there are many streams, or the packet loop had to
+/// wait for a CPU.
 const FAIR_SHARE: usize = 192 << 10;
-/// Minimum time between two congestion signals. A stream needs a round trip to slow down, and does so once for all of them.
+/// Minimum time between two congestion signals. More would not help, because a TCP stream slows
+/// down only once per round trip.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(1);
-/// Maximum bytes of buffers in the queue. In slow start, a stream doubles its speed in each round trip, and 64 streams may
-/// each have more than their share before they slow down.
+/// Maximum total size of the buffers in the queue. It leaves room for 64 streams in slow start,
+/// each of which can overshoot [`FAIR_SHARE`] before it slows down.
 const MAX_BYTES: usize = 32 << 20;
-/// Maximum number of packets in the queue. Each small packet from the TUN is compared with all of them.
+/// Maximum number of packets in the queue. It bounds the search in [`Bulk::must_wait`], which runs
+/// for each small packet.
 const MAX_PACKETS: usize = 1024;
 
 /// A packet from the TUN.

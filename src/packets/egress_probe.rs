@@ -1,6 +1,7 @@
 //! The egress probe: tests whether gossip from this host reaches the tunnel, or an outbound firewall drops it.
 //!
-//! What such a firewall drops never reaches the interface, so the worker cannot count it.
+//! A probe is needed because the packets that such a firewall drops never reach the interface, so
+//! the worker cannot see them.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -36,7 +37,8 @@ pub async fn send(
             probes.push((socket, members));
         }
     }
-    // The loop sends them itself, so that it expects each one and wakes up only once.
+    // Send the probes from the packet loop's thread. The device then expects each probe before it
+    // arrives, and the loop wakes up only once.
     let send = move |device: &mut Device, now| {
         for (socket, members) in &probes {
             send_from(socket, members, device);
@@ -52,7 +54,7 @@ fn send_from(socket: &UdpSocket, members: &[(PublicKey, SocketAddr)], device: &m
     device.begin_egress_probe(own.port(), own.is_ipv4(), &peers);
     for (peer, address) in members {
         let sent = socket.send_to(&[], address);
-        // A firewall drops it with EPERM, or without an error.
+        // A firewall causes EPERM, or no error at all. Any other error says nothing about it.
         if sent.is_err_and(|error| error.raw_os_error() != Some(libc::EPERM)) {
             device.cancel_egress_probe(peer);
         }

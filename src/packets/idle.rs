@@ -1,7 +1,8 @@
 //! Lets the worker's main thread and the parent sleep while all is well.
 //!
-//! The packet loop wakes up for packets and keepalives anyway. On those occasions, it feeds the parent's watchdog, looks
-//! at the health of the peers and repeats the ingress probe. It wakes the main thread only if that has something to do.
+//! The packet loop wakes up for packets and keepalives anyway. On those occasions, it feeds the
+//! parent's watchdog, checks the health of the peers, and repeats the ingress probe. It wakes the
+//! main thread only if there is work for it.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -12,15 +13,15 @@ use tokio::sync::Notify;
 use crate::sys::watchdog;
 use crate::tunnel::Device;
 
-/// The longest time between two commands of the main thread, by which it proves that it runs.
+/// The main thread must send a command at least this often, to prove that it does not hang.
 pub(crate) const COMMAND_INTERVAL: Duration = Duration::from_secs(2);
-/// The minimum time between two looks, and their interval while something is wrong.
+/// The minimum time between two health checks. While something is wrong, they run at this interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The reasons to wake the main thread.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    /// The device is not calm, or has just become so.
+    /// Raised while the device needs attention (see [`Device::is_calm`]), and once when that ends.
     pub(crate) health: Notify,
     /// The local Alertmanager has begun a connection to a peer.
     pub(crate) dialed: Notify,
@@ -36,14 +37,15 @@ pub(super) struct IdleWatch {
 
 impl IdleWatch {
     pub(super) fn new(now: Instant, watchdog: OwnedFd, alarms: Arc<Alarms>) -> Self {
-        // The main thread knows nothing yet.
+        // Wake the main thread, so that it reads the initial health of the peers.
         alarms.health.notify_one();
         Self { watchdog, alarms, last_look: now, last_command: now, is_calm: false }
     }
 
     pub(super) fn command_received(&mut self, now: Instant) {
         if self.is_main_thread_late(now) {
-            // After a pause of the machine, the watchdog cannot wait for the next look.
+            // Feeding stopped while the main thread was late, as after a pause of the machine.
+            // Resume at once, because the watchdog may expire before the next health check.
             watchdog::feed(&self.watchdog);
         }
         self.last_command = now;

@@ -10,9 +10,9 @@
 //!
 //! While UDP is blocked, TCP connections replace it in `send` and `receive`: see [`tcp`].
 //!
-//! A second thread was no faster: most received packets are answered, and the answer would have to wait until
-//! the other thread wakes up. The loop takes no lock for a packet, and an error with one packet does not affect
-//! others.
+//! There is only one thread, because most received packets cause a reply, which would have to wait
+//! for a second thread to wake up. The loop takes no lock for a packet, and an error with one
+//! packet does not affect others.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -51,26 +51,31 @@ mod reset;
 pub(crate) mod tcp;
 mod timer;
 
-// Paths of versions 0.3 to 0.10.
+// These re-exports keep the module paths of versions 0.3 to 0.10 compiling.
 #[doc(hidden)]
 pub use {crate::compat::stream, egress_probe as way_out, tcp::transport as tcp_transport};
 
 /// Maximum number of packets to read or datagrams to receive before other work.
 const BATCH: usize = 64;
-/// Bytes of bulk traffic to the peers after which other work comes first. The last packet may exceed this by 64 KiB.
+/// How many bytes of bulk traffic the loop seals before it turns to other work. The last packet may
+/// exceed this by 64 KiB.
 const SEAL_BUDGET: usize = 32 << 10;
-/// The same from the peers: four messages of joined datagrams. With two of them, four streams are slower.
+/// How many bytes the loop receives from a socket before it turns to other work. This allows four
+/// reads of coalesced datagrams; with only two, parallel streams are slower.
 const RECEIVE_BUDGET: usize = 192 << 10;
 
-/// The time without an interface after which connections are reset. A restarted container is back by then, and the
-/// sender retransmits its SYN.
+/// How long the interface must be missing or down before we answer the peers' SYNs with a RST.
+///
+/// A restarted container is back sooner, and then accepts the retransmitted SYN.
 const RESET_AFTER: Duration = Duration::from_secs(3);
 
-/// The sources of events, as numbers for epoll(7). The UDP sockets have 0 and 1, and TCP connections the highest.
+/// The epoll(7) tokens of the event sources. The UDP sockets have 0 and 1, and the tokens of TCP
+/// connections begin at [`connections::FIRST_NUMBER`].
 const TUN: u64 = 2;
 const COMMANDS: u64 = 3;
 const TIMER: u64 = 4;
-/// Sources that one round of the loop serves. Others come first in the next one.
+/// Maximum number of event sources that one round of the loop serves. epoll returns the remaining
+/// ones first in the next round.
 const MAX_READY: usize = 16;
 
 /// A message from the loop to its owner.
@@ -154,7 +159,10 @@ impl Handle {
         self.commands.run(finish).await
     }
 
-    /// Makes the loop feed a watchdog for as long as it gets commands, and returns its alarms.
+    /// Makes the loop feed the parent's watchdog, as long as the main thread keeps sending
+    /// commands.
+    ///
+    /// Returns the alarms by which the loop wakes the main thread.
     pub(crate) fn watch(&self, watchdog: OwnedFd) -> Arc<Alarms> {
         let alarms = Arc::<Alarms>::default();
         let shared = alarms.clone();
@@ -180,7 +188,7 @@ impl Handle {
         self.commands.run(|packets, now| packets.set_udp(now, udp)).await
     }
 
-    /// Returns what tasks need to hand TCP connections to the loop.
+    /// Returns a cloneable handle, with which other tasks hand TCP connections to the loop.
     pub fn commands(&self) -> Commands {
         self.commands.clone()
     }
@@ -254,7 +262,7 @@ struct PacketLoop {
     /// Waits for the TUN, the sockets, the timer and `wake`.
     epoll: Arc<OwnedFd>,
     timer: Timer,
-    /// `None` in a bare device.
+    /// Feeds the watchdog, and checks the health of the peers. `None` in a bare device.
     idle: Option<IdleWatch>,
     wake: Arc<OwnedFd>,
     commands: mpsc::Receiver<Command>,
@@ -277,11 +285,13 @@ impl PacketLoop {
         let mut ready = Vec::with_capacity(MAX_READY);
         while !self.is_ended {
             self.wait(now, &mut ready);
-            // In this order, a pause between the two does not look like a clock that was set ahead.
+            // Read the system clock first. In the opposite order, a pause between the two readings
+            // would look as if the system clock had jumped ahead.
             let wall = SystemTime::now();
             now = Instant::now();
             self.device.handle_clock(now, wall);
-            // Within the slack, packets come first: one of them may replace an acknowledgement.
+            // Run timers before the packets only if they are clearly overdue. Otherwise, an
+            // outgoing packet may still make a due keepalive unnecessary.
             if self.device.next_timeout().is_some_and(|due| due + QUIET_SLACK <= now) {
                 self.device.handle_timeout(now);
             }
@@ -291,11 +301,11 @@ impl PacketLoop {
                     break;
                 }
                 match event.data.u64() {
-                    // A command of this round has paused it.
+                    // A command has paused the TUN since epoll reported it.
                     TUN if self.is_tun_paused => {}
                     TUN => self.read(now, is_alone),
                     COMMANDS => self.run_commands(now),
-                    // The device handles it below.
+                    // The timer only wakes the loop. `handle_timeout` below does the work.
                     TIMER => {}
                     number @ connections::FIRST_NUMBER.. => self.receive_tcp(now, number),
                     socket => self.receive(now, socket as usize, is_alone),
@@ -331,7 +341,9 @@ impl PacketLoop {
 
     // From Alertmanager to its peers.
 
-    /// Reads packets from the TUN. The first one leaves before the others are read: it is usually the only one.
+    /// Reads packets from the TUN. `is_alone` is true if no other event source is ready.
+    ///
+    /// The first packet is sent before more are read, because it is usually the only one.
     fn read(&mut self, now: Instant, is_alone: bool) {
         for number in 0..BATCH {
             let Some(tun) = &self.tun else { return };
@@ -355,7 +367,8 @@ impl PacketLoop {
                     if number == 0 {
                         self.send(now);
                         if is_alone && self.bulk.is_empty() && self.timer.is_quiet() {
-                            // If there is another one, the next wait returns at once.
+                            // Skip a read that would probably find nothing. If another packet is
+                            // waiting, epoll reports it at once.
                             return;
                         }
                     }
@@ -382,7 +395,7 @@ impl PacketLoop {
         }
     }
 
-    /// Seals a large packet, or several that are not so large. Other work comes before the next ones.
+    /// Seals packets from the bulk queue until [`SEAL_BUDGET`] is used up.
     fn seal_bulk(&mut self, now: Instant) {
         let mut bytes = 0;
         while bytes < SEAL_BUDGET
@@ -453,7 +466,8 @@ impl PacketLoop {
             let (contents, size) = received.burst();
             self.device.handle_burst(now, received.from, received.ecn, contents, size);
             bytes += received.len().max(RECEIVE_BUDGET / BATCH);
-            // After a lone datagram, there is probably no other one, unless other work has taken long.
+            // Skip the next read if it would probably find nothing: this was a single datagram, and
+            // the loop had no other work during which more could have queued up.
             let is_last = !received.is_joined() && is_alone && self.bulk.is_empty();
             self.write(now);
             if is_last {
@@ -462,7 +476,7 @@ impl PacketLoop {
         }
     }
 
-    /// Does the same for the TCP connection with this number.
+    /// Receives datagrams from the TCP connection with this epoll token, and writes their packets.
     fn receive_tcp(&mut self, now: Instant, number: u64) {
         let stream = Stream((number - connections::FIRST_NUMBER) as u32);
         self.tcp.serve(now, &mut self.device, stream, &mut self.received);
@@ -497,7 +511,8 @@ impl PacketLoop {
 
     // Commands.
 
-    /// Runs the commands that were sent until then. An endless supply would hold up all packets.
+    /// Runs the commands that are already queued. Later ones wait for the next round, so that a
+    /// steady flow of commands cannot starve the packets.
     #[cold]
     fn run_commands(&mut self, now: Instant) {
         if let Some(idle) = &mut self.idle {
@@ -513,7 +528,7 @@ impl PacketLoop {
 
     fn set_tun(&mut self, now: Instant, tun: Option<Tun>) {
         if let Some(before) = self.tun.take() {
-            // Another descriptor may keep it open, and would keep it registered.
+            // Closing our descriptor does not remove the TUN from epoll while a duplicate is open.
             let _ = epoll::delete(&self.epoll, before.as_fd());
         }
         if let Some(tun) = &tun {

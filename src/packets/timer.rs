@@ -1,7 +1,8 @@
 //! The timer that wakes the packet loop.
 //!
-//! A timeout for each wait would make the kernel set a timer for each packet. This one is set only when its time changes. In a
-//! quiet loop it changes with each packet, so there a timeout saves a system call.
+//! A busy loop uses a timerfd, which is set only when the deadline changes. A timeout on each epoll
+//! call would make the kernel start a timer for each packet. A quiet loop does use epoll's timeout:
+//! its deadline changes with nearly every packet, so the timerfd would cost an extra system call.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -10,13 +11,16 @@ use std::time::{Duration, Instant};
 use rustix::event::Timespec;
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags};
 
-/// The loop is quiet for this many rounds in each [`QUIET_WINDOW`].
+/// The loop counts as quiet until it has run more than this many rounds in one [`QUIET_WINDOW`].
 const QUIET_ROUNDS: u32 = 8;
 const QUIET_WINDOW: Duration = Duration::from_millis(100);
-/// How late a quiet loop runs its timers. The next gossip is due at the same time as an acknowledgement, and replaces it.
+/// How long a quiet loop delays its timers.
+///
+/// An acknowledgement and Alertmanager's next gossip are both due after 200 ms. The delay lets the
+/// gossip leave first, which makes the acknowledging keepalive unnecessary.
 pub(super) const QUIET_SLACK: Duration = Duration::from_millis(2);
 
-/// A descriptor that is readable from a certain time on.
+/// A timerfd, which becomes readable at the loop's next deadline.
 pub(super) struct Timer {
     fd: OwnedFd,
     until: Option<Instant>,
@@ -41,7 +45,9 @@ impl Timer {
         self.window.is_none_or(|(_, rounds)| rounds <= QUIET_ROUNDS)
     }
 
-    /// Makes the next wait end at a time, or never. Returns the timeout that it needs for that.
+    /// Arranges for the loop to wake up at `until`, and returns the timeout to pass to epoll.
+    ///
+    /// Returns `None` if the timerfd wakes the loop instead, or if there is no deadline.
     pub(super) fn prepare(&mut self, now: Instant, until: Option<Instant>) -> Option<Timespec> {
         // Before Linux 5.11, a timeout must fit into an int of milliseconds.
         if self.is_quiet()
@@ -55,12 +61,13 @@ impl Timer {
         None
     }
 
-    /// Sets the time, or none.
+    /// Arms the timerfd for `until`, or disarms it for `None`.
     fn set(&mut self, now: Instant, until: Option<Instant>) {
         if until == self.until {
             return;
         }
-        // Zero stops the timer. So does a time that is too long for the kernel.
+        // A value of zero disarms the timerfd, so a deadline in the past becomes 1 ns. A deadline
+        // that is too far away for the kernel is treated as none.
         let stop = Timespec::default();
         let left = until.map(|it| it.saturating_duration_since(now).max(Duration::from_nanos(1)));
         let it_value = left.and_then(|left| left.try_into().ok()).unwrap_or(stop);

@@ -19,11 +19,14 @@ use crate::net::ip::Ecn;
 use crate::sys::udp::Sent;
 use crate::tunnel::{Device, PublicKey};
 
-/// The number for epoll(7) of a connection is this plus that of its stream.
+/// The first epoll(7) token for TCP connections. Each connection adds its stream number to it.
 pub(in crate::packets) const FIRST_NUMBER: u64 = 1 << 32;
-/// Maximum number of connections per peer. It needs one, and another one while it replaces that.
+/// Maximum number of connections per peer. A peer needs one, and a second while it replaces the
+/// first.
 const MAX_PER_PEER: usize = 4;
-/// The longest time until a dialer learns that UDP has failed. After half of it, any round of the loop checks.
+/// The longest time until a waiting dialer learns that UDP has failed.
+///
+/// To save a wakeup, the loop checks after half of this time if it is awake anyway.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(in crate::packets) struct Connections {
@@ -34,9 +37,9 @@ pub(in crate::packets) struct Connections {
     deadlines: BTreeSet<(Instant, Stream)>,
     /// Dialers that wait for the end of a connection. Dropping a sender wakes its task.
     until_closed: Vec<oneshot::Sender<()>>,
-    /// Dialers that wait while their peer has UDP and no connection.
+    /// Dialers that sleep as long as UDP works with their peer, and the peer has not connected.
     until_needed: Vec<(PublicKey, oneshot::Sender<()>)>,
-    /// When they were last checked; `None` if there are none.
+    /// When `until_needed` was last checked; `None` if it is empty.
     checked: Option<Instant>,
 }
 
@@ -44,11 +47,12 @@ struct Connection {
     framed: Framed,
     peer: PublicKey,
     endpoint: Endpoint,
-    /// When it is closed, unless something arrives.
+    /// When the connection times out, unless more data arrives.
     deadline: Instant,
     /// True while the loop waits for room in the socket.
     is_full: bool,
-    /// Takes whether a datagram has arrived.
+    /// Notifies the connection's task when it closes. The value is true if any datagram has
+    /// arrived.
     end: oneshot::Sender<bool>,
 }
 
@@ -58,13 +62,15 @@ impl Connections {
         Self { epoll, last: 0, open, deadlines, until_closed, until_needed, checked: None }
     }
 
-    /// Returns the stream for the next connection.
+    /// Returns a new identifier for a connection.
     pub(in crate::packets) fn next_stream(&mut self) -> Stream {
         self.last = self.last.wrapping_add(1);
         Stream(self.last)
     }
 
-    /// Adds a connection, and closes the peer's oldest one if it has too many. Returns the receiver of its end.
+    /// Adds a connection, and closes the peer's oldest one if it has too many.
+    ///
+    /// The returned channel reports when the new connection closes.
     pub(in crate::packets) fn add(
         &mut self,
         now: Instant,
@@ -147,12 +153,12 @@ impl Connections {
         self.until_closed.clear();
     }
 
-    /// Drops a sender when any connection ends.
+    /// Wakes a dialer, by dropping its sender, when any connection closes.
     pub(in crate::packets) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
         self.until_closed.push(dialer);
     }
 
-    /// Drops a sender when UDP fails with a peer, or the peer has connected.
+    /// Wakes a dialer, by dropping its sender, when UDP fails with the peer or the peer connects.
     pub(in crate::packets) fn wake_when_needed(
         &mut self,
         now: Instant,
@@ -179,7 +185,8 @@ impl Connections {
         while let Some(&(deadline, stream)) = self.deadlines.first()
             && deadline <= now
         {
-            // Read first: it may be this process that was paused.
+            // `serve` closes the connection only if there is nothing to read. The deadline may have
+            // passed because this process was paused, and not because the peer was silent.
             self.serve(now, device, stream, buffer);
         }
         if self.checked.is_some_and(|checked| now >= checked + CHECK_INTERVAL / 2) {
@@ -192,7 +199,8 @@ impl Connections {
 }
 
 impl Connection {
-    /// Writes what is queued, and waits for room in the socket while some is left.
+    /// Writes the queued frames. If some are left, asks epoll to report when the socket is
+    /// writable.
     fn flush(&mut self, epoll: &OwnedFd, stream: Stream) {
         let is_full = self.framed.flush();
         if std::mem::replace(&mut self.is_full, is_full) != is_full {

@@ -1,7 +1,8 @@
 //! Datagrams on a nonblocking TCP socket. Each has a two-byte big-endian length prefix, which does not count itself.
 //!
-//! Like a UDP socket, a full connection drops datagrams. It has more room for gossip: the peer would seem to acknowledge what
-//! was dropped here.
+//! Like a UDP socket, a connection drops datagrams when its queue is full. The limit is higher for
+//! gossip, because gossip that is dropped here is not resent: the peer's next datagram would seem
+//! to acknowledge it.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,23 +15,26 @@ use crate::tunnel::MAX_RESENT;
 
 /// Bytes of the length prefix.
 const PREFIX_LEN: usize = 2;
-/// The length of a report on UDP.
+/// The length of a report, in which the peer says whether it receives our UDP datagrams.
 const REPORT_LEN: usize = 1;
-/// Timeout for each read until the first report, which takes a round trip.
+/// Read timeout until the peer's first report, which needs a handshake first.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same from then on. Each end reports twice a second, so a silent connection is dead, or another one has replaced it.
-/// Its successor must work before Alertmanager marks the member as failed, after 4 s.
+/// Read timeout after the peer's first report.
+///
+/// Each end reports twice a second, so a silent connection is dead or has been replaced. The
+/// timeout leaves time to reconnect before Alertmanager marks the member as failed, after 4 s.
 const READ_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The number of datagrams queued for a connection from which it takes only gossip.
+/// The queue length, in datagrams, from which a connection accepts only gossip.
 const BUSY_THRESHOLD: usize = 256;
-/// The number from which it takes none. It has room for every resend of a full buffer.
+/// The queue length from which a connection drops gossip too. It leaves room for all resends of a
+/// full resend buffer.
 const MAX_QUEUED: usize = 2 * BUSY_THRESHOLD + MAX_RESENT;
 
 pub(super) struct Framed {
     socket: TcpStream,
     /// Runs of frames that the socket has not taken yet, each with its number of datagrams.
     unsent: VecDeque<(Vec<u8>, usize)>,
-    /// The sum of those numbers.
+    /// The total number of datagrams in `unsent`.
     queued: usize,
     /// The beginning of the next frame from the peer.
     partial: Vec<u8>,
@@ -74,7 +78,7 @@ impl Framed {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return true,
                 Ok(_) => {}
-                // The next read then ends the connection.
+                // After a write error, shut the socket down, so that the next read reports its end.
                 Err(_) => _ = self.socket.shutdown(Shutdown::Both),
             }
             self.queued -= *count;

@@ -1,6 +1,7 @@
 //! The TCP transport: hands connections to the packet loop, where they carry datagrams while UDP is blocked.
 //!
-//! A connection begins with a handshake initiation. Unless a peer has sent that, it is closed without a response.
+//! A connection must begin with a handshake initiation from a configured peer. Otherwise, it is
+//! closed without a response.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const INITIATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of initiations before the first response: during a key rotation, peers send one for each key.
 const MAX_INITIATIONS: usize = 2;
 
-/// A connection with a peer. It is closed when this is dropped: a task can be aborted at any moment.
+/// A connection with a peer. Dropping this value closes it, so an aborted task leaks no connection.
 pub struct TcpConnection {
     packets: Commands,
     stream: Stream,
@@ -52,7 +53,7 @@ pub async fn is_connected(packets: &Commands, peer: PublicKey) -> Result<bool, E
     packets.run(move |packets, _| packets.device.has_stream(&peer)).await
 }
 
-/// Waits until any connection ends, unless there is none with this peer.
+/// Waits until a connection with any peer closes. Returns at once if this peer has no connection.
 pub(crate) async fn wait_while_connected(packets: &Commands, peer: PublicKey) {
     let (sender, end) = oneshot::channel();
     packets.command(move |packets, _| {
@@ -80,7 +81,7 @@ pub(crate) fn set_endpoints(packets: &Commands, peer: PublicKey, endpoints: Vec<
     packets.command(move |packets, _| packets.device.set_tcp_endpoints(&peer, endpoints));
 }
 
-/// Tells the device whether this host has a route to any of them.
+/// Tells the device whether this host has a route to any TCP endpoint of a peer.
 pub(crate) fn set_route(packets: &Commands, peer: PublicKey, has_route: bool) {
     packets.command(move |packets, _| packets.device.set_tcp_route(&peer, has_route));
 }
