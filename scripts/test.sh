@@ -112,7 +112,7 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl git:git
   ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace python3:python3'
 # For --gate. Its scripts would install them too, but while tests run.
-readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static'
+readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static sudo:sudo'
 # For --all.
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
