@@ -149,6 +149,13 @@ impl Unit {
     /// SIGTERM too. The command therefore ignores SIGTERM, and does not wait for the restart.
     /// Otherwise the service would count as failed.
     pub(crate) fn restart(&self) -> io::Error {
+        #[expect(clippy::disallowed_methods, reason = "systemd sets it for ExecReload=")]
+        let is_in_service = std::env::var_os("MAINPID").is_some();
+        if !is_in_service {
+            // Wait for the restart, or the operator's next check could pass with the old key.
+            return Command::new("systemctl").args(["restart", &self.name]).exec();
+        }
+
         let script = "trap '' TERM; exec systemctl --no-block restart \"$0\"";
         Command::new("sh").args(["-c", script, &self.name]).exec()
     }

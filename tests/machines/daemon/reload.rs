@@ -440,7 +440,11 @@ fn reload_restarts_a_service_whose_new_key_is_valid() {
     fs::write(&config, shared_file("", &identities)).unwrap();
     let restarts = "hushwire.service restarts with the new key\n";
     assert_eq!(reload(), (Some(0), restarts.to_owned()));
-    assert_eq!((asked().as_str(), process.ended()), ("--no-block restart hushwire\n", None));
+    assert_eq!((asked().as_str(), process.ended()), ("restart hushwire\n", None));
+    // As the unit's ExecReload=, it must not wait for its own end.
+    machine
+        .run("env", &[&path, &credentials, "MAINPID=1", HUSHWIRE, "reload", "--config", &config]);
+    assert_eq!(asked(), "restart hushwire\n--no-block restart hushwire\n");
     machine.run("cp", &[&key, copies]);
     assert_eq!(reload(), (Some(0), "hush0 reloaded\n".to_owned()));
 }
