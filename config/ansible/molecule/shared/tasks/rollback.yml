@@ -2,7 +2,7 @@
 # Runs rollback.yml while alerts fire, and tests the result. It takes the variables of run_rollback.yml, and:
 #   addresses  those that the members must advertise afterwards
 - name: Continue the series of fire.yml
-  ansible.builtin.shell: rm /run/enough && cat /run/fired
+  ansible.builtin.shell: rm -f /run/enough && cat /run/fired
   register: fired_before
   changed_when: true
   when: inventory_hostname == 'machine1.example.org'

@@ -28,6 +28,14 @@
     path: /etc/hushwire/hushwire.toml
     regexp: '^ *strict *= *(\[[^]]*])?.*\n'
 
+# `hushwire wait --joined` reaches the member only through the interface in its container. Without --force, `attach` may not
+# recognize Alertmanager in a stopped container that has its old start script again.
+- name: Attach the container again, if an earlier run has detached it
+  ansible.builtin.command:
+    argv: [hushwire, attach, --force, "{{ _hushwire_target }}"]
+    creates: /etc/hushwire/hushwire.netns
+  when: _hushwire_has_container
+
 # An earlier run may have been interrupted before this task.
 - name: Load the file
   ansible.builtin.shell: hushwire check >/dev/null && systemctl reload-or-restart hushwire
