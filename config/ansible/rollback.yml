@@ -13,7 +13,8 @@
 - name: Step 2, on one machine at a time, run Alertmanager as before
   # Step 1 fills this group, with stopped members first. A failure ends the run before the next machine.
   hosts: hushwire_members
-  serial: 1
+  # A quick restart splits the cluster until its end, so once the first member answers, all others restart at once.
+  serial: "{{ [1, '100%'] if hushwire_quick_restart | default(false) | bool else 1 }}"
   become: true
   gather_facts: false
   # Put the handlers of your old tasks here.

@@ -39,6 +39,11 @@
         addresses: ["192.0.2.1:6783", "192.0.2.2:6783", "192.0.2.3:6783"]
         typed: "{{ blocks['block:ansible-rollback-quick'] | trim }} -e hushwire_behind_proxies=true"
 
+    - name: The second and the third member have restarted together
+      ansible.builtin.assert:
+        that: rollback.stdout_lines | select('search', 'PLAY .Step 2') | list | length == 2
+      when: inventory_hostname == 'machine1.example.org'
+
     - name: The proxy has its port again, and both services start at boot
       ansible.builtin.shell: >-
         test -n "$(ss -Hltn src 0.0.0.0:9094)" && systemctl is-enabled prometheus-alertmanager && systemctl is-enabled proxy
