@@ -1,6 +1,6 @@
 # Tests of config/prometheus/alerts.yml: `promtool test rules tests/alerts.yml`.
 #
-# Each one has the series of two machines, of which one is in trouble, and the alerts that fire before and after.
+# The tests of faults come first, with the alerts that fire before and after. Those of several clusters and of planned work follow.
 rule_files: [../config/prometheus/alerts.yml]
 evaluation_interval: 15s
 
@@ -61,6 +61,19 @@ tests:
       - { alertname: HushwirePeerDown, eval_time: 10m30s }
     promql_expr_test:
       - { expr: 'ALERTS{alertname!="HushwirePeerDown"}', eval_time: 10m }
+
+  - name: a failed scrape does not end the alert for a tunnel
+    interval: 15s
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x23 0 1x10" }
+      - { series: 'hushwire_peer_up{job="hushwire", instance="m1:9586", peer="m2"}', values: "0x23 stale 0x10" }
+      - { series: 'hushwire_pair_up{job="hushwire", instance="m1:9586", peer="m2", pair="m1 and m2"}', values: "0x23 stale 0x10" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwirePeerDown", alertstate="firing", severity="warning", job="hushwire", pair="m1 and m2"}
+            value: 1
 
   - name: a pair of earlier versions
     interval: 15s
@@ -190,15 +203,18 @@ tests:
           - labels: ALERTS{alertname="HushwirePeerOnTcpFallback", alertstate="firing", severity="warning", instance="machine1", peer="machine2"}
             value: 1
 
-  - name: a crash every minute
-    interval: 15s
+  - name: a crash every two minutes
+    interval: 2m
     input_series:
-      # The others were reloaded once.
-      - { series: 'process_start_time_seconds{job="hushwire", instance="machine1"}', values: "1x40 700x60" }
-      - { series: 'process_start_time_seconds{job="hushwire", instance="machine2"}', values: "1x40 600x3 660x3 720x3 780x3 840x3 900x3 960x3 1020x60" }
+      # The file changes once meanwhile.
+      - { series: 'process_start_time_seconds{job="hushwire", instance="machine1"}', values: "0x9 1200x20" }
+      - { series: 'process_start_time_seconds{job="hushwire", instance="machine2"}', values: "0+120x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="machine1"}', values: "1x9 2x20" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="machine2"}', values: "1x9 2x20" }
     promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 29m }
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 20m
+        eval_time: 31m
         exp_samples:
           - labels: ALERTS{alertname="HushwireCrashlooping", alertstate="firing", severity="warning", job="hushwire", instance="machine2"}
             value: 1
@@ -331,3 +347,149 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="HushwireConfigInconsistent", alertstate="firing", severity="warning", job="hushwire", namespace="b", hushwire_config="hushwire"}
             value: 1
+
+  - name: two clusters with the same addresses, of which one lacks a member
+    interval: 1m
+    input_series:
+      - { series: 'up{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "1x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "1x30" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "3x30" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="10.99.0.1:9093", hushwire_config="production"}', values: "3x30" }
+      - { series: 'up{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "1x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "2x30" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "2x30" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="10.99.0.1:9093", hushwire_config="staging"}', values: "2x19 1x10" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 19m }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 26m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberAlone", alertstate="firing", severity="critical", job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}
+            value: 1
+
+  - name: only hushwire's target has the cluster's label
+    interval: 1m
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586", hushwire_config="production"}', values: "1x10" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "1x10" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberAlone", alertstate="firing", severity="critical", job="hushwire", instance="m1:9586", hushwire_config="production"}
+            value: 1
+
+  - name: clusters with the same names, each with its own tunnel
+    interval: 1m
+    input_series:
+      # A healthy cluster.
+      - { series: 'hushwire_peer_up{namespace="a", hushwire_config="first", instance="west-0", peer="west-1"}', values: "1x20" }
+      - { series: 'hushwire_pair_up{namespace="a", hushwire_config="first", instance="west-0", peer="west-1", pair="west-0 and west-1"}', values: "1x20" }
+      # These two tunnels are down, for different reasons.
+      - { series: 'hushwire_peer_up{namespace="a", hushwire_config="second", instance="west-0", peer="west-1"}', values: "0x20" }
+      - { series: 'hushwire_pair_up{namespace="a", hushwire_config="second", instance="west-0", peer="west-1", pair="west-0 and west-1"}', values: "0x20" }
+      - { series: 'hushwire_peer_trouble{namespace="a", hushwire_config="second", instance="west-0", peer="west-1", trouble="deaf"}', values: "1x20" }
+      - { series: 'hushwire_peer_up{namespace="b", hushwire_config="second", instance="west-0", peer="west-1"}', values: "0x20" }
+      - { series: 'hushwire_pair_up{namespace="b", hushwire_config="second", instance="west-0", peer="west-1", pair="west-0 and west-1"}', values: "0x20" }
+      - { series: 'hushwire_peer_trouble{namespace="b", hushwire_config="second", instance="west-0", peer="west-1", trouble="silent"}', values: "1x20" }
+      - { series: 'hushwire_peer_tcp_fallback_up{namespace="b", hushwire_config="second", instance="west-0", peer="west-1"}', values: "0x20" }
+      - { series: 'hushwire_peer_by_tcp{namespace="b", hushwire_config="second", instance="west-0", peer="west-1"}', values: "1x20" }
+      # This machine waits for its network.
+      - { series: 'hushwire_peer_up{namespace="b", hushwire_config="first", instance="west-0", peer="west-1"}', values: "0x20" }
+      - { series: 'hushwire_peer_trouble{namespace="b", hushwire_config="first", instance="west-0", peer="west-1", trouble="no_route"}', values: "1x20" }
+    alert_rule_test:
+      - alertname: HushwirePeerDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, hushwire_config: second, pair: west-0 and west-1 }
+            exp_annotations:
+              summary: The tunnel between two machines is down.
+              description: >-
+                No packets pass between west-0 and west-1. west-0 reports the cause "deaf". Unless a third member
+                relays their gossip, expect duplicate notifications.
+              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+          - exp_labels: { severity: warning, namespace: b, hushwire_config: second, pair: west-0 and west-1 }
+            exp_annotations:
+              summary: The tunnel between two machines is down.
+              description: >-
+                No packets pass between west-0 and west-1. west-0 reports the cause "silent". Unless a third member
+                relays their gossip, expect duplicate notifications.
+              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+    promql_expr_test:
+      - { expr: 'ALERTS{alertname!="HushwirePeerDown"}', eval_time: 20m }
+
+  - name: three machines rotate their keys, with a minute for each step
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{job="hushwire", instance="m1:9586"}', values: "0+60x7 420x52" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="m1:9586"}', values: "1 2 2 3+1x4 7x52" }
+    promql_expr_test: &no_alert
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h }
+
+  - name: many machines rotate their keys, with a rollout every two minutes for an hour
+    interval: 2m
+    input_series:
+      - { series: 'process_start_time_seconds{job="hushwire", instance="m1:9586"}', values: "0+120x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="m1:9586"}', values: "1+1x30" }
+    promql_expr_test: *no_alert
+
+  - name: an upgrade, its rollback and further restarts, all with the same file
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{job="hushwire", instance="m1:9586"}', values: "0+60x7 420x52" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="m1:9586"}', values: "1x60" }
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1 0 1 1 0 1x55" }
+    promql_expr_test: *no_alert
+
+  - name: a new preshared key in two slow rollouts, the first with a typo
+    interval: 1m
+    input_series:
+      - { series: 'hushwire_config_hash{job="hushwire", instance="m1:9586"}', values: "1x9 2x14 3x35" }
+      - { series: 'hushwire_config_hash{job="hushwire", instance="m2:9586"}', values: "1x21 2x14 3x23" }
+      - { series: 'hushwire_config_last_reload_successful{job="hushwire", instance="m1:9586"}', values: "1x4 0x4 1x50" }
+    promql_expr_test: *no_alert
+
+  - name: a second and a third machine are added, each within three minutes
+    interval: 1m
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x60" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "1x9 2x19 3x30" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "1x12 2x19 3x27" }
+      - { series: 'hushwire_peer_up{job="hushwire", instance="m1:9586", peer="m2"}', values: "_x10 0x2 1x47" }
+      - { series: 'hushwire_pair_up{job="hushwire", instance="m1:9586", peer="m2", pair="m1 and m2"}', values: "_x10 0x2 1x47" }
+      - { series: 'hushwire_peer_up{job="hushwire", instance="m1:9586", peer="m3"}', values: "_x30 0x2 1x27" }
+      - { series: 'hushwire_pair_up{job="hushwire", instance="m1:9586", peer="m3", pair="m1 and m3"}', values: "_x30 0x2 1x27" }
+    promql_expr_test: *no_alert
+
+  - name: the third and the second machine are removed, each within four minutes
+    interval: 1m
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x60" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "3x13 2x19 1x26" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "3x9 2x19 1x30" }
+      - { series: 'hushwire_peer_up{job="hushwire", instance="m1:9586", peer="m3"}', values: "1x9 0x3 stale" }
+      - { series: 'hushwire_pair_up{job="hushwire", instance="m1:9586", peer="m3", pair="m1 and m3"}', values: "1x9 0x3 stale" }
+      - { series: 'hushwire_peer_up{job="hushwire", instance="m1:9586", peer="m2"}', values: "1x29 0x3 stale" }
+      - { series: 'hushwire_pair_up{job="hushwire", instance="m1:9586", peer="m2", pair="m1 and m2"}', values: "1x29 0x3 stale" }
+      - { series: 'up{job="hushwire", instance="m2:9586"}', values: "1x29 0x3 stale" }
+    promql_expr_test: *no_alert
+
+  - name: a key is revoked within four minutes
+    interval: 1m
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x60" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "2x60" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "2x9 1x3 2x46" }
+      - { series: 'hushwire_peer_up{job="hushwire", instance="m1:9586", peer="m2"}', values: "1x9 0x3 1x46" }
+      - { series: 'hushwire_pair_up{job="hushwire", instance="m1:9586", peer="m2", pair="m1 and m2"}', values: "1x9 0x3 1x46" }
+      - { series: 'hushwire_peer_tcp_fallback_up{job="hushwire", instance="m1:9586", peer="m2"}', values: "1x9 0x4 1x45" }
+    promql_expr_test: *no_alert
+
+  - name: a rolling restart of three containers, each of which is away for two minutes
+    interval: 1m
+    input_series:
+      - { series: 'up{job="hushwire", instance="m1:9586"}', values: "1x60" }
+      - { series: 'hushwire_configured_members{job="hushwire", instance="m1:9586"}', values: "3x60" }
+      - { series: 'alertmanager_cluster_members{job="alertmanager", instance="m1:9093"}', values: "3x9 stale _ 3 3 2 2 3 3 2 2 3x40" }
+      - { series: 'hushwire_overlay_attached{job="hushwire", instance="m1:9586"}', values: "1x9 0 0 1x48" }
+    promql_expr_test: *no_alert

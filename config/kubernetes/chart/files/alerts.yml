@@ -1,34 +1,51 @@
 # Prometheus alerting rules for hushwire, for `rule_files`. The scrape job must be named "hushwire".
 #
 # A split cluster is critical, and its causes are warnings. README.md in this directory has the runbooks.
+#
+# The target labels `namespace` and `hushwire_config` identify a cluster. Two clusters can have the same `instance`,
+# `peer` and `pair`, so no rule may match or aggregate by those alone.
 groups:
   - name: hushwire
     rules:
-      # The members that the Alertmanager beside each hushwire lists, with the labels of hushwire's target. The two are
-      # matched by their pod, or else by the host in `instance`. With its gossip port closed, Alertmanager has no count.
+      # hushwire and its Alertmanager are separate targets. These two rules give both the label `member`: their pod, or
+      # else the host in `instance`.
+      - record: hushwire:up:by_member
+        expr: |
+          label_replace(
+            label_replace(up{job="hushwire"}, "member", "$1", "instance", "(.+?)(:[0-9]+)?"),
+            "member", "$1", "pod", "(.+)"
+          )
+
+      # With its gossip port closed, Alertmanager has no count.
+      - record: hushwire:alertmanager_members:by_member
+        expr: |
+          max by (namespace, hushwire_config, member) (
+            label_replace(
+              label_replace(
+                alertmanager_cluster_members or 1 + (alertmanager_cluster_enabled == 0),
+                "member", "$1", "instance", "(.+?)(:[0-9]+)?"
+              ),
+              "member", "$1", "pod", "(.+)"
+            )
+          )
+
+      # The members that the Alertmanager beside each hushwire lists, with the labels of hushwire's target. An
+      # Alertmanager without the label `hushwire_config`, as in Kubernetes, matches any cluster.
       - record: hushwire:alertmanager_members
         expr: |
           max without (member) (
-            label_replace(
-              label_replace(0 * up{job="hushwire"}, "member", "$1", "instance", "(.+?)(:[0-9]+)?"),
-              "member", "$1", "pod", "(.+)"
-            )
-            + on (namespace, member) group_left ()
-            max by (namespace, member) (
-              label_replace(
-                label_replace(
-                  alertmanager_cluster_members or 1 + (alertmanager_cluster_enabled == 0),
-                  "member", "$1", "instance", "(.+?)(:[0-9]+)?"
-                ),
-                "member", "$1", "pod", "(.+)"
-              )
-            )
+            0 * hushwire:up:by_member
+              + on (namespace, hushwire_config, member) group_left () hushwire:alertmanager_members:by_member
+            or
+            0 * hushwire:up:by_member
+              + on (namespace, member) group_left () hushwire:alertmanager_members:by_member{hushwire_config=""}
           )
 
       - alert: HushwireMembersMissing
         # Without max_over_time, a failed scrape would reset the alert. The same applies below.
+        # min_over_time stops expecting a member as soon as it is removed from the file.
         expr: |
-          1 < max_over_time(hushwire:alertmanager_members[2m]) < max_over_time(hushwire_configured_members[2m])
+          1 < max_over_time(hushwire:alertmanager_members[2m]) < min_over_time(hushwire_configured_members[2m])
         for: 3m
         labels:
           severity: critical
@@ -43,7 +60,7 @@ groups:
         # This needs no metric of hushwire, which may be unable to start.
         expr: |
           max_over_time(hushwire:alertmanager_members[2m]) == 1
-          unless max_over_time(hushwire_configured_members[2m]) <= 1
+          unless min_over_time(hushwire_configured_members[2m]) <= 1
         for: 3m
         labels:
           severity: critical
@@ -69,7 +86,8 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiremembernotmonitored
 
       - alert: HushwireDown
-        expr: avg_over_time(up{job="hushwire"}[5m]) < 0.5
+        # The second condition excludes a target that has been removed.
+        expr: avg_over_time(up{job="hushwire"}[5m]) < 0.5 and up{job="hushwire"}
         for: 5m
         labels:
           severity: warning
@@ -95,15 +113,18 @@ groups:
       - alert: HushwirePeerDown
         # One alert for both machines, whichever can be scraped. Versions before 0.3 have no pairs, and get one each.
         # A machine without a route to any peer waits for its network, as after a power cut. Its peers report it.
+        # A peer that is absent from a successful scrape has been removed from the file.
         expr: |
-          min by (job, pair) (
+          min by (job, namespace, hushwire_config, pair) (
             (
               max_over_time(hushwire_pair_up[2m])
-              or on (job, instance, peer)
+              or ignoring (pair)
               label_join(max_over_time(hushwire_peer_up[2m]), "pair", " and ", "instance", "peer")
             )
-            unless on (job, instance)
-            min by (job, instance) (max_over_time(hushwire_peer_trouble{trouble="no_route"}[2m])) == 1
+            unless ignoring (peer, pair)
+            min without (peer, trouble) (max_over_time(hushwire_peer_trouble{trouble="no_route"}[2m])) == 1
+            unless ignoring (pair)
+            ((max_over_time(hushwire_peer_up[2m]) unless hushwire_peer_up) and ignoring (peer) up{job="hushwire"} == 1)
           ) == 0
         for: 3m
         labels:
@@ -112,7 +133,8 @@ groups:
           summary: The tunnel between two machines is down.
           description: >-
             No packets pass between {{ $labels.pair }}.
-            {{- range printf "hushwire_peer_trouble == 1 and on (job, instance, peer) hushwire_pair_up{pair=%q}" $labels.pair | query }}
+            {{- $pair := printf "namespace=%q, hushwire_config=%q, pair=%q" $labels.namespace $labels.hushwire_config $labels.pair }}
+            {{- range printf "hushwire_peer_trouble == 1 and ignoring (trouble, pair) hushwire_pair_up{%s}" $pair | query }}
             {{ .Labels.instance }} reports the cause "{{ .Labels.trouble }}".{{ end }}
             Unless a third member relays their gossip, expect duplicate notifications.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
@@ -120,7 +142,7 @@ groups:
       - alert: HushwirePeerTrouble
         expr: |
           min_over_time(hushwire_peer_trouble[2m]) == 1
-          and on (job, instance, peer) hushwire_peer_up == 1
+          and ignoring (trouble) hushwire_peer_up == 1
         for: 3m
         labels:
           severity: warning
@@ -133,7 +155,7 @@ groups:
       - alert: HushwireTcpFallbackDown
         expr: |
           max_over_time(hushwire_peer_tcp_fallback_up[2m]) == 0
-          and on (job, instance, peer) min_over_time(hushwire_peer_up[2m]) == 1
+          and min_over_time(hushwire_peer_up[2m]) == 1
         for: 15m
         labels:
           severity: warning
@@ -147,7 +169,7 @@ groups:
       - alert: HushwirePeerOnTcpFallback
         expr: |
           min_over_time(hushwire_peer_by_tcp[2m]) == 1
-          and on (job, instance, peer) max_over_time(hushwire_peer_up[2m]) == 1
+          and max_over_time(hushwire_peer_up[2m]) == 1
         for: 15m
         labels:
           severity: warning
@@ -174,7 +196,6 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
 
       - alert: HushwireConfigInconsistent
-        # The Helm chart labels each pod with its ConfigMap, because one Prometheus may scrape several clusters.
         expr: |
           count without (config_hash) (
             count_values by (job, namespace, hushwire_config) ("config_hash", hushwire_config_hash)
@@ -198,8 +219,12 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirefailedreload
 
       - alert: HushwireCrashlooping
-        expr: changes(process_start_time_seconds{job="hushwire"}[15m]) > 4
-        for: 5m
+        # Each reload starts a process too, so the starts with a changed file do not count. `for` is longer than the
+        # range, so that one burst of restarts, or of reloads with a new key, does not fire either.
+        expr: |
+          changes(process_start_time_seconds{job="hushwire"}[15m]) > 4
+          unless changes(process_start_time_seconds{job="hushwire"}[15m]) - changes(hushwire_config_hash[15m]) <= 4
+        for: 20m
         labels:
           severity: warning
         annotations:
