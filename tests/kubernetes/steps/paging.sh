@@ -33,19 +33,26 @@ expose_receiver() {
   k patch service receiver --patch "spec: {type: NodePort, ports: [{port: 8080, nodePort: $1}]}"
 }
 
-# route_by_site PORT: adds the guide's routes, receivers and inhibit rules to the stack's own. PORT is that of west's receiver.
+# route_by_site PORT: types the guide's routes, receivers and inhibit rules. PORT is that of west's receiver. The reader's own
+# route and receiver are for the alerts that the test posts.
 route_by_site() {
-  local values
-  values=$({
-    values_to_json <"$ROOT/tests/kubernetes/charts/kube-prometheus-stack/values.yaml"
-    guide_block block:kubernetes-site-routes | sed -e "s#https://.*/west#http://west.example.org:$1/cgi-bin/hook#" \
-      -e 's#https://.*/east#http://east.example.org:31990/cgi-bin/hook#' | for_site | values_to_json
-    values_to_json <config/kubernetes/all-members.yaml
-  } | jq --slurp 'map(.alertmanager.config) | {alertmanager: {config:
-    {route: {routes: map(.route.routes[]?)}, receivers: map(.receivers[]?), inhibit_rules: map(.inhibit_rules[]?)}}}')
-  edit values "$values"
+  edit values "$(guide_block block:kubernetes-site-routes | sed "
+    s|# Your own routes.*|- {matchers: [posted = yes], group_by: [alertname], group_wait: 0s}|
+    s|# Your own receivers.*|- {name: webhook, webhook_configs: [{url: 'http://receiver:8080/cgi-bin/hook'}]}|
+    s|https://.*/west|http://west.example.org:$1/cgi-bin/hook|
+    s|https://.*/east|http://east.example.org:31990/cgi-bin/hook|" | for_site)"
+  edit values "$(sed -n '/^alertmanager:/,$p' config/kubernetes/all-members.yaml)"
   roll_out
   load_configuration
+  routes_to discard alertname=Watchdog
+  routes_to webhook posted=yes
+  routes_to "$site" alertname=Failing
+}
+
+# routes_to RECEIVER LABEL: expects that an alert of the current site with this label goes only to that receiver.
+routes_to() {
+  k exec "$POD-0" --container alertmanager -- amtool config routes test "--verify.receivers=$1" \
+    --config.file=/etc/alertmanager/config_out/alertmanager.env.yaml "$2" "site=$site"
 }
 
 have_same_configuration() {
