@@ -42,8 +42,8 @@ main() {
   if has_history; then
     unpack_old_releases &
     builder=$!
-    for release in 0.4 0.10; do images+=(--program "hushwire:$release.0=$OLD/$release/package/usr/bin/hushwire"); done
-    export OLD_RELEASES=$PWD/$OLD
+    for release in 0.4 "$LAST_RELEASE"; do images+=(--program "hushwire:$release.0=$OLD/$release/package/usr/bin/hushwire"); done
+    export OLD_RELEASES=$PWD/$OLD LAST_RELEASE
   fi
   # scripts/test.sh has just built it.
   [[ -n ${HAS_RELEASE-} ]] || scripts/release.sh --no-advisories >/dev/null
@@ -60,13 +60,13 @@ main() {
 unpack_old_releases() {
   local release package
   rm -rf $OLD
-  for release in 0.4 0.6 0.7 0.10; do
-    mkdir -p $OLD/$release
-    git archive "${RELEASES[$release]}" README.md config | tar --extract --directory $OLD/$release
+  for release in 0.4 0.6 0.7 "$LAST_RELEASE"; do
+    mkdir -p "$OLD/$release"
+    git archive "${RELEASES[$release]}" README.md config | tar --extract --directory "$OLD/$release"
   done
-  for release in 0.4 0.10; do
+  for release in 0.4 "$LAST_RELEASE"; do
     package=$(tests/boot/old-package.sh "${RELEASES[$release]}")
-    dpkg-deb --extract "$package" $OLD/$release/package
+    dpkg-deb --extract "$package" "$OLD/$release/package"
   done
 }
 

@@ -113,8 +113,8 @@ spare_stacks() {
 
 later_sites() {
   on_nodes step 'two more namespaces' another_pair
-  with_history step 'one cluster by the guide of 0.10' cluster_of_0_10
-  with_history step 'the upgrade from 0.10' upgrade_from_0_10
+  with_history step 'one cluster by the guide of the last release' cluster_of_last_release
+  with_history step 'the upgrade from the last release' upgrade_from_last_release
   on_nodes step 'a cluster with hushwire gets a second site, and keeps its pods' later_site
   on_nodes step 'two Prometheus servers with the same targets page once' same_targets
   on_nodes step "Argo CD's files, for two clusters from one folder" with_helm_3 two_clusters argocd

@@ -1,24 +1,24 @@
 # Sites that were set up by the guides of earlier releases.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-cluster_of_0_10() {
+cluster_of_last_release() {
   running_stack
-  guide_of_0_10 block:kubernetes-namespace block:kubernetes-copy
-  set_image hushwire:0.10.0
-  guide_of_0_10 block:kubernetes-export block:kubernetes-install
-  until_true guide_of_0_10 block:kubernetes-check
-  guide_of_0_10 block:kubernetes-import
+  guide_of_last_release block:kubernetes-namespace block:kubernetes-copy
+  set_image "hushwire:$LAST_RELEASE.0"
+  guide_of_last_release block:kubernetes-export block:kubernetes-install
+  until_true guide_of_last_release block:kubernetes-check
+  guide_of_last_release block:kubernetes-import
   until_true each has_only_silences west
-  hush "$POD-0" --version | grep --fixed-strings ' 0.10.0'
+  hush "$POD-0" --version | grep --fixed-strings " $LAST_RELEASE.0"
 }
 
-# guide_of_0_10 NAME...: types blocks of 0.10, with its files.
-guide_of_0_10() {
-  local name guides_root=$OLD_RELEASES/0.10
+# guide_of_last_release NAME...: types blocks of the last release, with its files.
+guide_of_last_release() {
+  local name guides_root=$OLD_RELEASES/$LAST_RELEASE
   for name; do guide_block "$name"; done | sed "s#config/kubernetes#$guides_root/&#" | run
 }
 
-upgrade_from_0_10() {
+upgrade_from_last_release() {
   set_image "$image"
   guide block:kubernetes-update-chart
   guide block:kubernetes-update-stack
