@@ -107,6 +107,7 @@ rotate_keys() {
   "$1"
   guide block:kubernetes-update-secret
   until_true each has_own_key
+  guide block:kubernetes-rotation-check
   rm "$site"/*.old
   init_west ''
   "$1"

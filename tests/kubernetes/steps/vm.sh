@@ -5,7 +5,17 @@ readonly VM=192.0.2.30
 
 # on_vm COMMAND: runs a command line there.
 on_vm() {
-  "$PWD/bin/ssh" root@vm.example.org "$1"
+  nsenter --target "$vm_init" --mount --net --pid --uts --ipc --cgroup -- env -i PATH=/usr/sbin:/usr/bin sh -ec "${1:?}"
+}
+
+# guide_on_vm NAME: types a block of the guides there.
+guide_on_vm() {
+  on_vm "$(guide_block "$1")"
+}
+
+save_file_on_vm() {
+  guide block:kubernetes-vm-file
+  on_vm 'cat >/etc/hushwire/hushwire.toml' <hushwire.toml
 }
 
 # Boots the VM, with the package and a running Alertmanager that has the pods' configuration. cluster.sh removes its cgroups.
@@ -28,7 +38,7 @@ boot_vm() {
   ) </dev/null &
   nspawn=$!
   until_true pgrep --parent "$nspawn" --exact systemd
-  provide_ssh "$(<last)"
+  vm_init=$(<last)
   until_true on_vm 'systemctl is-active multi-user.target'
   ip link set vm up master br0
   # With its default flags, Alertmanager needs a private address. The node routes to the receiver's Service.
@@ -36,42 +46,28 @@ boot_vm() {
     ip route add default via 192.0.2.3 && systemctl start prometheus-alertmanager && dpkg --install /root/hushwire.deb"
 }
 
-# provide_ssh PID: gives the guide's commands an ssh and an scp that reach only the machine with this first process.
-provide_ssh() {
-  mkdir bin
-  cat >bin/ssh <<END
-#!/bin/sh
-[ "\$1" = root@vm.example.org ] && shift &&
-  exec nsenter --target $1 --mount --net --pid --uts --ipc --cgroup -- env -i PATH=/usr/sbin:/usr/bin sh -c "\$*"
-END
-  cat >bin/scp <<'END'
-#!/bin/sh
-exec ssh "${2%%:*}" "cat >${2#*:}/$1" <"$1"
-END
-  chmod +x bin/*
-  PATH=$PWD/bin:$PATH
-}
-
 vm_is_too_old() {
   boot_vm
   on_vm 'prometheus-alertmanager --version' | grep --fixed-strings 'version 0.25.'
-  if guide block:kubernetes-vm-version; then fail "the check accepts Debian 12's Alertmanager"; fi
+  if guide_on_vm block:kubernetes-vm-version; then fail "the check accepts Debian 12's Alertmanager"; fi
   install "$KUBE_ALERTMANAGER" "$vm_root/usr/bin/"
   cp -r "${KUBE_ALERTMANAGER%/bin/*}/share/prometheus" "$vm_root/usr/share/"
   on_vm 'systemctl restart prometheus-alertmanager'
-  guide block:kubernetes-vm-version
+  guide_on_vm block:kubernetes-vm-version
 }
 
 vm_joins() {
   change_to_node_ports
-  guide block:kubernetes-vm-key
+  # The reader pastes all that the terminal shows.
+  guide_on_vm block:kubernetes-vm-key >vm.toml 2>&1
   guide block:kubernetes-silence-members
   edit chart 'strict: prometheus'
   guide block:kubernetes-vm-peers
-  guide block:kubernetes-vm-start
+  save_file_on_vm
+  guide_on_vm block:kubernetes-vm-start
   sed -i "s#^ARGS=\"#&$(guide block:kubernetes-sites-label)#" "$vm_root/etc/default/prometheus-alertmanager"
-  guide block:kubernetes-vm-attach
-  until_true guide block:kubernetes-vm-check
+  guide_on_vm block:kubernetes-vm-attach
+  until_true guide_on_vm block:kubernetes-vm-check
   check_result
   end_silences
   until_true each sees 3
@@ -84,7 +80,7 @@ vm_through_rotation() {
   each post_to_pod rotated-keys
   post rotated-keys $VM
   paged_once rotated 1
-  until_true guide block:kubernetes-vm-check
+  until_true guide_on_vm block:kubernetes-vm-check
   [[ $(each disruptions) == "$before" ]] || fail 'a member was lost or restarted'
 }
 
@@ -92,7 +88,8 @@ deliver_peers_to_vm() {
   local before
   before=$(config_hash "$POD-0")
   guide block:kubernetes-vm-peers
-  guide block:kubernetes-update-vm
+  save_file_on_vm
+  guide_on_vm block:kubernetes-update-vm
   until_true each status_has ".configuration.hash != $before"
 }
 
