@@ -7,6 +7,9 @@ use std::path::Path;
 use std::process::Command;
 
 use saphyr::{LoadableYamlNode, Yaml};
+use serde_json::{Value, json};
+
+use crate::guides;
 
 const PAGES: [&str; 7] = [
     include_str!("../../config/kubernetes/README.md"),
@@ -179,8 +182,65 @@ fn chart_has_copies_of_the_alerts_and_the_dashboard() {
 #[test]
 #[ignore = "needs promtool: scripts/test.sh runs it"]
 fn alerts_fire_for_their_reasons_alone() {
+    test_with_promtool(Path::new("tests/alerts.yml"));
+}
+
+#[test]
+fn scrape_configuration_labels_the_cluster_in_both_jobs() {
+    let text = guides::block("block:prometheus-scrape");
+    let jobs = &load(&text)["scrape_configs"];
+    let label = |job: usize| jobs[job]["static_configs"][0]["labels"]["hushwire_config"].as_str();
+    assert!(label(0).is_some());
+    assert_eq!(label(0), label(1));
+}
+
+/// Three clusters have the same names, and each has its own file and one broken tunnel.
+#[test]
+#[ignore = "needs promtool: scripts/test.sh runs it"]
+fn dashboard_keeps_clusters_apart() {
+    let mut series = Vec::new();
+    for (namespace, name, hash) in [("a", "first", "1"), ("a", "second", "2"), ("b", "first", "3")]
+    {
+        let target = format!("job='hushwire', namespace='{namespace}', hushwire_config='{name}'");
+        for (metric, values) in [
+            ("hushwire_config_hash", hash),
+            ("hushwire_pair_up", "0"),
+            ("hushwire_peer_dropped_packets_total", "0+1x5"),
+            ("hushwire_peer_gossip_resent_total", "0+1x5"),
+        ] {
+            series.push(json!({"series": format!("{metric}{{{target}}}"), "values": values}));
+        }
+    }
+
+    let dashboard = include_str!("../../config/prometheus/dashboard.json");
+    let dashboard = dashboard.replace("$job", "hushwire").replace("$__rate_interval", "5m");
+    let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");
+    let expected = [
+        ("Configurations", "sum", 1),
+        ("Connections down", "sum", 3),
+        ("Dropped packets", "count", 3),
+        ("Repairs", "count", 3),
+    ];
+    let checks = expected.map(|(title, aggregation, value)| {
+        let mut panels = dashboard["panels"].as_array().expect("panels").iter();
+        let panel = panels.find(|panel| panel["title"] == title).expect(title);
+        let query = panel["targets"][0]["expr"].as_str().expect("a query");
+        json!({
+            "expr": format!("{aggregation}({query})"),
+            "eval_time": "2m",
+            "exp_samples": [{"labels": "{}", "value": value}],
+        })
+    });
+
+    let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": checks});
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, json!({"tests": [test]}).to_string()).unwrap();
+    test_with_promtool(file.path());
+}
+
+fn test_with_promtool(file: &Path) {
     let mut promtool = Command::new("promtool");
-    promtool.args(["test", "rules", "tests/alerts.yml"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    promtool.args(["test", "rules"]).arg(file).current_dir(env!("CARGO_MANIFEST_DIR"));
     let output = promtool.output().expect("promtool is there: apt-get install prometheus");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
