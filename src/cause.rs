@@ -439,8 +439,7 @@ causes! {
     // Alertmanager.
     NoAlertmanager = "no_alertmanager", Identified, "Gossip port", Launcher {
         message: "no Alertmanager listens on the gossip port of {machine}" + ", {detail}",
-        fix: "start it on {machine}, through `hushwire attach UNIT` or `hushwire exec`. If it runs, or is a \
-            container, run `hushwire doctor` on that machine",
+        fix: "start it on {machine}. If it runs, `hushwire doctor` on that machine has the fix",
     }
     ContainerSetup = "container_setup", Identified, "Container", Launcher {
         message: "{detail}",
@@ -558,6 +557,13 @@ causes! {
     StartDelay = "start_delay", Identified, "Start delay", Same {
         message: "it notifies nothing for another {detail}, because of --dispatch.start-delay",
         fix: "restart no other member until then; `hushwire wait --cluster` waits for it",
+    }
+
+    // A warning about the key, which only `hushwire run` keeps beside Alertmanager.
+    ReadableKey = "readable_key", Identified, "Readable key", Same {
+        message: "its user can read the key {detail}",
+        fix: "give that file the owner root and the mode 0600, and run Alertmanager as another user. If \
+            Alertmanager may have been compromised, rotate the key",
     }
 }
 

@@ -19,7 +19,8 @@
 //!   internals: it has the control socket and the state directory, and the daemon may be another version.
 //! - [`doctor`]: gathers facts about the host, the peers and Alertmanager, and checks them. It never changes anything,
 //!   and never knows how its findings are printed.
-//! - [`process`]: the parent, the worker, the resolver, and hushwire's own systemd unit. The parent never reads a key, or
+//! - [`process`]: the parent, the worker, the resolver, the supervisor of `run`, and hushwire's own systemd unit.
+//!   The parent never reads a key, or
 //!   a byte from a peer or a client. The worker never has a capability, and the resolver has neither.
 //! - [`alertmanager`]: launches it on the overlay, installs the launcher in its unit, and observes it. The launcher never
 //!   knows a key, and never needs a running hushwire: whatever fails, Alertmanager starts.
@@ -102,6 +103,14 @@
 //! 7. `tunnel/resets.rs`, `poll`: ends the join to an unreachable peer early
 //! 8. `process/parent/alertmanager_exit.rs`, `update`: after a crash, sees that the gossip port has closed
 //! 9. `tunnel/leave.rs`, `leaves`: builds the leave message for each peer
+//!
+//! # `hushwire run`, from the start of a container to its stop
+//!
+//! 1. `cli/commands/run.rs`, `run`: builds the command lines of `up` and `exec`
+//! 2. `process/supervisor/mod.rs`, `run`: starts the launcher as Alertmanager's user
+//! 3. `process/supervisor/tunnel.rs`, `start_if_due`: starts the tunnel, also after each exit
+//! 4. `process/supervisor/mod.rs`, `wait_for_member`: forwards signals until Alertmanager exits
+//! 5. `process/supervisor/mod.rs`, `stop_tunnel`: lets the leave message out, and stops the tunnel
 //!
 //! # The move of a member in a live cluster
 //!

@@ -129,6 +129,11 @@ impl Sources {
         }
     }
 
+    /// Returns true if no published file exists. One that cannot be read is another problem.
+    pub(crate) fn is_unpublished(&self) -> bool {
+        self.published.iter().all(|path| matches!(path.try_exists(), Ok(false)))
+    }
+
     fn read_published(&self) -> Result<Membership, String> {
         let mut problem = String::new();
         for path in &self.published {

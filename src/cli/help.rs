@@ -9,7 +9,7 @@ use crate::text::wrap;
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Set up", &["init", "init-site", "check", "attach", "detach"]),
     ("Check and diagnose", &["doctor", "status", "wait"]),
-    ("Run", &["up", "reload", "firewall", "exec", "install-launcher"]),
+    ("Run", &["run", "up", "reload", "firewall", "exec", "install-launcher"]),
     ("Keys", &["genkey", "pubkey", "genpsk"]),
     ("Special setups", &["docker-plugin", "alertmanager-flags"]),
 ];

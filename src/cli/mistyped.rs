@@ -9,7 +9,7 @@ use super::Cli;
 /// Commands of other programs, each with a hint to the command of hushwire.
 const FOREIGN_COMMANDS: [(&[&str], &str); 8] = [
     (&["version"], "did you mean '--version'?"),
-    (&["start", "run"], "did you mean 'up'?"),
+    (&["start"], "did you mean 'up'?"),
     (&["show", "list", "ps"], "did you mean 'status'?"),
     (&["config"], "did you mean 'check'?"),
     (&["stop", "down", "quit"], "SIGTERM stops a running hushwire"),
@@ -40,11 +40,14 @@ fn similar_command(name: &str) -> Option<String> {
     similar.min().map(|(_, command)| command)
 }
 
+/// Returns the commands that an interface's name must not resemble.
+///
+/// `run` is not among them, because `tun`, `run0` and `run` itself were valid names before it existed.
 fn commands() -> impl Iterator<Item = String> {
     let commands = Cli::command();
     let names: Vec<_> = commands.get_subcommands().map(|one| one.get_name().to_owned()).collect();
     // clap adds `help` only when it parses.
-    names.into_iter().chain(["help".to_owned()])
+    names.into_iter().filter(|name| name != "run").chain(["help".to_owned()])
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod render;
 #[cfg(test)]
 mod tests;
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -39,7 +40,7 @@ pub use crate::compat::cli::{
 };
 
 /// The configuration file, unless `--config` names another one.
-pub const DEFAULT_CONFIG: &str = "/etc/hushwire/hushwire.toml";
+pub const DEFAULT_CONFIG: &str = crate::config::DEFAULT_PATH;
 
 /// Private overlay addresses for Prometheus Alertmanager
 ///
@@ -66,6 +67,22 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
+    /// Returns the words to parse for a command line, which begins with the program's name.
+    ///
+    /// `run` is a command, but up to version 0.11 also the name of an interface. It stays that name
+    /// in `hushwire run --foreground`, and if `wg-quick` calls `hushwire run`.
+    pub(crate) fn words(line: impl Iterator<Item = OsString>, for_device: bool) -> Vec<OsString> {
+        let mut words: Vec<_> = line.collect();
+        match words.as_slice() {
+            [_, name] if name == "run" && for_device => words.insert(1, "--".into()),
+            [_, name, flag] if name == "run" && (flag == "-f" || flag == "--foreground") => {
+                words.swap(1, 2)
+            }
+            _ => {}
+        }
+        words
+    }
+
     /// Runs the command, or else the bare device, to completion.
     pub(crate) fn run(
         &self,

@@ -20,7 +20,8 @@ fn descriptions_of_commands_fit_80_columns() {
 }
 
 fn read(words: &[&str], for_device: bool) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from([&["hushwire"], words].concat())?.check(for_device)
+    let line = ["hushwire"].iter().chain(words).map(OsString::from);
+    Cli::try_parse_from(Cli::words(line, for_device))?.check(for_device)
 }
 
 #[test]
@@ -41,7 +42,7 @@ fn help_is_a_command_and_not_an_interface() {
 
 #[test]
 fn command_of_other_programs_is_an_interface_only_on_request() {
-    let words = "version start run show list ps config stop down quit restart remove uninstall";
+    let words = "version start show list ps config stop down quit restart remove uninstall";
     for word in words.split(' ') {
         let error = read(&[word], false).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidSubcommand, "{word}");
@@ -53,6 +54,22 @@ fn command_of_other_programs_is_an_interface_only_on_request() {
         assert_eq!(read(&[word], true).unwrap().name.as_deref(), Some(word));
     }
     assert_eq!(read(&["wg0"], false).unwrap().name.as_deref(), Some("wg0"));
+}
+
+#[test]
+fn run_takes_no_name_from_an_interface() {
+    let name = |words: &[&str], for_device| read(words, for_device).unwrap().name.unwrap();
+    for similar in ["tun", "run0", "fun", "rn"] {
+        assert_eq!(name(&[similar], false), similar);
+    }
+    for words in [["--foreground", "run"], ["run", "--foreground"], ["run", "-f"]] {
+        assert_eq!(name(&words, false), "run");
+    }
+    assert_eq!(name(&["run"], true), "run");
+
+    assert_eq!(read(&["run"], false).unwrap_err().kind(), ErrorKind::MissingRequiredArgument);
+    let command = read(&["run", "--", "alertmanager"], true).unwrap().command;
+    assert!(matches!(command, Some(commands::Command::Run(_))));
 }
 
 /// An interface can have any name of up to 15 characters, so that commands for hushwire itself are longer.

@@ -35,7 +35,8 @@ impl CommandLine {
     /// # Errors
     /// A usage error, or the text of `--help` and `--version`.
     pub fn read(for_device: bool) -> Result<Self, clap::Error> {
-        Self::from_matches(&Cli::command().try_get_matches()?, for_device)
+        let words = Cli::words(std::env::args_os(), for_device);
+        Self::from_matches(&Cli::command().try_get_matches_from(words)?, for_device)
     }
 
     fn from_matches(matches: &ArgMatches, for_device: bool) -> Result<Self, clap::Error> {

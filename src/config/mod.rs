@@ -66,6 +66,9 @@ pub use crate::compat::{
     loader::{Keys, load, parse},
 };
 
+/// The configuration file, unless `--config` names another one.
+pub(crate) const DEFAULT_PATH: &str = "/etc/hushwire/hushwire.toml";
+
 /// The parts of the process environment that the loader needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {

@@ -31,6 +31,7 @@ mod recipe;
 mod redirect;
 mod settle;
 mod stray;
+pub(crate) mod supervised;
 pub(crate) mod sysctl;
 mod timers;
 mod volumes_from;
@@ -54,6 +55,7 @@ pub use crate::{
     health::correlate::diagnose as causes,
 };
 
+use crate::alertmanager::observe::supervised::Supervisor;
 use crate::config::model::Keys;
 use crate::control::uapi::ClientError;
 use crate::health::cluster::Cluster;
@@ -73,6 +75,8 @@ use recipe::Recipe;
 pub(crate) enum Place {
     Host,
     Pod,
+    /// Beside `hushwire run`, in its container or on its host.
+    Supervised,
     /// A caller of the library has brought the facts, so the containers of this machine are not inspected.
     Unknown,
 }
@@ -81,7 +85,7 @@ impl Place {
     fn recipe(self, facts: &facts::Facts, is_missing: bool) -> Recipe {
         match self {
             Self::Host => Recipe::inspect(facts, is_missing),
-            Self::Pod | Self::Unknown => Recipe::default(),
+            Self::Pod | Self::Supervised | Self::Unknown => Recipe::default(),
         }
     }
 }
@@ -96,10 +100,22 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 /// # Errors
 /// This user may not query the running hushwire.
 pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>, ClientError> {
-    let place = if pod.is_some() { Place::Pod } else { Place::Host };
     let (facts, checks) = settle::allow_for_join(|| {
         let Gathered { facts, daemon, keys } = sources.gather()?;
-        let checks = run_checks(&facts, daemon.as_ref(), keys.as_ref(), place);
+        let path = facts.config.as_ref().map_or(sources.path, |config| &config.path);
+        let check = |place| run_checks(&facts, daemon.as_ref(), keys.as_ref(), place);
+
+        let checks = if pod.is_some() {
+            check(Place::Pod)
+        } else if let Some(supervisor) = Supervisor::find(path) {
+            supervised::adapt(check(Place::Supervised), supervisor, path, daemon.is_some())
+        } else if daemon.is_none()
+            && let Some(failure) = supervised::in_container(path)
+        {
+            vec![failure]
+        } else {
+            check(Place::Host)
+        };
         Ok((facts, checks))
     })?;
 

@@ -19,7 +19,7 @@ use crate::config::model::Config;
 use crate::config::netns::{Container, Selector};
 use crate::config::{self, Netns, parser};
 use crate::container::engine::{Absent, Details, Docker};
-use crate::health::warning::{Kind, SIDECAR_ADVICE, Warning};
+use crate::health::warning::{Kind, ROOTLESS_ADVICE, Warning};
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
 use crate::text::shell;
@@ -168,7 +168,7 @@ fn check_socket(config: &Config) -> Option<Check> {
 
     let message =
         format!("{}.service cannot use the socket {}: {reason}", unit.name, socket.display());
-    Some(failure(&message, format!("name a socket of root in [docker]. {SIDECAR_ADVICE}")))
+    Some(failure(&message, format!("name a socket of root in [docker]. {ROOTLESS_ADVICE}")))
 }
 
 /// The containers of Alertmanager, and the one that hushwire follows.

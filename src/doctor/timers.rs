@@ -7,6 +7,7 @@ use super::finding::Check;
 use super::netns::OverlayNetns;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist;
+use crate::alertmanager::observe::supervised::Supervisor;
 
 const PUSH_PULL: &str = "--cluster.pushpull-interval";
 const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
@@ -23,9 +24,15 @@ pub(super) fn check(
 ) -> Vec<Check> {
     let mut notes = Vec::new();
     if flags.value("--cluster.probe-interval").is_none() {
-        let attach = if is_container { "" } else { "`hushwire attach UNIT` or " };
+        let launcher = if Supervisor::is_any_here() {
+            "`hushwire run`"
+        } else if is_container {
+            "`hushwire exec`"
+        } else {
+            "`hushwire attach UNIT` or `hushwire exec`"
+        };
         notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
-            "an outage of 6 s then causes duplicate notifications. To avoid that, start it through {attach}`hushwire exec`, without --no-timers",
+            "an outage of 6 s then causes duplicate notifications. To avoid that, start it through {launcher}, without --no-timers",
         )));
     }
 

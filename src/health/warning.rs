@@ -10,19 +10,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
+use crate::sys::platform;
 
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
-pub(crate) const SIDECAR_ADVICE: &str =
-    "For rootless Docker or podman, use the sidecar instead: /usr/share/doc/hushwire/pod/README.md";
-/// The daemon's advice for moving a member to the overlay. It covers both services and containers,
-/// because the daemon does not know how Alertmanager is run.
-pub(crate) const HOW_TO_MOVE: &str =
-    "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
+pub(crate) const ROOTLESS_ADVICE: &str = "For rootless Docker or podman, use `hushwire run` instead: /usr/share/doc/hushwire/pod/README.md";
 /// The advice for a live cluster in which `strict` was enabled before all members had moved.
 pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \
     /usr/share/doc/hushwire/migration/README.md";
 const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
+
+/// Returns how a member moves to the overlay. The daemon does not know what runs that member.
+pub(crate) fn how_to_move() -> &'static str {
+    if platform::is_under_run() {
+        "run `hushwire doctor`"
+    } else {
+        "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container"
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Warning {
@@ -127,14 +132,15 @@ impl Warning {
 
 impl From<Outside> for Warning {
     fn from(outside: Outside) -> Self {
+        let fix = how_to_move();
         let text = match outside {
             Outside::CutOff => &format!(
                 "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \
-                 {HOW_TO_MOVE}. If it was in a live cluster, strict came too early. {STRICT_COMES_LAST}"
+                 {fix}. If it was in a live cluster, strict came too early. {STRICT_COMES_LAST}"
             ),
             Outside::Plaintext => &format!(
                 "Alertmanager's gossip port is open outside the overlay, so this machine gossips in plaintext; \
-                 {HOW_TO_MOVE}"
+                 {fix}"
             ),
             Outside::OutdatedAddress => {
                 "Alertmanager listens on an address that this machine no longer has; restart it to join the overlay"

@@ -3,6 +3,7 @@
 //! `hushwire up` has two: the [`parent`] is privileged, and never reads untrusted input; the [`worker`] has no
 //! capabilities, and reads keys and packets. They communicate over a [`channel`]. A bare device (`hushwire wg0`,
 //! [`bare`]) has one process. [`unit`](mod@unit) is the systemd service that runs them.
+//! Without systemd, the [`supervisor`] of `hushwire run` starts them together with Alertmanager.
 
 mod bare;
 mod channel;
@@ -13,6 +14,7 @@ mod notifications;
 mod orphaned_netns;
 pub(crate) mod parent;
 pub mod resolver;
+pub(crate) mod supervisor;
 mod timer;
 pub(crate) mod unit;
 mod worker;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::sys::netlink::{Link, LinkMonitor};
-use crate::sys::readable;
+use crate::sys::{platform, readable};
 
 /// The delay between losing the last interface and exiting. Docker needs half a second to restart the container. It
 /// starts hushwire only once, and that fails if the container is not running yet.
@@ -21,7 +21,7 @@ const EXIT_DELAY: Duration = Duration::from_secs(2);
 
 /// Watches the interfaces through which datagrams can leave.
 pub(super) struct NetnsWatcher {
-    /// `None` if the kernel sends no notifications.
+    /// `None` if the kernel sends no notifications, or none are needed.
     monitor: Option<AsyncFd<LinkMonitor>>,
     known: BTreeMap<u32, Link>,
     /// The last interface once it is removed, and when hushwire exits unless another one appears.
@@ -31,6 +31,11 @@ pub(super) struct NetnsWatcher {
 impl NetnsWatcher {
     /// Subscribes to notifications. Must run inside a tokio runtime.
     pub(super) fn watch() -> Self {
+        // Under `hushwire run`, the tunnel is in Alertmanager's own container, and cannot outlive it.
+        if platform::is_under_run() {
+            return Self { monitor: None, known: BTreeMap::new(), lost: None };
+        }
+
         let monitor = LinkMonitor::subscribe().and_then(readable);
         let monitor =
             monitor.inspect_err(|error| warn!(%error, "no notifications about interfaces")).ok();

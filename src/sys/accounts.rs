@@ -50,7 +50,12 @@ fn find(user: &str) -> Option<(String, u32)> {
         let entry = entries(&passwd).find(|(name, uid)| *name == user || uid.to_string() == user);
         entry.map(|(name, uid)| (name.to_owned(), uid))
     };
-    find(passwd()).or_else(|| find(getent("passwd", user, USER_TIMEOUT)?))
+    find(passwd()).or_else(|| find(passwd_entry(user)?))
+}
+
+/// Returns the line that NSS has for a user, in the format of `/etc/passwd`.
+pub(super) fn passwd_entry(user: &str) -> Option<String> {
+    getent("passwd", user, USER_TIMEOUT)
 }
 
 fn getent(database: &str, key: &str, timeout: &str) -> Option<String> {

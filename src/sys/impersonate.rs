@@ -53,7 +53,7 @@ impl Ids {
         child.status().is_ok_and(|status| status.code() == Some(1))
     }
 
-    fn assume(&self) -> io::Result<()> {
+    pub(super) fn assume(&self) -> io::Result<()> {
         thread::set_thread_groups(&self.groups)?;
         thread::set_thread_res_gid(self.gid, self.gid, self.gid)?;
         Ok(thread::set_thread_res_uid(self.uid, self.uid, self.uid)?)

@@ -34,10 +34,12 @@ pub(crate) mod platform;
 pub mod sandbox;
 pub mod scheduler;
 pub(crate) mod signals;
+pub(crate) mod spawn;
 pub mod tcp;
 pub(crate) mod timed_stream;
 pub mod tun;
 pub mod udp;
+pub(crate) mod user;
 pub(crate) mod watchdog;
 
 // The public paths that these modules had in version 0.3.

@@ -131,7 +131,7 @@ pub fn drop_rights(keep: CapabilitySet) -> Result<(), SandboxError> {
     step("capabilities", keep_only(keep))
 }
 
-fn keep_only(keep: CapabilitySet) -> rustix::io::Result<()> {
+pub(super) fn keep_only(keep: CapabilitySet) -> rustix::io::Result<()> {
     thread::clear_ambient_capability_set()?;
     let before = thread::capabilities(None)?;
     // Empty the bounding set, or root would regain its capabilities with each program that it

@@ -4,17 +4,17 @@ use std::path::Path;
 
 use super::wrapper::Invocation;
 use crate::alertmanager::membership::Sources;
+use crate::sys::platform;
 
-/// The files by which Docker and podman mark a container.
-const MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 /// The defaults of `--config.file`, in Alertmanager's own build and in Debian's.
 const DEFAULT_CONFIGS: [&str; 2] = ["alertmanager.yml", "/etc/prometheus/alertmanager.yml"];
 const ATTACH: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
-    `hushwire doctor`. With a sidecar, start that";
+    `hushwire doctor`. Without the package, use `hushwire run` in place of `hushwire exec`, or start your sidecar";
 
 /// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has its address.
 pub(super) fn missing_overlay(sources: &Sources) -> Option<String> {
-    if !is_in_container() {
+    // Under `hushwire run`, the tunnel writes its own reason to the same log.
+    if !is_in_container() || platform::is_under_run() {
         return None;
     }
 
@@ -50,5 +50,5 @@ pub(super) fn missing_flags(invocation: &Invocation) -> Option<&'static str> {
 fn is_in_container() -> bool {
     #[expect(clippy::disallowed_methods, reason = "the launcher has Alertmanager's environment")]
     let is_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-    !is_pod && MARKERS.iter().any(|marker| Path::new(marker).exists())
+    !is_pod && platform::is_in_container()
 }

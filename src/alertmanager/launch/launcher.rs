@@ -24,6 +24,7 @@ use crate::alertmanager::observe::discover::{
     ADVICE_VARIABLE, MODE_VARIABLE, REASON_VARIABLE, REFUSAL_VARIABLE,
 };
 use crate::overlay::{self, JoinSignal};
+use crate::sys::platform;
 use crate::sys::signals::{self, Blocked};
 use crate::text::shell;
 
@@ -104,7 +105,9 @@ impl Launcher {
     #[expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
     fn wait_for_overlay(&self, timeout: Duration, signals: &Blocked) {
         let started = Instant::now();
-        if let Err(reason) = self.check().and_then(require_assigned)
+        // `hushwire run` starts the tunnel at the same moment, so a short wait is normal there.
+        if !platform::is_under_run()
+            && let Err(reason) = self.check().and_then(require_assigned)
             && !timeout.is_zero()
         {
             log(&format!("waiting up to {} s for the overlay ({reason})", timeout.as_secs_f64()));
@@ -279,7 +282,10 @@ impl Launcher {
 
     /// Returns the membership if Alertmanager can safely start with it, else the reason.
     fn check(&self) -> Result<Membership, String> {
-        let membership = self.sources.find()?;
+        let membership = self.sources.find().map_err(|problem| {
+            let awaits_tunnel = platform::is_under_run() && self.sources.is_unpublished();
+            if awaits_tunnel { "the tunnel has not started".to_owned() } else { problem }
+        })?;
         // Without the interface, only the firewall keeps gossip off the default route.
         if !membership.is_assigned() && !overlay::protects(membership.addresses()) {
             return Err(format!("{}, and no firewall table protects it", unassigned(&membership)));

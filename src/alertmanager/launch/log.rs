@@ -1,4 +1,4 @@
-//! The launcher's messages, which go to the standard error that Alertmanager inherits.
+//! The messages of the launcher and of `hushwire run`, which go to the standard error that Alertmanager inherits.
 
 use std::io::{self, Write};
 
@@ -12,7 +12,7 @@ pub(super) fn log(line: &str) {
 }
 
 /// Writes a line that the journal lists among the warnings.
-pub(super) fn warn(line: &str) {
+pub(crate) fn warn(line: &str) {
     write(Level::WARN, line);
 }
 

@@ -12,9 +12,9 @@
 mod container_hints;
 pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
-mod log;
+pub(crate) mod log;
 mod migration_guard;
 pub(crate) mod rehearsal;
-mod supervisor;
+pub(crate) mod supervisor;
 pub(crate) mod timers;
 pub(crate) mod wrapper;

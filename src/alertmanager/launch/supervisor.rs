@@ -18,8 +18,8 @@ use crate::sys::end_with_starter;
 use crate::sys::signals::{self, Blocked};
 
 /// The signals that stop Alertmanager, and the others that the parent handles.
-pub(super) const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
-pub(super) const OTHER_SIGNALS: [Signal; 4] =
+pub(crate) const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+pub(crate) const OTHER_SIGNALS: [Signal; 4] =
     [Signal::HUP, Signal::USR1, Signal::USR2, Signal::CHILD];
 
 /// How often to check the overlay.

@@ -102,8 +102,12 @@ impl Process {
         if command::is_binary(&self.binary().ok()?) {
             return Some(self);
         }
-        let is_child = |other: &Self| other.parent() == Some(self);
-        processes().filter(is_child).find_map(Self::find_alertmanager)
+        self.children().find_map(Self::find_alertmanager)
+    }
+
+    /// Returns its child processes.
+    pub(crate) fn children(self) -> impl Iterator<Item = Self> {
+        processes().filter(move |other| other.parent() == Some(self))
     }
 
     /// Returns its parent process.
@@ -125,6 +129,11 @@ impl Process {
         self.ids("Uid:").get(1).copied()
     }
 
+    /// Returns its real uid and gid, and its supplementary groups.
+    pub(crate) fn credentials(&self) -> Option<Ids> {
+        Some(Ids::new(*self.ids("Uid:").first()?, *self.ids("Gid:").first()?, &self.ids("Groups:")))
+    }
+
     /// Returns true unless it has exited.
     pub(crate) fn is_running(&self) -> bool {
         self.binary().is_ok()
@@ -138,14 +147,13 @@ impl Process {
 
         let is_elsewhere =
             fs::read_link(self.path("ns/mnt"))? != fs::read_link("/proc/self/ns/mnt")?;
-        let id = |field| self.ids(field).first().copied().ok_or(io::ErrorKind::NotFound);
-        let (uid, gid) = (id("Uid:")?, id("Gid:")?);
-        let is_other_user = uid != rustix::process::geteuid().as_raw();
+        let ids = self.credentials().ok_or(io::ErrorKind::NotFound)?;
+        let is_other_user = self.ids("Uid:").first() != Some(&rustix::process::geteuid().as_raw());
 
         let surroundings = Surroundings {
             mount_namespace: is_elsewhere.then(|| File::open(self.path("ns/mnt"))).transpose()?,
             directory: File::open(self.path("cwd"))?,
-            ids: is_other_user.then(|| Ids::new(uid, gid, &self.ids("Groups:"))),
+            ids: is_other_user.then_some(ids),
         };
         surroundings.apply_to(&mut command);
         Ok(command)

@@ -18,7 +18,7 @@ use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::{ConfigFile, seconds};
 use crate::process::LastKnownGood;
-use crate::sys::file;
+use crate::sys::{file, platform};
 
 /// Run an Alertmanager on the overlay
 ///
@@ -143,7 +143,7 @@ pub(super) fn run(
         return Ok(writeln!(out, "{command}")?);
     }
 
-    let is_trial = launcher.invocation.wrapper.is_none()
+    let is_trial = (launcher.invocation.wrapper.is_none() || platform::is_under_run())
         && arguments.command.last().is_some_and(|word| word == "--version");
     // The first two cases have no use for the overlay, and must not wait for it.
     let error = if is_missing(launcher.program(), &search_path) {

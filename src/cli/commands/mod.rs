@@ -25,8 +25,10 @@ mod package;
 pub(crate) mod reload;
 pub(crate) mod resolve;
 mod rolling;
+mod run;
 mod running_config;
 pub(crate) mod status;
+mod trial;
 pub(crate) mod up;
 pub(crate) mod wait;
 
@@ -39,7 +41,7 @@ use tracing::Level;
 use crate::cli::{DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
 use crate::control::uapi::ClientError;
-use crate::doctor::Pod;
+use crate::doctor::{Pod, supervised};
 use crate::process::unit::{self, Unit};
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::sys::journal;
@@ -82,6 +84,9 @@ pub(crate) enum Command {
     #[command(hide = true)]
     DecodeInSandbox(decode::DecodeInSandboxArgs),
     InstallLauncher(exec::InstallLauncherArgs),
+    Run(run::RunArgs),
+    #[command(hide = true)]
+    CheckBeforeRun(trial::TrialArgs),
 }
 
 impl Command {
@@ -118,6 +123,8 @@ impl Command {
             Self::MaintainerScript(script) => package::run(script, environment, out),
             Self::DecodeInSandbox(arguments) => decode::run(arguments, out),
             Self::InstallLauncher(arguments) => exec::install_launcher(arguments, out),
+            Self::Run(arguments) => run::run(arguments, environment),
+            Self::CheckBeforeRun(arguments) => trial::run(arguments, environment),
         }
     }
 }
@@ -230,6 +237,12 @@ fn start_command_by(file: &Path, verb: &str) -> String {
 
 /// Returns the failure to reach hushwire, with the command that starts it.
 fn unanswered(error: ClientError, running: &Running) -> Failure {
+    if matches!(error, ClientError::NotRunning { .. })
+        && let Some(advice) = supervised::missing_tunnel(running.file.path())
+    {
+        return Failure::failed(advice);
+    }
+
     let error = error.with_start(|| start_command(running.file.path()));
     let note = match &error {
         ClientError::NotRunning { start, .. } => unit::without_systemd(start),

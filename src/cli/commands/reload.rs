@@ -13,6 +13,7 @@ use clap::Args;
 use super::daemon::Daemon;
 use super::{Environment, Failure, check, interface_name, is_same_file, remark, unanswered};
 use crate::alertmanager::live_cluster;
+use crate::alertmanager::observe::supervised::Supervisor;
 use crate::cli::Running;
 use crate::config;
 use crate::config::model::Keys;
@@ -123,7 +124,10 @@ fn print_problems(interface: &str, keys: &Keys) {
     // The outcome of the reload stands without them, and `hushwire status` shows the warnings too.
     let Ok(status) = fetch_state(interface) else { return };
 
-    if status.interface.public_key != keys.private.public_key().to_string() {
+    // Under `hushwire run`, the tunnel reads the key file itself, and has no service.
+    if status.interface.public_key != keys.private.public_key().to_string()
+        && !Supervisor::is_any_here()
+    {
         remark("hushwire: this machine has a new key, which requires `systemctl restart hushwire`");
     }
     let unsaved = status.configuration.iter().flat_map(|running| &running.unsaved);

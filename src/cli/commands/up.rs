@@ -5,6 +5,7 @@ use clap::Args;
 use super::{Environment, Failure};
 use crate::cli::{ConfigFile, LogLevel};
 use crate::process::{self, Mode, Options, Service};
+use crate::sys::platform;
 
 /// Run the tunnel, in the foreground
 ///
@@ -103,6 +104,7 @@ pub(super) fn run(arguments: &UpArgs, environment: &Environment) -> Result<(), F
     let mode = Mode {
         watch: (arguments.watch || arguments.sidecar).then(|| environment.config.clone()),
         is_sidecar: arguments.sidecar,
+        waits_for_fix: arguments.sidecar || platform::is_under_run(),
     };
     run_parent(mode, arguments.daemon.options(environment), environment)
 }

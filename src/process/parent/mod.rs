@@ -122,8 +122,11 @@ pub struct Options {
 pub(crate) struct Mode {
     /// Where the key files are, if changed files are to be reloaded.
     pub(crate) watch: Option<config::Environment>,
-    /// True if the network namespace is Alertmanager's own, and an exit would mark its pod as not ready.
+    /// True if the network namespace is Alertmanager's own.
     pub(crate) is_sidecar: bool,
+    /// True if a failed start is retried instead of ending the process, as in a sidecar, whose exit
+    /// would mark its pod as not ready.
+    pub(crate) waits_for_fix: bool,
 }
 
 /// Runs the tunnel until SIGTERM or SIGINT.
@@ -193,6 +196,7 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
 struct Parent {
     force_docker_plugin: bool,
     is_sidecar: bool,
+    waits_for_fix: bool,
     is_watching: bool,
     source: ConfigSource,
     blocked: BlockedPrefixes,
@@ -225,6 +229,7 @@ impl Parent {
         Ok(Self {
             force_docker_plugin: options.docker_plugin,
             is_sidecar: mode.is_sidecar,
+            waits_for_fix: mode.waits_for_fix,
             is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
             blocked: BlockedPrefixes::new(&last_known_good),
@@ -401,9 +406,9 @@ impl Parent {
         }
     }
 
-    /// Returns the error of a start, unless this is a sidecar, which waits for a fix.
+    /// Returns the error of a start, unless this process waits for a fix.
     fn give_up(&mut self, error: Error) -> Result<(), Error> {
-        if !self.is_sidecar {
+        if !self.waits_for_fix {
             return Err(error);
         }
 
@@ -720,7 +725,7 @@ impl Parent {
         Ok(())
     }
 
-    /// Reloads if a watched file has changed, and retries the start of a sidecar.
+    /// Reloads if a watched file has changed, and retries a failed start.
     fn poll_files(&mut self) -> Result<(), Error> {
         if self.startup.is_busy() {
             return Ok(());

@@ -20,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(8);
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Minimum interval between replacements of crashed workers.
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which a sidecar retries a failed start.
+/// Interval at which a failed start is retried, in a sidecar or under `hushwire run`.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One attempt to put a configuration into service.
@@ -59,7 +59,7 @@ pub(super) struct Startup {
     delayed: Option<Attempt>,
     delayed_since: Option<Instant>,
     last_restart: Option<Instant>,
-    /// Why a sidecar cannot start, as last logged, and when to retry.
+    /// Why the start has failed, as last logged, and when to retry.
     failure: Option<(String, Instant)>,
 }
 
@@ -178,7 +178,7 @@ impl Startup {
         }
     }
 
-    /// Records why a sidecar cannot start, and logs it if it is new.
+    /// Records why the start has failed, and logs it if it is new.
     pub(super) fn wait_for_fix(&mut self, error: &Error) {
         let text = error.to_string();
         if self.failure.as_ref().is_none_or(|(logged, _)| *logged != text) {
@@ -187,12 +187,12 @@ impl Startup {
         self.failure = Some((text, Instant::now() + RETRY_INTERVAL));
     }
 
-    /// Returns true if a sidecar should retry its start.
+    /// Returns true if a failed start should be retried now.
     pub(super) fn is_retry_due(&self) -> bool {
         self.failure.as_ref().is_some_and(|(_, due)| *due <= Instant::now())
     }
 
-    /// Forgets the failure of a sidecar, once a worker serves.
+    /// Forgets a failed start, once a worker serves.
     pub(super) fn clear_failure(&mut self) {
         self.failure = None;
     }

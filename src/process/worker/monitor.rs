@@ -20,7 +20,7 @@ use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::outages::log::{Fault, OutageLog, Sample};
 use crate::health::outages::record::{MachineRecord, Record, read_record, write_record};
 use crate::health::state::ClusterState;
-use crate::health::warning::{HOW_TO_MOVE, Outside};
+use crate::health::warning::{Outside, how_to_move};
 use crate::health::wire::{self, FullReport, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
@@ -270,7 +270,7 @@ impl Monitor {
             if let Ok(ClusterState { outside, .. }) = query.await
                 && let Some(next) = outside.first()
             {
-                info!("still {place}: {}; on {next}, {HOW_TO_MOVE}", text::list(&outside));
+                info!("still {place}: {}; on {next}, {}", text::list(&outside), how_to_move());
             }
         });
     }

@@ -153,7 +153,7 @@ fn cause_in_alertmanager_is_named() {
     drop(first);
     diagnosed(&tunnels[0], "no Alertmanager", &["Alertmanager: Gossip port"]);
     let text = diagnosed(&tunnels[1], "no Alertmanager", &["machine1: Gossip port"]);
-    assert_says(&text, "or is a container, run `hushwire doctor` on that machine");
+    assert_says(&text, "If it runs, `hushwire doctor` on that machine has the fix");
 
     // Alertmanager advertises the address of the interface with the default route.
     lab.machine(1).ip("route add default via 192.0.2.254");

@@ -30,7 +30,7 @@ use crate::container::engine::{self, Docker};
 use crate::doctor::OverlayNetns;
 use crate::doctor::drift::Drift;
 use crate::health::status::Status;
-use crate::health::warning::{DOCKER_GUIDE, SIDECAR_ADVICE};
+use crate::health::warning::{DOCKER_GUIDE, ROOTLESS_ADVICE};
 use crate::overlay;
 use crate::process::unit::{Unit, sandbox};
 use crate::sys;
@@ -310,7 +310,7 @@ fn refuse_harm(
 fn refuse_unusable_socket(Host { unit, config, .. }: &Host) -> Result<(), Failure> {
     match sandbox::socket_obstacle(unit, &config.docker_socket) {
         Some(reason) => Err(refusal(format_args!(
-            "{}.service cannot use the socket {}: {reason}. {SIDECAR_ADVICE}\n\
+            "{}.service cannot use the socket {}: {reason}. {ROOTLESS_ADVICE}\n\
              With root's Docker, a container on the host network works nonetheless: use --force.",
             unit.name,
             config.docker_socket.display()
@@ -324,7 +324,7 @@ fn rootless_note() -> String {
     let users = fs::read_dir("/run/user").into_iter().flatten().flatten();
     let socket = users.map(|user| user.path().join("docker.sock")).find(|socket| socket.exists());
     let note =
-        |it: PathBuf| format!("\nA user's own Docker has {}. {SIDECAR_ADVICE}", it.display());
+        |it: PathBuf| format!("\nA user's own Docker has {}. {ROOTLESS_ADVICE}", it.display());
     socket.map(note).unwrap_or_default()
 }
 

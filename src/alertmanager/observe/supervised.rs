@@ -1,0 +1,86 @@
+//! Finds a running `hushwire run` and its Alertmanager, so that other commands can adapt their advice.
+//!
+//! Root in a container lacks `CAP_SYS_PTRACE`. Of Alertmanager's process, it can therefore read only
+//! the command line and the status.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::discover::{self, Process};
+use crate::alertmanager::flags::LISTEN;
+use crate::config::DEFAULT_PATH;
+
+/// The process of a `hushwire run`.
+#[derive(Clone, Copy)]
+pub(crate) struct Supervisor(Process);
+
+impl Supervisor {
+    /// Returns the supervisor that uses a configuration file in this container, or on this host.
+    pub(crate) fn find(config: &Path) -> Option<Self> {
+        // The paths are compared too, because the file may be missing.
+        Self::all().find(|it| it.is_here() && (it.config() == config || it.uses(config)))
+    }
+
+    /// Returns the engine and the id of a container in which a supervisor uses this host's file.
+    pub(crate) fn container_with(config: &Path) -> Option<(&'static str, String)> {
+        Self::all().filter(|it| it.uses(config)).find_map(|it| it.0.other_container())
+    }
+
+    /// Returns true if a supervisor runs in this container, or on this host.
+    pub(crate) fn is_any_here() -> bool {
+        Self::all().any(Self::is_here)
+    }
+
+    pub(crate) fn is_root(self) -> bool {
+        self.0.uid() == Some(0)
+    }
+
+    /// Returns the Alertmanager that the launcher has started, or its wrapper.
+    pub(crate) fn member(self) -> Option<Process> {
+        let mut children = self.0.children();
+        let child = children.find(|it| has_subcommand(*it, "exec") || it.may_gossip())?;
+        // The launcher stays as the parent until the overlay is up.
+        if has_subcommand(child, "exec") { child.children().next() } else { Some(child) }
+    }
+
+    /// Returns true if the launcher has closed Alertmanager's gossip port.
+    pub(crate) fn is_member_alone(self) -> bool {
+        self.member().is_some_and(|member| member.flags().value(LISTEN).as_deref() == Some(""))
+    }
+
+    fn all() -> impl Iterator<Item = Self> {
+        discover::processes().filter(|process| has_subcommand(*process, "run")).map(Self)
+    }
+
+    fn is_here(self) -> bool {
+        self.0.is_in_this_namespace() && self.0.other_container().is_none()
+    }
+
+    /// Returns the path of its configuration file, as its command line has it.
+    fn config(self) -> PathBuf {
+        let command = self.0.command();
+        let mut options = command.iter().take_while(|word| *word != "--");
+        while let Some(option) = options.next() {
+            if let Some(path) = option.as_bytes().strip_prefix(b"--config=") {
+                return OsStr::from_bytes(path).into();
+            }
+            if option == "--config" {
+                return options.next().map(PathBuf::from).unwrap_or_default();
+            }
+        }
+        DEFAULT_PATH.into()
+    }
+
+    /// Returns true if its configuration is the same file as this one, under any path.
+    fn uses(self, config: &Path) -> bool {
+        let identity = |path: &Path| path.metadata().map(|file| (file.dev(), file.ino())).ok();
+        identity(config).is_some_and(|ours| identity(&self.0.locate(&self.config())) == Some(ours))
+    }
+}
+
+fn has_subcommand(process: Process, name: &str) -> bool {
+    process.command().get(1).is_some_and(|word| word == name)
+        && process.name().starts_with("hushwire")
+}

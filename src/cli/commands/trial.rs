@@ -1,0 +1,83 @@
+//! The checks of `hushwire run … --version`, which find out whether the tunnel would start.
+//!
+//! They may run beside the live member, with its key and its volumes. So they write no file, bind no
+//! port and send no packet.
+
+use std::fs::File;
+use std::path::Path;
+
+use clap::Args;
+use rustix::fs::{Access, access};
+use rustix::thread::CapabilitySet;
+
+use super::{Environment, Failure, remark};
+use crate::cli::ConfigFile;
+use crate::config::model::Config;
+use crate::config::strict::Strict;
+use crate::config::{Netns, loader};
+use crate::control::uapi::SOCKET_DIRECTORY;
+use crate::overlay;
+use crate::process::LastKnownGood;
+use crate::sys::{accounts, sandbox};
+
+/// Check that the tunnel of `run` would start
+#[derive(Debug, Args)]
+pub(crate) struct TrialArgs {
+    #[command(flatten)]
+    file: ConfigFile,
+    /// Alertmanager's uid
+    uid: u32,
+}
+
+pub(super) fn run(arguments: &TrialArgs, environment: &Environment) -> Result<(), Failure> {
+    // Like the tunnel, these checks must not bypass file permissions.
+    sandbox::drop_rights(CapabilitySet::NET_ADMIN).map_err(Failure::failed)?;
+    let (config, _) = loader::load(arguments.file.path(), &environment.config)?;
+    for warning in &config.warnings {
+        remark(warning);
+    }
+
+    let state = LastKnownGood::of(&config.path, environment.state_directory.as_deref());
+    let device = File::options().read(true).write(true).open("/dev/net/tun");
+    let problems = [
+        device.err().map(|error| overlay::Error::NoTunDevice(error).to_string()),
+        overlay::has_firewall(&config.interface.name).err().map(|error| error.to_string()),
+        unwritable(Path::new(SOCKET_DIRECTORY), "a tmpfs at /var/run"),
+        state.path().parent().and_then(|it| unwritable(it, "a writable volume there")),
+        other_namespace(&config),
+        omitted_by_strict(&config, arguments.uid),
+    ];
+
+    let lines: Vec<_> = problems.iter().flatten().map(|it| format!("hushwire: {it}")).collect();
+    if lines.is_empty() { Ok(()) } else { Err(Failure::Failed(lines.join("\n"))) }
+}
+
+/// Returns a problem if the tunnel could not create or write a directory. `mount` is the fix.
+fn unwritable(directory: &Path, mount: &str) -> Option<String> {
+    let existing = directory.ancestors().find(|path| path.exists())?;
+    let error = access(existing, Access::WRITE_OK).err()?;
+    Some(format!("cannot write to {}: {error}; in a container, mount {mount}", directory.display()))
+}
+
+/// Returns a problem if the interface would not be in Alertmanager's network namespace.
+fn other_namespace(config: &Config) -> Option<String> {
+    (config.docker_plugin || config.interface.netns.is_some()).then(|| {
+        format!(
+            "the interface would be in another network namespace; delete netns and plugin from \
+             the configuration, and the file {}",
+            Netns::path_beside(&config.path).display()
+        )
+    })
+}
+
+fn omitted_by_strict(config: &Config, uid: u32) -> Option<String> {
+    let Strict::Users(users) = &config.strict else { return None };
+    users.iter().all(|user| accounts::uid(user) != Some(uid)).then(|| {
+        format!(
+            "Alertmanager would run as uid {uid}, but strict names only {}; correct --user, or \
+             strict in {}",
+            users.join(" and "),
+            config.path.display()
+        )
+    })
+}

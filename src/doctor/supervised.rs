@@ -1,0 +1,117 @@
+//! Adapts the checks to `hushwire run`, where there is no service to start and nothing to attach.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use super::finding::{Check, Subject};
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::supervised::Supervisor;
+use crate::cause::Cause;
+use crate::config::{self, parser};
+use crate::sys::platform::{self, NOT_ROOT_FIX};
+
+const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
+
+/// Rewrites the checks of a machine whose tunnel `supervisor` runs with the file at `config`.
+pub(super) fn adapt(
+    mut checks: Vec<Check>,
+    supervisor: Supervisor,
+    config: &Path,
+    has_tunnel: bool,
+) -> Vec<Check> {
+    if !has_tunnel && !supervisor.is_root() {
+        // The other failures, such as an unreadable key, follow from this one.
+        let message = "the tunnel cannot start, because `hushwire run` is not root".to_owned();
+        checks = vec![Check::diagnosed(Cause::NoNetAdmin, message, NOT_ROOT_FIX.to_owned())];
+    }
+
+    // The package's unit may be installed, but must stay disabled.
+    checks.retain(|check| check.cause() != Some(Cause::NotEnabled));
+    for check in &mut checks {
+        reword(check);
+    }
+
+    if supervisor.is_member_alone() {
+        checks.retain(|check| !is_about_absent_member(check));
+        let alone = Check::failed_here(Cause::RunningAlone, "").with_fix(format!(
+            "it joins by itself once the tunnel is up. Otherwise, {} has the reason",
+            log_name()
+        ));
+        checks.push(alone.about(Subject::Alertmanager));
+    }
+    if let Some(member) = supervisor.member() {
+        checks.extend(readable_keys(member, config));
+    }
+    checks
+}
+
+/// Returns how to reach the tunnel of a file, if a `hushwire run` is responsible for starting it.
+pub(crate) fn missing_tunnel(config: &Path) -> Option<String> {
+    if Supervisor::find(config).is_some() {
+        return Some(format!("{NOT_STARTED}; `hushwire doctor` or {} has the reason", log_name()));
+    }
+    in_container(config)
+        .map(|check| format!("{}; {}", check.message, check.fix.unwrap_or_default()))
+}
+
+/// Returns a failure if this command was typed on the host, although the tunnel is in a container.
+pub(super) fn in_container(config: &Path) -> Option<Check> {
+    let (engine, id) = Supervisor::container_with(config)?;
+    Some(Check::diagnosed(
+        Cause::NotRunning,
+        "hushwire runs in a container, and not on this host".to_owned(),
+        format!("put `{engine} exec {id:.12}` in front of this command"),
+    ))
+}
+
+/// Replaces the advice that assumes the package and its service.
+fn reword(check: &mut Check) {
+    let is_here = check.subject.is_on_this_machine();
+    let advises_attach = check.fix.as_ref().is_some_and(|fix| fix.contains("hushwire attach"));
+    match check.cause() {
+        Some(Cause::NotRunning | Cause::Unprotected) if is_here => {
+            let fix = format!("{} has the reason", log_name());
+            *check = Check::diagnosed(Cause::NotRunning, NOT_STARTED.to_owned(), fix);
+        }
+        Some(Cause::NotAPeer) => {
+            check.fix = Some("restart `hushwire run`, which passes all peers".to_owned());
+        }
+        Some(cause) if advises_attach && (!is_here || cause == Cause::StrayMember) => {
+            check.fix = Some("run `hushwire doctor` on that member's machine".to_owned());
+        }
+        _ if advises_attach => {
+            let fix =
+                format!("{} says how it was started, in the lines with \"hushwire:\"", log_name());
+            check.fix = Some(fix);
+        }
+        _ => {}
+    }
+}
+
+fn is_about_absent_member(check: &Check) -> bool {
+    check.subject.is_on_this_machine()
+        && matches!(check.cause(), Some(Cause::NoAlertmanager | Cause::RunningAlone))
+}
+
+/// Returns a warning for each key file that Alertmanager's user can read.
+fn readable_keys(member: Process, path: &Path) -> Vec<Check> {
+    // Another check reports an invalid file.
+    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    let (Ok(parsed), Some(ids)) = (parsed, member.credentials()) else { return Vec::new() };
+
+    let mut warnings = Vec::new();
+    for key in parsed.key_files.all.iter().map(|file| path.with_file_name(file)) {
+        let Ok(file) = key.metadata() else { continue };
+        // The mode comes first, because `is_denied` cannot tell without the right to change users.
+        let may_be_readable = Some(file.uid()) == member.uid() || file.mode() & 0o044 != 0;
+        if may_be_readable && !ids.is_denied(&key) {
+            let warning = Check::warning(Cause::ReadableKey, &key.display().to_string());
+            warnings.push(warning.about(Subject::Alertmanager));
+        }
+    }
+    warnings
+}
+
+fn log_name() -> &'static str {
+    if platform::is_in_container() { "the container's log" } else { "the output of `hushwire run`" }
+}

@@ -1,0 +1,137 @@
+//! The supervisor of `hushwire run`, which starts and stops the tunnel together with Alertmanager.
+//!
+//! ```text
+//!   run ─┬─ up ── worker
+//!        └─ exec, which becomes Alertmanager
+//! ```
+//!
+//! It only starts processes, forwards signals and reaps children, as process 1 of a container must.
+//! It reads no key and no packet, and no failure of the tunnel makes it stop Alertmanager.
+#![expect(clippy::disallowed_methods, reason = "the supervisor measures its own timeouts")]
+
+mod state_lock;
+mod tunnel;
+
+use std::convert::Infallible;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
+
+use crate::alertmanager::launch::log::warn;
+use crate::alertmanager::launch::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
+use crate::sys::signals::{self, Blocked};
+use crate::sys::spawn;
+use tunnel::Tunnel;
+
+/// The signals that are forwarded in addition to those that the launcher handles.
+const RARE_SIGNALS: [Signal; 5] =
+    [Signal::ABORT, Signal::ALARM, Signal::CONT, Signal::POWER, Signal::WINCH];
+
+/// How long the tunnel outlives a clean exit, to send Alertmanager's last packets.
+const FLUSH_TIME: Duration = Duration::from_millis(100);
+/// How long the tunnel outlives a crash, to notice it and send the leave message.
+const LEAVE_TIME: Duration = Duration::from_secs(1);
+/// How long the tunnel may take to stop before it is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The wait for a signal if no timer is running.
+const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
+
+/// Runs both commands, and exits with Alertmanager's status. `lock` is in the state directory.
+///
+/// Returns only if the launcher cannot be started. No tunnel has run in that case.
+pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Result<Infallible> {
+    spawn::keep_exit_statuses();
+    let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS).chain(RARE_SIGNALS))?;
+    spawn::supervise(signals.unblock_in(&mut up));
+    // The launcher inherits the signals that it handles as blocked, so an early SIGHUP cannot kill it.
+    spawn::supervise(Blocked::new(RARE_SIGNALS)?.unblock_in(&mut launcher));
+
+    let member = Pid::from_child(&launcher.spawn()?);
+    let mut supervisor = Supervisor { signals, member, tunnel: Tunnel::new(up, lock) };
+    let status = supervisor.wait_for_member();
+    supervisor.stop_tunnel(if status.success() { FLUSH_TIME } else { LEAVE_TIME });
+    signals::exit_like(status)
+}
+
+struct Supervisor {
+    signals: Blocked,
+    /// The launcher, and after its exec Alertmanager.
+    member: Pid,
+    tunnel: Tunnel,
+}
+
+impl Supervisor {
+    /// Keeps the tunnel running and forwards signals, until Alertmanager exits.
+    fn wait_for_member(&mut self) -> ExitStatus {
+        loop {
+            self.tunnel.start_if_due();
+            let timeout = self.tunnel.next_start().map_or(FOREVER, time_until);
+            match self.signals.wait(timeout) {
+                None | Some(Signal::CHILD) => {}
+                Some(signal) => self.forward(signal),
+            }
+
+            while let Some((pid, status)) = reap() {
+                if pid == self.member {
+                    // A shell without `exec` exits alone, and Alertmanager would keep its ports.
+                    // Otherwise the group is empty, and this call fails.
+                    let _ = kill_process_group(self.member, Signal::TERM);
+                    return status;
+                }
+                if Some(pid) == self.tunnel.pid() {
+                    self.tunnel.retry_after(&format!("the tunnel has exited ({status})"));
+                }
+            }
+        }
+    }
+
+    fn forward(&self, signal: Signal) {
+        if let Err(error) = kill_process(self.member, signal) {
+            warn(&format!("cannot pass signal {} to Alertmanager: {error}", signal.as_raw()));
+        }
+    }
+
+    /// Lets the tunnel run for the `grace` period, and then stops it.
+    fn stop_tunnel(&self, grace: Duration) {
+        let Some(tunnel) = self.tunnel.pid() else { return };
+        if self.exits_within(tunnel, grace) {
+            return;
+        }
+
+        // After SIGTERM, `up --watch` may linger. Signals to our own, unreaped child cannot fail.
+        let _ = kill_process(tunnel, Signal::INT);
+        if !self.exits_within(tunnel, STOP_TIMEOUT) {
+            let _ = kill_process(tunnel, Signal::KILL);
+            warn("the tunnel did not stop, and was killed");
+            self.exits_within(tunnel, STOP_TIMEOUT);
+        }
+    }
+
+    /// Waits for a child, and returns true if it exits in time.
+    fn exits_within(&self, child: Pid, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
+        loop {
+            if std::iter::from_fn(reap).any(|(pid, _)| pid == child) {
+                return true;
+            }
+            if deadline <= Instant::now() {
+                return false;
+            }
+            self.signals.wait(time_until(deadline));
+        }
+    }
+}
+
+/// Collects a child that has exited, if there is one. Process 1 also gets the container's orphans.
+fn reap() -> Option<(Pid, ExitStatus)> {
+    let (pid, status) = wait(WaitOptions::NOHANG).ok()??;
+    Some((pid, ExitStatus::from_raw(status.as_raw())))
+}
+
+fn time_until(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
+}

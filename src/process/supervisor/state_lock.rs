@@ -1,0 +1,58 @@
+//! The lock that lets only one supervisor run a tunnel with a state directory.
+//!
+//! `docker compose run` starts a second container with the volumes of the live one. Its tunnel would
+//! have the same key, and take the sessions with all peers away from the live member.
+
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+
+use crate::alertmanager::launch::log::warn;
+use crate::sys::file::create_readable_directory;
+
+pub(super) struct StateLock {
+    /// `None` if the directory is not writable. The tunnel then runs without the lock.
+    file: Option<File>,
+    has_warned: bool,
+}
+
+impl StateLock {
+    /// Creates the lock file, and the state directory with a mode that lets the launcher read it.
+    ///
+    /// In an image without `/var`, the tunnel would otherwise create that for its control socket,
+    /// and only root could enter it.
+    pub(super) fn open(path: &Path) -> Self {
+        let directory = path.parent().unwrap_or(path);
+        let mut options = File::options();
+        // Any user who can open the file could hold the lock.
+        options.append(true).create(true).mode(0o600);
+        options.custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
+
+        let opened = create_readable_directory(directory).and_then(|()| options.open(path));
+        if let Err(error) = &opened {
+            warn(&format!(
+                "cannot write to {}: {error}; in a container, mount a writable volume there",
+                directory.display()
+            ));
+        }
+        Self { file: opened.ok(), has_warned: false }
+    }
+
+    /// Tries to take the lock for the life of this process. Returns true if another process has it.
+    pub(super) fn is_held_elsewhere(&mut self) -> bool {
+        let Some(file) = &self.file else { return false };
+        // A file system without locks must not keep the tunnel down.
+        let is_held = flock(file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::AGAIN);
+        if is_held && !self.has_warned {
+            self.has_warned = true;
+            warn(
+                "another `hushwire run` uses the same state directory, so no tunnel starts here \
+                 until that one exits",
+            );
+        }
+        is_held
+    }
+}

@@ -1,0 +1,54 @@
+//! Prepares a child process for a supervisor: its privileges, its session and its lifetime.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use rustix::io::Errno;
+use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal, setsid};
+use rustix::thread::{CapabilitySet, set_no_new_privs};
+
+use super::impersonate::Ids;
+use super::sandbox::keep_only;
+use super::user::User;
+
+/// Makes a command start without capabilities and with `no_new_privs`, and as `user` if given.
+pub(crate) fn drop_privileges_in(command: &mut Command, user: Option<&User>) {
+    if let Some(user) = user {
+        command.env("HOME", &user.home);
+    }
+
+    let ids = user.map(|user| Ids::new(user.uid, user.gid, &user.groups));
+    let drop_privileges = move || {
+        set_no_new_privs(true)?;
+        keep_only(CapabilitySet::SETUID | CapabilitySet::SETGID)?;
+        if let Some(ids) = &ids {
+            ids.assume()?;
+        }
+        Ok(keep_only(CapabilitySet::empty())?)
+    };
+    // SAFETY: between fork and exec, the closure makes system calls and allocates nothing.
+    unsafe { command.pre_exec(drop_privileges) };
+}
+
+/// Makes a command start in its own session, and get SIGTERM when this process dies.
+///
+/// Ctrl-C in a terminal then reaches only this process. Call this after [`drop_privileges_in`],
+/// because a change of user cancels the request for SIGTERM.
+pub(crate) fn supervise(command: &mut Command) {
+    let supervisor = getpid();
+    let detach = move || -> io::Result<()> {
+        setsid()?;
+        set_parent_process_death_signal(Some(Signal::TERM))?;
+        // No signal would come if the supervisor has died since the fork.
+        if getppid() == Some(supervisor) { Ok(()) } else { Err(Errno::SRCH.into()) }
+    };
+    // SAFETY: between fork and exec, the closure makes system calls and allocates nothing.
+    unsafe { command.pre_exec(detach) };
+}
+
+/// Restores the default action of SIGCHLD. While it is ignored, the kernel discards exit statuses.
+pub(crate) fn keep_exit_statuses() {
+    // SAFETY: no handler is installed.
+    unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
+}

@@ -1,0 +1,122 @@
+//! Resolves `USER[:GROUP]` to ids and a home directory, by the rules of `docker run --user`.
+//!
+//! It reads `/etc/passwd` and `/etc/group` itself, because an image may have no `getent` or `id`.
+
+use std::fs;
+
+use super::accounts;
+
+/// The user that a command runs as.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct User {
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    /// The supplementary groups.
+    pub(crate) groups: Vec<u32>,
+    pub(crate) home: String,
+}
+
+impl User {
+    /// Looks up a user and an optional group, each a name or a number.
+    pub(crate) fn resolve(spec: &str) -> Result<Self, String> {
+        let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+        let (passwd, group_file) = (read("/etc/passwd"), read("/etc/group"));
+        let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
+
+        let mut found = Self::from_files(user, &passwd, &group_file)
+            .or_else(|| Self::from_directory_service(user))
+            .or_else(|| Self::without_account(user))
+            .ok_or_else(|| format!("there is no user {user:?}; give a uid, such as 65534"))?;
+        if !group.is_empty() {
+            found.gid = find_gid(group, &group_file)
+                .ok_or_else(|| format!("there is no group {group:?}; give a gid, such as 65534"))?;
+            found.groups = vec![found.gid];
+        }
+        Ok(found)
+    }
+
+    fn from_files(user: &str, passwd: &str, group_file: &str) -> Option<Self> {
+        let (name, uid, gid, home) =
+            records(passwd).find_map(|fields| match *fields.as_slice() {
+                [name, _, uid, gid, _, home, ..] if user == name || user == uid => {
+                    Some((name, parse_id(uid)?, parse_id(gid)?, home))
+                }
+                _ => None,
+            })?;
+
+        let memberships = records(group_file).filter_map(|fields| match *fields.as_slice() {
+            [_, _, gid, members] if members.split(',').any(|it| it == name) => parse_id(gid),
+            _ => None,
+        });
+        let groups = [gid].into_iter().chain(memberships.filter(|other| *other != gid)).collect();
+        Some(Self { uid, gid, groups, home: home.to_owned() })
+    }
+
+    /// Looks up a user that only NSS knows, such as one from LDAP.
+    fn from_directory_service(user: &str) -> Option<Self> {
+        let found = Self::from_files(user, &accounts::passwd_entry(user)?, "")?;
+        Some(Self { groups: accounts::gids_of(user).unwrap_or(found.groups), ..found })
+    }
+
+    /// Returns a uid that has no account. Docker gives it the group 0, and so has its storage.
+    fn without_account(uid: &str) -> Option<Self> {
+        Some(Self { uid: parse_id(uid)?, gid: 0, groups: Vec::new(), home: "/".to_owned() })
+    }
+}
+
+fn find_gid(group: &str, group_file: &str) -> Option<u32> {
+    if group.bytes().all(|byte| byte.is_ascii_digit()) {
+        return parse_id(group);
+    }
+    let local = records(group_file).find_map(|fields| match *fields.as_slice() {
+        [name, _, gid, ..] if name == group => parse_id(gid),
+        _ => None,
+    });
+    local.or_else(|| accounts::gid(group).filter(is_valid))
+}
+
+fn records(file: &str) -> impl Iterator<Item = Vec<&str>> {
+    file.lines().map(|line| line.split(':').collect())
+}
+
+fn parse_id(text: &str) -> Option<u32> {
+    text.parse().ok().filter(is_valid)
+}
+
+/// The kernel reads the highest id as "leave it unchanged", so the command would stay root.
+fn is_valid(id: &u32) -> bool {
+    *id != u32::MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PASSWD: &str = "root:x:0:0::/root:/bin/sh\nbroken\nam:x:1000:100::/srv/am:/bin/false\r\n";
+    const GROUPS: &str = "disk:x:6:root,spam\nusers:x:100:am\ncerts:x:200:web,am\r\n";
+
+    #[test]
+    fn name_and_uid_find_the_same_groups_and_home() {
+        let expected = User { uid: 1000, gid: 100, groups: vec![100, 200], home: "/srv/am".into() };
+        for user in ["am", "1000"] {
+            assert_eq!(User::from_files(user, PASSWD, GROUPS).as_ref(), Some(&expected));
+        }
+        assert_eq!(find_gid("certs", GROUPS), Some(200));
+    }
+
+    #[test]
+    fn numbers_need_no_account() {
+        let user = |gid, groups| Ok(User { uid: 4_711_000, gid, groups, home: "/".into() });
+        assert_eq!(User::resolve("4711000"), user(0, vec![]));
+        assert_eq!(User::resolve("4711000:815"), user(815, vec![815]));
+    }
+
+    #[test]
+    fn unknown_names_and_ids_that_would_leave_root_are_refused() {
+        for spec in
+            ["", ":1", "no-such-user", "1:no-such-group", "-1", "4294967295", "1:4294967295"]
+        {
+            assert!(User::resolve(spec).is_err(), "{spec}");
+        }
+    }
+}

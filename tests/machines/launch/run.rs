@@ -1,0 +1,420 @@
+//! `hushwire run` starts and stops the tunnel together with Alertmanager.
+//!
+//! It runs with only the capabilities of the shipped Compose file, and so do the commands beside it.
+
+use std::fs;
+use std::os::unix::fs::chown;
+use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
+
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
+
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::lab::{Family, Lab};
+use crate::support::machine::Machine;
+use crate::support::process::Process;
+use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::{Scratch, seconds, wait_for};
+
+const CAPABILITIES: &str = "--bounding-set=-all,+net_admin,+setuid,+setgid,+kill";
+const NOBODY: u32 = 65534;
+/// Gives Alertmanager's storage to its user, and runs the command.
+const OWN_STORAGE: &str = r#"for word; do
+    case $word in --storage.path=*) install -d -o nobody "${word#*=}" ;; esac
+done
+exec "$@""#;
+const WITHOUT_NET_ADMIN: &[&str] = &["setpriv", "--bounding-set=-net_admin"];
+const WITHOUT_DEVICE: &[&str] =
+    &["unshare", "--mount", "sh", "-c", "mount -t tmpfs none /dev/net && exec \"$@\"", "sh"];
+
+/// machine1, with its key and the shared file of two machines.
+struct Host<'lab> {
+    machine: &'lab Machine,
+    files: Scratch,
+    identities: Vec<Identity>,
+    /// The words in front of each command. They end with `setpriv` and its options.
+    prefix: Vec<&'static str>,
+}
+
+impl<'lab> Host<'lab> {
+    fn new(lab: &'lab Lab) -> Self {
+        let identities = Identity::all(2, Family::V4, &[Family::V4]);
+        let file = shared_file(&format!("{GOSSIP_ONLY}strict = {NOBODY}\n"), &identities);
+        let files = Tunnel::write_files(&identities[0], &file);
+        lab.machine(1).run("chmod", &["755", "/run"]);
+        Self { machine: lab.machine(1), files, identities, prefix: vec!["setpriv", CAPABILITIES] }
+    }
+
+    fn behind(mut self, words: &[&'static str]) -> Self {
+        self.prefix.splice(..0, words.iter().copied());
+        self
+    }
+
+    fn without_root(mut self) -> Self {
+        self.prefix.extend(["--reuid=65534", "--regid=65534", "--clear-groups"]);
+        self
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.files.path().join(name)
+    }
+
+    fn words(&self, subcommand: &str, arguments: &[&str]) -> Vec<String> {
+        let config = self.path("hushwire.toml").display().to_string();
+        let words = [&self.prefix[..], &[HUSHWIRE, subcommand, "--config", &config], arguments];
+        words.concat().into_iter().map(String::from).collect()
+    }
+
+    /// Runs a subcommand, and returns its exit code and all its output in one line.
+    fn hushwire(&self, subcommand: &str, arguments: &[&str]) -> (Option<i32>, String) {
+        let words = self.words(subcommand, arguments);
+        let output = self.machine.attempt("env", &Vec::from_iter(words.iter().map(String::as_str)));
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        println!("{subcommand}:\n{text}");
+        assert_fits_layout(&text);
+        (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+
+    #[track_caller]
+    fn doctor_says(&self, text: &str) -> String {
+        let finds = || Some(self.hushwire("doctor", &[]).1).filter(|said| said.contains(text));
+        wait_for(text, seconds(40), finds).0
+    }
+
+    #[track_caller]
+    fn start(&self) -> Alertmanager<'lab> {
+        let mut words = ["sh", "-c", OWN_STORAGE, "sh"].map(String::from).to_vec();
+        words.extend(self.words("run", &["--user", "nobody", "--"]));
+        Alertmanager::start_through(self.machine, &words, CONFIGURATION, &[])
+    }
+
+    /// Starts a shell script in Alertmanager's place, once the tunnel is up.
+    #[track_caller]
+    fn start_script(&self, script: &str) -> Process {
+        let script = format!("{script}; echo RUN''NING; while :; do sleep 0.1 & wait; done");
+        let words = self.words("run", &["--user=nobody", "--wait=60", "--", "sh", "-c", &script]);
+        let run = Process::start("run", self.machine.command("env").args(words));
+        logs(&run, "RUNNING");
+        logs(&run, "overlay up");
+        run
+    }
+
+    fn start_peer(&self, lab: &'lab Lab) -> (Tunnel<'lab>, Alertmanager<'lab>) {
+        let file = fs::read_to_string(self.path("hushwire.toml")).expect("cannot read a file");
+        let mut tunnel = Tunnel::start(lab.machine(2), &self.identities[1], &file);
+        tunnel.wait_until_attached();
+        let launcher = tunnel.launcher(&[]);
+        (tunnel, Alertmanager::start_through(lab.machine(2), &launcher, CONFIGURATION, &[]))
+    }
+
+    fn trial(&self, user: &str) -> (Option<i32>, String) {
+        self.hushwire("run", &["--user", user, "--", "prometheus-alertmanager", "--version"])
+    }
+}
+
+#[track_caller]
+fn assert_fits_layout(text: &str) {
+    let advice =
+        ["hushwire attach", "hushwire up`", "systemctl", "sidecar", ":ro", "not published"];
+    assert_eq!(advice.iter().find(|it| text.contains(*it)), None, "{text}");
+}
+
+#[track_caller]
+fn assert_ends((code, said): (Option<i32>, String), expected: i32, text: &str) {
+    assert!(code == Some(expected) && said.contains(text), "{code:?}: {said}");
+}
+
+#[track_caller]
+fn logs(process: &Process, text: &str) {
+    wait_for(text, seconds(30), || process.log().contains(text).then_some(()));
+}
+
+fn proc_file(pid: Pid, name: &str) -> String {
+    fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default()
+}
+
+fn pid_of(process: &Process) -> Pid {
+    Pid::from_raw(process.id().cast_signed())
+}
+
+fn children(parent: Pid) -> Vec<Pid> {
+    let list = proc_file(parent, &format!("task/{parent}/children"));
+    list.split_whitespace().flat_map(str::parse).map(Pid::from_raw).collect()
+}
+
+/// Returns the supervisor's child that has this text in its command line.
+#[track_caller]
+fn child(run: &Process, text: &str) -> Pid {
+    let has_text = |pid: &Pid| proc_file(*pid, "cmdline").contains(text);
+    wait_for(text, seconds(10), || children(pid_of(run)).into_iter().find(has_text)).0
+}
+
+#[track_caller]
+fn wait_for_exit(pid: Pid) {
+    wait_for("an exit", seconds(30), || proc_file(pid, "cmdline").is_empty().then_some(()));
+}
+
+/// Checks that the peer has got a leave message, and has not just stopped hearing machine1.
+#[track_caller]
+fn assert_has_left(peer: &mut Alertmanager<'_>) {
+    peer.wait_for_members(&members(2, Family::V4)[1..], seconds(60));
+    let log = peer.process().log();
+    assert!(!log.contains("suspect timeout reached"), "{log}");
+}
+
+#[test]
+fn member_joins_and_the_commands_work_beside_it() {
+    let lab = Lab::new(2);
+    let host = Host::new(&lab);
+    let (_tunnel, mut peer) = host.start_peer(&lab);
+    let mut member = host.start();
+    assert_ends(host.hushwire("wait", &["--joined", "--timeout=90"]), 0, "joined: machine2");
+    let said = host.doctor_says("its cluster has every healthy peer: machine2");
+    assert!(!said.contains("can read the key"), "{said}");
+    assert_ends(host.hushwire("status", &[]), 0, "machine2");
+    assert_ends(host.hushwire("reload", &[]), 0, "hush0 reloaded");
+
+    peer.process().terminate(seconds(20));
+    host.doctor_says("no Alertmanager listens on the gossip port of machine2");
+    chown(host.path("private.key"), Some(NOBODY), None).unwrap();
+    host.doctor_says("! its user can read the key");
+    assert_fits_layout(&member.process().log());
+}
+
+#[test]
+fn command_has_its_user_and_no_privilege_or_descriptor_of_ours() {
+    let lab = Lab::new(1);
+    let inherited = lab.machine(1).run("ls", &["/proc/self/fd"]).replace('\n', " ");
+    // The second host has all of root's capabilities, and would pass one on.
+    let prefix = vec!["setpriv", "--inh-caps=+net_raw", "--ambient-caps=+net_raw", "--groups=6"];
+    for host in [Host::new(&lab), Host { prefix, ..Host::new(&lab) }] {
+        for (user, ids) in [
+            ("nobody", "65534 65534 /nonexistent"),
+            ("4711:815", "4711 815 /"),
+            ("root:root", "0 0 /root"),
+        ] {
+            let script = "said=$(id -u; id -G; echo $HOME; ls /proc/self/fd; \
+                grep -E 'Cap(Inh|Prm|Amb)|NoNew' /proc/self/status | cut -f 2); echo $said; exit 7";
+            let ended = host.hushwire("run", &["--user", user, "--", "sh", "-c", script]);
+            let none = "0000000000000000";
+            assert_ends(ended, 7, &format!("{ids} {inherited}{none} {none} {none} 1"));
+        }
+    }
+}
+
+#[test]
+fn nothing_starts_unless_the_user_can_be_changed() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    let touch = |host: &Host<'_>, options: &[&str]| {
+        host.hushwire("run", &[options, &["--", "touch", "/run/started"]].concat())
+    };
+    assert_ends(touch(&host, &[]), 2, "--user is missing");
+    assert_ends(touch(&host, &["--user=nobdy"]), 2, "there is no user \"nobdy\"");
+    assert_ends(host.trial("nobdy"), 2, "there is no user");
+
+    let host = host.behind(&["setpriv", "--bounding-set=-setuid"]);
+    assert_ends(touch(&host, &["--user=nobody"]), 2, "NET_ADMIN, SETUID, SETGID and KILL");
+    assert_ends(host.trial("nobody"), 2, "SETUID");
+    assert_eq!(host.machine.run("find", &["/run", "-name", "sta*"]), "");
+}
+
+#[test]
+fn signals_reach_only_the_command_and_ctrl_c_does_so_once() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab).behind(&["setsid"]);
+    let mut run =
+        host.start_script("for s in INT HUP USR1 ALRM; do trap \"echo got SIG$s\" $s; done");
+    let tunnel = child(&run, "--watch");
+    for signal in [Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGALRM] {
+        // A terminal signals the whole process group.
+        killpg(pid_of(&run), signal).unwrap();
+        logs(&run, &format!("got {signal}"));
+    }
+    assert_eq!(child(&run, "--watch"), tunnel);
+
+    assert_eq!(run.terminate(seconds(20)).0.signal(), Some(libc::SIGTERM));
+    let log = run.log();
+    assert!(log.matches("got SIGINT").count() == 1 && !log.contains("reloaded"), "{log}");
+}
+
+#[test]
+fn peer_gets_the_leave_after_a_stop_a_crash_and_the_death_of_the_supervisor() {
+    let lab = Lab::new(2);
+    let host = Host::new(&lab);
+    let (_tunnel, mut peer) = host.start_peer(&lab);
+    for event in ["stop", "crash", "death"] {
+        let mut member = host.start();
+        peer.wait_for_members(&members(2, Family::V4), seconds(40));
+        member.wait_until_it_answers();
+        // The tunnel learns the member's name from its gossip.
+        member.wait_for_answered_probe();
+        let run = member.process();
+        let (tunnel, alertmanager) = (child(run, "--watch"), child(run, "--storage.path"));
+
+        match event {
+            "stop" => run.signal(Signal::SIGINT),
+            "crash" => kill(alertmanager, Signal::SIGKILL).unwrap(),
+            _ => run.signal(Signal::SIGKILL),
+        }
+        let (status, _) = wait_for("the supervisor's exit", seconds(30), || run.ended());
+        assert_eq!(status.into_raw(), if event == "stop" { 0 } else { libc::SIGKILL }, "{event}");
+        wait_for_exit(alertmanager);
+        wait_for_exit(tunnel);
+        assert_eq!(run.log().contains("exiting gracefully"), event != "crash", "{event}");
+        assert_has_left(&mut peer);
+    }
+}
+
+#[test]
+fn killed_tunnel_is_restarted_and_a_hung_one_is_killed_at_the_stop() {
+    let lab = Lab::new(2);
+    let host = Host::new(&lab);
+    let (_tunnel, peer) = host.start_peer(&lab);
+    let mut member = host.start();
+    peer.wait_for_members(&members(2, Family::V4), seconds(40));
+    member.wait_until_it_answers();
+    let alertmanager = child(member.process(), "--storage.path");
+
+    kill(child(member.process(), "--watch"), Signal::SIGKILL).unwrap();
+    logs(member.process(), "restarting it in 0.1 s");
+    peer.wait_for_silence(&member.silence("after the restart"), seconds(60));
+    assert_eq!(peer.metric("alertmanager_cluster_peers_left_total"), 0.0);
+    assert_eq!(child(member.process(), "--storage.path"), alertmanager);
+
+    let tunnel = child(member.process(), "--watch");
+    kill(tunnel, Signal::SIGSTOP).unwrap();
+    assert!(member.process().terminate(seconds(30)).0.success());
+    logs(member.process(), "the tunnel did not stop, and was killed");
+    wait_for_exit(tunnel);
+}
+
+#[test]
+fn process_1_reaps_orphans() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab).behind(&["unshare", "--pid", "--kill-child", "--mount-proc"]);
+    let unshare = host.start_script("(sleep 600 &)");
+    let run = child(&unshare, "run");
+    let is_orphan = |pid: &Pid| proc_file(*pid, "comm") == "sleep\n";
+    let (orphan, _) =
+        wait_for("an orphan", seconds(10), || children(run).into_iter().find(is_orphan));
+
+    kill(orphan, Signal::SIGKILL).unwrap();
+    wait_for("no zombie", seconds(10), || (!children(run).contains(&orphan)).then_some(()));
+    assert_eq!(children(run).len(), 2);
+}
+
+#[test]
+fn tunnel_behaves_as_on_a_host() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    let run = host.start_script("true");
+    // A sidecar's rules name no user, and it exits 2 s after the loss of the last interface.
+    let rules = host.machine.run("nft", &["list", "ruleset"]);
+    assert!(rules.contains("skuid != 65534 accept"), "{rules}");
+    host.machine.ip("link delete eth0");
+    std::thread::sleep(seconds(4));
+    assert!(!run.log().contains("last interface"), "{}", run.log());
+}
+
+#[test]
+fn member_runs_alone_and_joins_once_the_key_the_file_and_the_port_are_fixed() {
+    let lab = Lab::new(2);
+    let host = Host::new(&lab);
+    let (_tunnel, peer) = host.start_peer(&lab);
+    let rename = |from, to| fs::rename(host.path(from), host.path(to)).unwrap();
+    rename("private.key", "hidden.key");
+    rename("hushwire.toml", "hidden.toml");
+    fs::write(host.path("hushwire.toml"), "broken").unwrap();
+    let port = host.machine.udp("0.0.0.0:51820").unwrap();
+
+    let mut member = host.start();
+    assert_runs_alone(&host, &mut member, "hushwire.toml:1");
+    rename("hidden.toml", "hushwire.toml");
+    assert_runs_alone(&host, &mut member, "private.key does not exist");
+    rename("hidden.key", "private.key");
+    assert_runs_alone(&host, &mut member, "port 51820");
+    drop(port);
+    peer.wait_for_members(&members(2, Family::V4), seconds(60));
+    assert!(!member.process().log().contains("the tunnel has exited"));
+}
+
+#[test]
+fn member_runs_alone_and_the_trial_fails_without_the_capability_the_device_or_root() {
+    let labs = [(); 3].map(|()| Lab::new(1));
+    for (host, reason) in [
+        (Host::new(&labs[0]).behind(WITHOUT_NET_ADMIN), "CAP_NET_ADMIN"),
+        (Host::new(&labs[1]).behind(WITHOUT_DEVICE), "cannot open /dev/net/tun"),
+        (Host::new(&labs[2]).without_root(), "`user: root`"),
+    ] {
+        assert_ends(host.trial("nobody"), 1, reason);
+        assert_runs_alone(&host, &mut host.start(), reason);
+    }
+}
+
+/// Checks that the gossip port is closed, and that the log and `doctor` both give the reason.
+#[track_caller]
+fn assert_runs_alone(host: &Host<'_>, member: &mut Alertmanager<'_>, reason: &str) {
+    assert_eq!(member.cluster().0, "disabled");
+    logs(member.process(), reason);
+    assert_fits_layout(&member.process().log());
+    let said = host.doctor_says(reason);
+    assert!(said.contains("✗ it runs alone, with its gossip port closed"), "{said}");
+    // During each retry, the tunnel briefly has its control socket.
+    wait_for("the advice of status", seconds(20), || {
+        host.hushwire("status", &["--interface=hush0"])
+            .1
+            .contains("`hushwire run` has not started")
+            .then_some(())
+    });
+}
+
+#[test]
+fn trial_leaves_no_trace_and_names_what_is_missing() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    // The live member has the port.
+    let _port = host.machine.udp("0.0.0.0:51820").unwrap();
+    let traces = || host.machine.run("sh", &["-c", "find /run; nft list ruleset; ip -brief link"]);
+    let before = traces();
+    assert_ends(host.trial("nobody"), 0, "alertmanager, version");
+    assert_eq!(traces(), before);
+
+    assert_ends(host.trial("4711"), 1, "uid 4711, but strict names only 65534");
+    let without_kill = Host::new(&lab).behind(&["setpriv", "--bounding-set=-kill"]);
+    assert_ends(without_kill.trial("nobody"), 1, "without CAP_KILL");
+    host.machine.run("chmod", &["555", "/run"]);
+    assert_ends(host.trial("nobody"), 1, "mount a tmpfs at /var/run");
+    assert_ends(host.trial("nobody"), 1, "mount a writable volume there");
+    for file in ["private.key", "hushwire.toml"] {
+        fs::remove_file(host.path(file)).unwrap();
+        assert_ends(host.trial("nobody"), 2, file);
+    }
+}
+
+#[test]
+fn second_supervisor_with_the_same_state_starts_no_tunnel_until_the_first_exits() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    let mut first = host.start_script("true");
+    // Like the container of `compose run`, it has the same files and another network.
+    let host = host.behind(&["unshare", "--net"]);
+    let words = host.words("run", &["--user=nobody", "--wait=0", "--", "sh", "-c", "sleep 600"]);
+    let mut second = Process::start("second run", host.machine.command("env").args(words));
+    logs(&second, "another `hushwire run` uses the same state directory");
+    assert_eq!(children(pid_of(&second)), [child(&second, "sleep")]);
+
+    first.terminate(seconds(20));
+    logs(&second, "overlay up");
+    second.terminate(seconds(20));
+}
+
+#[test]
+fn child_of_a_shell_without_exec_is_stopped_too() {
+    let lab = Lab::new(1);
+    let mut run = Host::new(&lab).start_script("sleep 600 & true");
+    let sleep = children(child(&run, "sleep 600"))[0];
+    run.terminate(seconds(20));
+    wait_for_exit(sleep);
+}
