@@ -10,11 +10,11 @@
 //! - `loader` reads the keys, which `keyfile` locates, and finds this machine
 //! - `blocks` reads the `[[peer]]` blocks and compares them
 //! - `endpoint` parses the underlay addresses of a machine
-//! - `netns` parses the network namespace of the interface, `own_netns` that of this machine alone
+//! - `netns` parses the network namespace of the interface, `own_netns` its per-machine override
 //! - `network` suggests the overlay's subnet, `gossip_addresses` finds the addresses of the Alertmanagers
 //! - `values` parses single values
 //! - `strict` parses whose gossip is confined to the tunnel
-//! - `revoked` finds keys that an invalid file no longer has
+//! - `revoked` finds the keys that were removed from a file, even if the file is invalid
 //! - `service` finds files that the systemd service cannot read
 //! - `site` reads which Kubernetes site a pod belongs to
 //! - `error` formats the errors
@@ -59,7 +59,8 @@ pub(crate) use text::hash;
 pub use text::plain;
 pub use values::Rule;
 
-// The forms of versions 0.3 to 0.10. hushwire itself uses those in `model`, `parser` and `loader`.
+// The public types and functions of versions 0.3 to 0.10. hushwire itself uses their successors in
+// `model`, `parser` and `loader`.
 #[doc(hidden)]
 pub use crate::compat::{
     config::{Config, parse_for_all},
