@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Builds a package with the static program and the files of scripts/install.sh, and prints its path.
+# The program is also left beside the package, as hushwire.ARCH, for hosts that get no package.
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
@@ -32,6 +33,7 @@ main() {
   trap 'rm -r "$work"' EXIT
   tree=$work/tree
   mkdir -p target/packages "$tree/etc/hushwire"
+  install -m 755 "$(image_directory)/hushwire" "target/packages/hushwire.$ARCH"
   DESTDIR=$tree PREFIX=/usr BINARY=$(image_directory)/hushwire scripts/install.sh >/dev/null
   gzip --best --no-name "$tree"/usr/share/man/man?/*
   install -m 644 "$(image_directory)/copyright" "$tree/usr/share/doc/hushwire/"

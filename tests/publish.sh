@@ -316,7 +316,7 @@ verify() {
 
 packages_are_signed() {
   local files=("hushwire_$VERSION"-1_{amd64,arm64}.deb "hushwire-$VERSION.tgz" hushwire.asc
-    "hushwire-$VERSION"{-1.{x86_64,aarch64}.rpm,.{x86_64,aarch64}.tar.gz,-image.{x86_64,aarch64}.tar})
+    "hushwire-$VERSION"{-1.{x86_64,aarch64}.rpm,.{x86_64,aarch64}.tar.gz,-image.{x86_64,aarch64}.tar} hushwire.{x86_64,aarch64})
   page oras | bash >/dev/null
   mv "hushwire-$VERSION" download
   verify download >verified || fail "$(<verified)"
