@@ -91,18 +91,26 @@ fn diagram_is_that_of_the_demo() {
     assert!(blocks(README, "text").iter().any(is_diagram));
 }
 
-/// Types the `init` commands of the systemd guide, and returns the shared file. Each machine is a folder of `directory`, and gets a copy.
+/// Types the `init` commands of the systemd guide, and returns their standard output. Each machine
+/// is a folder of `directory`, and gets all that the two terminals show as its shared file.
 fn create_shared_file(directory: &Path) -> String {
-    const SSH: &str =
-        r#"ssh() { host=${1#root@}; shift 2; "$0" "$@" --config "${host%%.*}/hushwire.toml"; }"#;
-    let script = format!("{SSH}\n{}", guides::block("block:quick-start-init"));
-    run(Command::new("sh").args(["-ec", &script, HUSHWIRE]).current_dir(directory));
+    const FUNCTION: &str = r#"hushwire() { "$0" "$@" --config "$CONFIG"; }"#;
+    let machines = [("machine1", "block:init-first"), ("machine2", "block:init-other")]
+        .map(|(machine, block)| (directory.join(machine).join("hushwire.toml"), block));
 
-    let file = fs::read_to_string(directory.join("hushwire.toml")).unwrap();
-    for machine in ["machine1", "machine2"] {
-        fs::write(directory.join(machine).join("hushwire.toml"), &file).unwrap();
+    let (mut printed, mut pasted) = (Vec::new(), Vec::new());
+    for (config, block) in &machines {
+        let script = format!("{FUNCTION}\n{}", guides::block(block));
+        let mut shell = Command::new("sh");
+        let output = shell.args(["-ec", &script, HUSHWIRE]).env("CONFIG", config).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        printed.extend_from_slice(&output.stdout);
+        pasted.extend([output.stdout, output.stderr].concat());
     }
-    file
+    for (config, _) in &machines {
+        fs::write(config, &pasted).unwrap();
+    }
+    String::from_utf8(printed).unwrap()
 }
 
 #[test]
@@ -129,18 +137,10 @@ fn quick_start_creates_the_shown_file() {
 
 /// The boot test types the guide, and deploys the shipped file.
 #[test]
-fn readme_and_docker_guide_show_the_same_recipe_as_the_shipped_file() {
+fn docker_guide_shows_the_shipped_file() {
     let lines = include_str!("../../config/docker/compose.yml").split_inclusive('\n');
     let shipped: String = lines.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(guides::block("block:docker-compose-file"), shipped);
-    assert_eq!(
-        guides::block("block:docker-keys-in-readme"),
-        guides::block("block:docker-new-keys")
-    );
-    assert_eq!(
-        guides::block("block:docker-attach-in-readme"),
-        guides::block("block:docker-attach")
-    );
 }
 
 /// Molecule runs the shipped files.

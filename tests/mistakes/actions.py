@@ -253,7 +253,7 @@ def write_drop_in(path: str, settings: str) -> str:
 
 
 def roll_out(host: Host) -> list[Line]:
-    return host.do(COPY, "hushwire check", "systemctl reload hushwire")
+    return host.do(COPY, "hushwire reload")
 
 
 def init(host: Host, options: str = " --block-only") -> list[Line]:
@@ -428,7 +428,7 @@ def rotate_key(host: Host, hosts: list[Host], keys: str = r'["\1", "NEW"]') -> l
         host.do("hushwire genkey --out /etc/hushwire/new.key", "hushwire pubkey </etc/hushwire/new.key >/srv/new.pub")
         + host.do(write(keys))
         + on_each(others, roll_out)
-        + host.do(COPY, f"mv /etc/hushwire/new.key {KEY}", "systemctl reload hushwire", write(r'"\1"'))
+        + host.do(COPY, f"mv /etc/hushwire/new.key {KEY}", "hushwire reload", write(r'"\1"'))
         + on_each(hosts, roll_out)
     )
 
@@ -469,7 +469,7 @@ def downgrade(host: Host, _: list[Host]) -> list[Line]:
         return lines
     # Older versions read `netns` only from the shared file.
     setting = rf"""printf '[interface]\nnetns = "docker:alertmanager"\n' >>{FILE}"""
-    return host.do(setting, "systemctl reload hushwire") + lines + roll_out(host)
+    return host.do(setting, "hushwire reload") + lines + roll_out(host)
 
 
 def uninstall(host: Host, _: list[Host]) -> list[Line]:

@@ -83,15 +83,24 @@ signal_prometheus() {
 }
 
 # quick_restart COMMAND...: runs a function that restarts all members, and waits until they are one cluster again.
-# nothing_is_lost then lets the alerts repeat that were due meanwhile: not paged before the start, and firing by the end.
 quick_restart() {
+  may_repeat_pages restart_and_count "$@"
+}
+
+restart_and_count() {
+  "$@"
+  on_each counts_members "${#leaders[@]}"
+}
+
+# may_repeat_pages COMMAND...: runs a function during which the cluster is split. nothing_is_lost then lets the alerts repeat
+# that were due meanwhile: not paged before the start, and firing by the end.
+may_repeat_pages() {
   local paged began
   paged=$(pages)
   # Alertmanager gossips a page up to 200 ms after sending it.
   sleep 1
   began=$SECONDS
   "$@"
-  on_each counts_members "${#leaders[@]}"
   alerts_up_to "$(newest_alert)" | comm -23 - <(echo "$paged") >>"$work/due"
   echo "the quick restart took $((SECONDS - began)) s"
 }

@@ -10,10 +10,14 @@ attach_live_containers() {
   local before
   on_each install_package
   before=$(on_each inspect_member)
-  on_workstation "$(guide_block block:docker-live-keys)"
-  on_workstation "$(guide_block block:docker-attach | sed 's/docker:alertmanager/docker:${selectors[$m]}/')"
-  on_each type_in "$(guide_block block:docker-joined)"
+  create_keys block:init-first
+  on_each attach_selected
+  type_on_each block:docker-joined
   [[ $(on_each inspect_member) == "$before" ]] || fail 'attach has changed a container'
+}
+
+attach_selected() {
+  type_in "$(guide_block block:docker-attach | sed "s#docker:alertmanager#docker:${selectors[machine$machine]}#")"
 }
 
 move_project() {
@@ -34,7 +38,7 @@ add_strict() {
   line=$(guide_block block:docker-strict | sed -n 's/^+//p')
   on_each waits_for_offer "$line"
   sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
-  on_workstation "$(guide_block block:docker-roll-out)"
+  roll_out block:reload
 }
 
 check_docker_cluster() {

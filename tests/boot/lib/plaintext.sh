@@ -49,11 +49,13 @@ record() {
   until_true 60 grep 'listening on' "$work/$1.log" || fail "tcpdump does not start: $(<"$work/$1.log")"
 }
 
+# Captures all that the machines send to each other.
 record_underlay() {
-  record underlay $$ -i "$link" "host ${HOSTS[1]} and host ${HOSTS[2]}"
+  local any="(${HOSTS[1]} or ${HOSTS[2]} or ${HOSTS[3]})"
+  record underlay $$ -i any "src host $any and dst host $any"
 }
 
-# underlay_was_encrypted PORT...: the two machines have used the tunnel and these TLS ports, and nothing else.
+# underlay_was_encrypted PORT...: the machines have used the tunnel and these TLS ports, and nothing else.
 underlay_was_encrypted() {
   local filter other allowed='port 51820'
   for filter in "${@/#/tcp port }" "$allowed"; do

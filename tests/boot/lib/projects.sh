@@ -104,12 +104,12 @@ silences_survive_replacing_all() {
   on_each gets_silence unsaved
 }
 
-# with_live_members FUNCTION: that starts a member which gossips in plaintext. Prometheus runs on this host.
+# with_live_members FUNCTION [COUNT]: that starts a member which gossips in plaintext. Prometheus runs on this host.
 with_live_members() {
   prometheus=192.0.2.1
-  with_two_machines
+  with_machines "${2:-2}"
   on_each "$1"
-  start_prometheus 2
+  start_prometheus "${2:-2}"
   cluster_is_live
 }
 

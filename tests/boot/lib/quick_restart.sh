@@ -2,19 +2,11 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# Step 2. The tunnel does not reach a member on one address yet, as the guide says.
-check_tunnels() {
-  type_in "$(guide_block block:quick-restart-tunnels)"
-  shows block:quick-restart-reached
-  ! grep '^ *✗' "$work/said" | grep --invert-match 'no Alertmanager listens on the gossip port' ||
-    fail "status names a failure: $(<"$work/said")"
-}
-
 # prepare_members COMMAND...: steps 3 and 4, or step 2 of the rollback. The function must restart no member.
 prepare_members() {
   local before
   before=$(on_each member_start)
-  on_each type_in "$(guide_block block:export-silences)"
+  type_on_each block:export-silences
   on_each "$@"
   [[ $(on_each member_start) == "$before" ]] || fail 'a member has restarted out of turn'
 }
@@ -29,6 +21,11 @@ attach_without_restart() {
 
 detach_without_restart() {
   type_in "$(guide_block block:quick-restart-detach)"
+}
+
+# restart_members BLOCK
+restart_members() {
+  restart_in_order "$(guide_block "$1")"
 }
 
 # restart_in_order COMMANDS: step 5. Types them on machine1, and then on all other machines at once. They must fail on machine
@@ -53,22 +50,22 @@ restart_in_order() {
 # Steps 6 and 7. From here on, no payload may use the gossip port.
 finish_quick_restart() {
   reset_capture
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   add_offered_strict
 }
 
-# there_and_back LOOP PREPARE RESTORE: types all from step 2 on, with that block as the loop. One function prepares a
+# there_and_back BLOCK PREPARE RESTORE: types all from step 2 on, with that block for step 5. One function prepares a
 # member for the move, and the other for the rollback.
 there_and_back() {
-  on_each check_tunnels
+  type_on_each block:quick-restart-tunnels
   prepare_members "$2"
-  quick_restart type_block "$1"
+  quick_restart restart_members "$1"
   finish_quick_restart
   stays_encrypted
 
   remove_strict
   prepare_members "$3"
-  quick_restart type_block "$1"
+  quick_restart restart_members "$1"
   on_each lists_old_members
 }
 
@@ -79,7 +76,7 @@ lists_old_members() {
 
 # import_restores_silence BLOCK: no member has saved the silence, and that block brings it back on all.
 import_restores_silence() {
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   ! keeps_silence earlier || fail 'a member has saved after all'
   type_in "$(guide_block "$1")"
   on_each gets_silence earlier

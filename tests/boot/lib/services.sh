@@ -3,12 +3,13 @@
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 start_tunnels() {
-  type_block block:quick-start-init
-  type_block block:quick-start-start
+  create_keys block:init-first
+  type_on_each block:quick-start-start
 }
 
+# It omits the pause between two machines: without it, pages may be late, but none may be lost or repeated.
 move_members() {
-  type_block block:quick-start-attach
+  type_on_each block:quick-start-attach
   said 'all members have moved'
   reset_capture
 }
@@ -17,7 +18,8 @@ move_members() {
 refuses_to_move() {
   local before
   before=$(on_each main_pid "$DEBIAN")
-  type_failing_block block:quick-start-attach
+  use_machine 1
+  type_failing "$(guide_block block:quick-start-attach)"
   (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "step 3 does not end at a refusal: $(<"$work/said")"
   said "$1"
   [[ $(on_each main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
@@ -26,7 +28,7 @@ refuses_to_move() {
 
 # A reader types `doctor` at once, and must see no failure.
 passes_doctor() {
-  type_block block:quick-start-doctor
+  type_on_each block:quick-start-doctor
   (($(grep --count '✓ its cluster has every' "$work/said") == ${#leaders[@]})) || fail "doctor: $(<"$work/said")"
   ! grep '✗' "$work/said" || fail "doctor: $(<"$work/said")"
 }
@@ -36,7 +38,7 @@ add_offered_strict() {
   passes_doctor
   line=$(grep --max-count 1 --only-matching 'strict = .*' "$work/said") || fail 'doctor does not offer strict'
   sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
-  type_block block:quick-start-roll-out
+  roll_out block:reload
   passes_doctor
   ! grep 'strict =' "$work/said" || fail 'strict is not in force'
 }
@@ -44,11 +46,11 @@ add_offered_strict() {
 remove_strict() {
   expects_plaintext=true
   sed -i '/^strict/d' "$work/hushwire.toml"
-  type_block block:roll-back-file
+  roll_out block:reload
 }
 
 restore_members() {
-  type_block block:roll-back-members
+  type_on_each block:roll-back-members
   (($(grep --count '^restarted' "$work/said") == 2)) || fail "detach: $(<"$work/said")"
   ! grep warning "$work/said" || fail "detach: $(<"$work/said")"
   on_each counts_members 2

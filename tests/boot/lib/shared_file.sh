@@ -2,6 +2,23 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
+# create_keys BLOCK: step 1 of the guides for the package, with that block for machine1.
+create_keys() {
+  create_shared_file "$(guide_block "$1")" "$(guide_block block:init-other)"
+}
+
+# add_third_machine BLOCK: adds machine3 to the file of the other two, and starts its hushwire with that block.
+add_third_machine() {
+  local number
+  paste_init 3 "$(guide_block block:add-machine)"
+  for number in 1 2; do
+    use_machine "$number"
+    save_and_type block:reload
+  done
+  use_machine 3
+  save_and_type "$1"
+}
+
 # create_shared_file FIRST OTHER: types one `init` command on machine1, and the other on each further machine. Saves the
 # joined output on all.
 create_shared_file() {

@@ -2,6 +2,8 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
+readonly AS_READER=(runuser --user reader -- env --ignore-environment --chdir /home/reader PATH=/usr/bin)
+
 # type_in COMMANDS: runs them on the current machine, and keeps their output.
 type_in() {
   reader_shell "$1" "$work/said" || fail "machine$machine: $1: $(<"$work/said")"
@@ -13,10 +15,12 @@ type_on() {
   type_in "$(guide_block "$2")"
 }
 
-# type_on_each BLOCK: types it on one machine after the other, and keeps the output of all.
+# type_on_each BLOCK: types it on one machine after the other, and keeps the output of all. With $terminal_delay, the reader
+# needs that many seconds to reach each next terminal.
 type_on_each() {
   local number output=
   for number in "${!leaders[@]}"; do
+    ((number == 1)) || sleep "${terminal_delay:-0}"
     type_on "$number" "$1"
     output+=$(<"$work/said")$'\n'
   done
@@ -34,16 +38,31 @@ type_in_terminal() {
 }
 
 # reader_shell COMMANDS FILE: runs them up to the first failure, and writes their output to the file and the transcript.
+# With $uses_sudo, the reader is the user of add_sudo_user, and types them after `sudo -i`.
 reader_shell() {
   local commands shell status=0
   [[ $1 ]] || fail 'there is nothing to type'
   commands=$(for_machine "$1")
   shell=(bash -eo pipefail -c "cd $PROJECT; $commands")
+  if "${uses_sudo:-false}"; then
+    # `sudo -i` would expand the variables in its arguments.
+    echo "${shell[*]@Q}" >"$tree/home/reader/typed"
+    shell=("${AS_READER[@]}" SUDO_ASKPASS=/home/reader/password sudo --askpass -i bash /home/reader/typed)
+  fi
   ! "${has_terminal:-false}" || shell=(env SHELL=/bin/bash script --quiet --return --command "${shell[*]@Q}" /dev/null)
   on "${shell[@]}" </dev/null >"$2" 2>&1 || status=$?
   sed -i 's/\r*$//' "$2"
   printf 'machine%s# %s\n%s\n' "$machine" "$commands" "$(<"$2")" | tee --append "$work/transcript"
   return "$status"
+}
+
+# Installs this host's sudo, and adds the user `reader`, who needs a password for it. root has no password, and cannot log in.
+add_sudo_user() {
+  cp --archive --parents /usr/bin/sudo /usr/libexec/sudo "$tree"
+  printf '%s\n' 'Defaults !fqdn, !lecture' 'reader ALL=(ALL) ALL' >"$tree/etc/sudoers"
+  echo "127.0.1.1 $(on uname --nodename)" >>"$tree/etc/hosts"
+  succeeds sh -ec 'useradd --create-home reader; echo reader:secret | chpasswd; passwd --lock root'
+  printf '#!/bin/sh\necho secret\n' | install /dev/stdin "$tree/home/reader/password"
 }
 
 # on_workstation COMMANDS: runs them on this host, and keeps their output. Each of them must succeed.

@@ -2,15 +2,17 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# The README's quick start, which is the guide's new cluster without a running container.
+# The README's quick start, which is the guide's new cluster without a running container. The reader is a user with sudo.
 docker_new_cluster() {
+  local uses_sudo=true
   with_docker_hosts
-  on_workstation "$(guide_block block:docker-new-keys)"
-  on_workstation "$(guide_block block:docker-attach)"
+  on_each add_sudo_user
+  create_keys block:init-first-container
+  type_on_each block:docker-attach
   shows block:docker-attached
-  on_each type_in "$(guide_block block:docker-first-start)"
-  use_machine 2 && type_in "$(guide_block block:docker-check)"
-  use_machine 1 && type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-first-start
+  type_on 2 block:docker-check
+  type_on 1 block:docker-check
   shows block:docker-checked
   on_each logs_no_warning
 
@@ -19,7 +21,7 @@ docker_new_cluster() {
   on_each restart_between_pages 'docker compose up --detach --force-recreate'
   on_each logs_no_warning
   on_each reboot_member
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   test_alert_arrives
   nothing_is_lost
 }
@@ -51,7 +53,7 @@ docker_live_cluster() {
   on_each reboot_member
   update_container
   [[ $(storage_volume) == "$volume" ]] || fail 'the container has another volume'
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   stays_encrypted
 }
 
@@ -71,7 +73,7 @@ compose_live_cluster() {
 
   expects_plaintext=true
   sed -i '/^strict/d' "$work/hushwire.toml"
-  on_workstation "$(guide_block block:docker-roll-out)"
+  roll_out block:reload
   on_each restore_project
   on_each type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
   on_each counts_members 2
@@ -88,11 +90,11 @@ separate_containers() {
   on_each add_own_silence
 
   # The reader takes them for a live cluster at first.
-  type_block block:docker-live-keys
-  type_block block:docker-attach
+  create_keys block:init-first
+  type_on_each block:docker-attach
   refuses 'nothing listens on' hushwire wait --joined --timeout 5
   sed -i "/^\[filter\]/a $(guide_block block:docker-strict | sed -n 's/^+//p')" "$work/hushwire.toml"
-  type_block block:docker-roll-out
+  roll_out block:reload
 
   use_machine 1 && add_launcher_to_project alertmanager
   use_machine 2
@@ -100,7 +102,7 @@ separate_containers() {
   read_printed_options
   type_in "$(guide_block block:docker-remove-old)"
   run_container "$options" "$words"
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   on_each gets_silence of-machine1
   on_each gets_silence of-machine2
   start_prometheus 2
@@ -112,7 +114,7 @@ separate_containers() {
   options="--volume $(storage_volume):/alertmanager"
   type_in "$(guide_block block:docker-remove-old)"
   run_container "$options" "$(separate_container_flags)"
-  on_each type_in "$(guide_block block:docker-detach)"
+  type_on_each block:docker-detach
   on_each counts_members 1
   on_each gets_silence of-machine1
 }
@@ -127,30 +129,31 @@ growing_cluster() {
   type_in "$(guide_block block:docker-up)"
   add_own_silence
 
-  type_block block:docker-new-keys
-  on_workstation "$(machines='machine1' workstation_block block:docker-attach | sed s/docker:alertmanager/docker:single/)"
-  machines='machine2' type_block block:docker-attach
-  add_launcher_to_project single
+  create_keys block:init-first-container
+  use_machine 1
+  type_in "$(guide_block block:docker-attach | sed s/docker:alertmanager/docker:single/)"
+  type_on 2 block:docker-attach
+  use_machine 1 && add_launcher_to_project single
   use_machine 2
   type_in "$(guide_block block:docker-first-start)"
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   on_each gets_silence of-machine1
 
   add_machine 3
   prepare_machine
   prepare_docker_host
-  type_block block:docker-add-machine
+  add_third_machine block:docker-attach
   type_in "$(guide_block block:docker-first-start)"
   type_in "$(guide_block block:docker-check)"
   gets_silence of-machine1
   on_each counts_members 3
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
 
   for number in 2 3; do use_machine "$number" && type_in 'docker compose stop'; done
   use_machine 1 && remove_launcher_from_project
   type_in "$(guide_block block:docker-detach | sed s/docker:alertmanager/docker:single/)"
   gets_silence of-machine1
-  for number in 2 3; do use_machine "$number" && type_in "$(guide_block block:docker-detach)"; done
+  for number in 2 3; do type_on "$number" block:docker-detach; done
 }
 
 # machine1's container was started with --rm, so its volume ends with it, and only the export has its silence.
@@ -160,8 +163,8 @@ removed_volume() {
   use_machine 1 && run_container --rm "$IMAGE_FLAGS"
   use_machine 2 && run_container '' "$IMAGE_FLAGS"
   on_each add_own_silence
-  type_block block:docker-new-keys
-  type_block block:docker-attach
+  create_keys block:init-first-container
+  type_on_each block:docker-attach
 
   for number in 1 2; do
     use_machine "$number"
@@ -175,7 +178,7 @@ removed_volume() {
     fi
     run_container "$options" "$words"
   done
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   on_each gets_silence of-machine2
 
   use_machine 1
@@ -188,7 +191,7 @@ removed_volume() {
 # A container and a service share one file.
 container_and_service() {
   with_docker_hosts
-  on_workstation "$(guide_block block:docker-live-keys)"
+  create_keys block:init-first
   sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
   on_each copy_shared_file
   use_machine 1

@@ -71,26 +71,25 @@ docker_driver() {
 driver_quick_restart() {
   with_live_members start_own_project
   on_each install_package
-  type_block block:quick-start-init
-  type_block block:driver-copy-file
-  on_each type_in "$(guide_block block:driver-enable)"
+  create_keys block:init-first
+  type_on_each block:driver-enable
   on_each waits_for_peer
-  refuses 'interface' hushwire wait --peers 1 --timeout 1
-  on_each type_in "$(guide_block block:export-silences)"
+  refuses 'interface' hushwire wait --tunnels --timeout 1
+  type_on_each block:export-silences
   on_each prepare_driver_project
-  quick_restart type_block block:quick-restart-containers
+  quick_restart restart_members block:quick-restart-containers
   reset_capture
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   no_plaintext
   add_strict
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
   nothing_is_lost
 
   add_silence moved
   on_each gets_silence moved
   remove_strict
   on_each type_in 'cp compose.old compose.yml'
-  quick_restart type_block block:quick-restart-containers
+  quick_restart restart_members block:quick-restart-containers
   type_in "$(guide_block block:quick-restart-members)"
   said "${HOSTS[1]}:9094"
   on_each type_in "$(guide_block block:driver-remove | sed s/PROJECT/monitoring/)"

@@ -17,7 +17,7 @@ haproxy_cluster() {
   no_plaintext
   add_strict
   remove_proxies
-  on_each type_in "$(guide_block block:docker-check)"
+  type_on_each block:docker-check
 
   on_each shares_new_silence
   nothing_is_lost
@@ -32,9 +32,9 @@ haproxy_rollback() {
   on_each move_proxied
   on_each waits_for_offer 'strict = 65534'
   on_each deploy_proxied '[- ]'
-  use_machine 1 && type_in "$(guide_block block:haproxy-restart)"
+  type_on 1 block:haproxy-restart
   on_each counts_members 2
-  on_each type_in "$(guide_block block:docker-detach)"
+  type_on_each block:docker-detach
   on_each shares_new_silence
   nothing_is_lost
   plaintext_stayed_inside
@@ -81,10 +81,10 @@ unsaved_stop() {
   add_silence earlier
   on_each gets_silence earlier
   attach_proxied_containers
-  on_each succeeds hushwire wait --peers 1
+  on_each succeeds hushwire wait --tunnels
   prepare_members change_proxied_project
   on_each freeze_member
-  type_block block:quick-restart-proxied-containers
+  restart_members block:quick-restart-proxied-containers
   import_restores_silence block:import-silences
 }
 
@@ -143,8 +143,8 @@ freeze_member() {
 
 attach_proxied_containers() {
   on_each install_package
-  type_block block:quick-start-init
-  type_block block:docker-attach
+  create_keys block:init-first
+  type_on_each block:docker-attach
 }
 
 proxied_containers_move_and_return() {
@@ -167,7 +167,7 @@ restore_proxied_project() {
 }
 
 detach_proxied_containers() {
-  on_each type_in "$(guide_block block:docker-detach)"
+  type_on_each block:docker-detach
   on_each shares_new_silence
   nothing_is_lost
   plaintext_stayed_inside

@@ -2,6 +2,8 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
+readonly THREE_HOSTS="IP:${HOSTS[1]},IP:${HOSTS[2]},IP:${HOSTS[3]}"
+
 tls_services() {
   with_tls_services
   start_tunnels
@@ -9,6 +11,14 @@ tls_services() {
   there_and_back block:quick-restart-services prepare_tls_service restore_tls_service
   nothing_is_lost
   underlay_was_encrypted 9094
+}
+
+# The reader needs 10 s from one terminal to the next.
+slow_terminals() {
+  with_tls_services
+  start_tunnels
+  terminal_delay=10 there_and_back block:quick-restart-services prepare_tls_service restore_tls_service
+  nothing_is_lost
 }
 
 one_address() {
@@ -23,34 +33,62 @@ one_address() {
 
 # The storage is an anonymous volume.
 tls_containers() {
-  create_certificate "IP:${HOSTS[1]},IP:${HOSTS[2]}"
-  with_live_members start_tls_project
+  create_certificate "$THREE_HOSTS"
+  with_live_members start_tls_project 3
   record_underlay
   on_each install_package
-  type_block block:quick-start-init
-  type_block block:docker-attach
+  create_keys block:init-first
+  type_on_each block:docker-attach
   there_and_back block:quick-restart-containers prepare_tls_project restore_tls_project
-  on_each type_in "$(guide_block block:docker-detach)"
+  type_on_each block:docker-detach
   nothing_is_lost
   underlay_was_encrypted 9094
 }
 
-# A firewall blocks machine2's hush0, and then a typo makes machine1's new member exit at once.
-quick_restart_mishaps() {
-  with_tls_services
-  use_machine 2
-  succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done; ufw --force enable'
+# ufw drops or rejects what comes in on either machine's hush0. No member listens on the overlay.
+firewalled_tunnels() {
+  local blocked policy
+  expects_plaintext=true
+  with_two_machines
+  on_each install_package
+  on_each start_service one_address_flags
+  on_each succeeds sh -ec 'for port in 9093 9094 51820; do ufw allow in on eth0 to any port $port; done'
   start_tunnels
-  on_each names_firewall
-  refuses 'ufw allow in on hush0' hushwire doctor
-  type_in 'ufw allow in on hush0'
-  on_each check_tunnels
+  for blocked in 1 2; do
+    for policy in deny reject; do
+      use_machine "$blocked"
+      type_in "ufw delete allow in on hush0; ufw default $policy incoming; ufw --force enable"
+      on_each names_firewall "$blocked"
+      use_machine "$blocked"
+      refuses 'ufw allow in on hush0' hushwire doctor
+      type_in 'ufw allow in on hush0'
+      type_on_each block:quick-restart-tunnels
+    done
+  done
+  no_overlay_address
+}
 
+# A typo makes the new members of machine1 and machine2 exit at once. The reader fixes each when its restart has failed.
+quick_restart_mishaps() {
+  local number
+  with_tls_services
+  start_tunnels
+  type_on_each block:quick-restart-tunnels
   prepare_members prepare_tls_service
-  use_machine 1 && sed -i s/--cluster.peer/--cluster.pear/ "$tree$DEFAULTS"
-  loop_ends_at_machine1
-  use_machine 1 && write_flags default_flags
-  quick_restart type_block block:quick-restart-services
+  for number in 1 2; do
+    use_machine "$number"
+    sed -i s/--cluster.peer/--cluster.pear/ "$tree$DEFAULTS"
+  done
+
+  use_machine 1
+  type_failing "$(guide_block block:quick-restart-services)"
+  has_not_said ready
+  until_true 60 are_paged "$(newest_alert)" || fail 'the old members do not page'
+  write_flags default_flags
+  restart_without_machine2
+  until_true 150 are_paged "$(newest_alert)" || fail 'the moved members do not page'
+  use_machine 2 && write_flags default_flags
+  type_on 2 block:quick-restart-services
   finish_quick_restart
   stays_encrypted
   underlay_was_encrypted 9094
@@ -65,9 +103,9 @@ killed_services() {
   add_silence earlier
   on_each gets_silence earlier
   start_tunnels
-  on_each check_tunnels
+  type_on_each block:quick-restart-tunnels
   prepare_members attach_without_restart
-  type_block block:quick-restart-services
+  restart_members block:quick-restart-services
   reset_capture
   import_restores_silence block:quick-restart-import
 }
@@ -122,7 +160,7 @@ proxied_services() {
   on_each start_proxy
   remove_strict
   restore_members
-  type_block block:proxied-service-restart
+  type_on 1 block:proxied-service-restart
   said 'joined: machine2'
   nothing_is_lost
 }
@@ -146,8 +184,8 @@ compose_migration() {
 }
 
 with_tls_services() {
-  create_certificate "IP:${HOSTS[1]},IP:${HOSTS[2]}"
-  with_live_services 2 tls_flags
+  create_certificate "$THREE_HOSTS"
+  with_live_services 3 tls_flags
   record_underlay
 }
 
@@ -187,19 +225,28 @@ restore_tls_project() {
   sed -Ei '/hushwire|command:|- "?--|stop_grace_period/d' "$tree$PROJECT/compose.override.yml"
 }
 
+# names_firewall NUMBER
 names_firewall() {
-  type_in "$(guide_block block:quick-restart-tunnels)"
-  said '✗ a firewall on machine2 drops inbound packets from the tunnel'
+  type_failing "$(guide_block block:quick-restart-tunnels)"
+  said "a firewall on machine$1"
 }
 
-loop_ends_at_machine1() {
-  local before
-  use_machine 2
-  before=$(member_start)
-  type_failing_block block:quick-restart-services
-  said 'FAILED on machine1'
-  [[ $(member_start) == "$before" ]] || fail "machine2's member has restarted"
-  until_true 60 are_paged "$(newest_alert)" || fail "machine2's member does not page"
+# The split ends when machine1 and machine3 have joined. No page may repeat while machine2's terminal still waits for its API.
+restart_without_machine2() {
+  local terminals
+  may_repeat_pages begin_restart_without_machine2
+  wait "$terminals"
+}
+
+begin_restart_without_machine2() {
+  broken=2 restart_members block:quick-restart-services &
+  terminals=$!
+  use_machine 1
+  until_true 90 lists_member 10.99.0.3 || fail "machine3's member has not joined"
+}
+
+lists_member() {
+  api /api/v2/status | grep --fixed-strings "$1:9094"
 }
 
 start_killed_service() {

@@ -29,9 +29,10 @@ upgrade_from_last_release() {
   local package
   with_two_machines
   on_each succeeds dpkg --install /root/last.deb
-  on_workstation "$(guide_block block:docker-live-keys)"
+  # Only the standard output of the last release's `init` is TOML.
+  create_shared_file "$(guide_block block:init-first) 2>/dev/null" "$(guide_block block:init-other) 2>/dev/null"
   sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
-  on_each install_shared_file
+  on_each copy_shared_file
   use_machine 1
   start_docker
   cp "$tree"/{etc/prometheus/alertmanager.yml,usr/share/doc/hushwire/docker/compose.yml} "$tree$PROJECT/"
@@ -52,10 +53,6 @@ upgrade_from_last_release() {
     on_each type_in 'hushwire doctor'
   done
   nothing_is_lost
-}
-
-install_shared_file() {
-  install -m 644 "$work/hushwire.toml" "$tree/etc/hushwire/"
 }
 
 # changes_version PACKAGE: follows "Upgrade hushwire" on this machine, and then passes a silence to the other.

@@ -11,7 +11,7 @@ readonly MIDWAY='gossiped to a member outside the overlay'
 
 rolling_restart() {
   with_live_services 2 default_flags
-  password_delay=10 start_tunnels
+  terminal_delay=10 start_tunnels
   use_machine 1
   refuses 'still in plaintext: machine1 and machine2' hushwire doctor
   said "hushwire attach $DEBIAN.service"
@@ -20,7 +20,7 @@ rolling_restart() {
   ! grep INFO "$work/said" || fail 'the journal lists other lines among the warnings'
   move_members
   shows block:quick-start-attached
-  type_block block:quick-start-doctor
+  type_on_each block:quick-start-doctor
   shows block:quick-start-checked
   # strict would hide a leak. Alertmanager repeats its state exchange and its joins within this time.
   sleep 30
@@ -36,9 +36,9 @@ quick_start() {
   on_each add_private_address
   on_each succeeds systemctl enable --now "$DEBIAN"
   on_each counts_members 1
-  on_workstation "$(guide_block block:service-new-keys)"
-  password_delay=10 type_block block:quick-start-start
-  type_block block:service-new-attach
+  create_keys block:init-first-service
+  terminal_delay=10 type_on_each block:quick-start-start
+  type_on_each block:quick-start-attach
   passes_doctor
   # The first member also dials the old address of the second, where strict refuses it.
   expected_warnings="$MIDWAY|strict blocks its gossip" prints_no_warning
@@ -48,14 +48,11 @@ quick_start() {
 three_members() {
   local number
   with_live_services 3 default_flags
-  start_tunnels
+  start_two_tunnels
   refuses_to_move "the live member ${HOSTS[3]}:9094 is on no machine of /etc/hushwire/hushwire.toml"
 
-  use_machine 3
-  on sh -c "$(guide_block block:add-machine)" >>"$work/hushwire.toml"
-  type_block block:quick-start-roll-out
-  machines='machine3' type_block block:quick-start-start
-  machines='machine1' type_block block:quick-start-attach
+  add_third_machine block:quick-start-start
+  type_on 1 block:quick-start-attach
   said 'still to move: machine2 and machine3'
 
   use_machine 1
@@ -70,7 +67,6 @@ three_members() {
     succeeds hushwire wait --joined --timeout 60
   done
 
-  machines='machine1 machine2 machine3'
   move_members
   said 'is already attached'
   add_offered_strict
@@ -83,12 +79,8 @@ blocked_members() {
   with_machines 3
   on_each install_package
   on_each start_service default_flags
-  start_tunnels
-  use_machine 3
-  on sh -c "$(guide_block block:add-machine)" >>"$work/hushwire.toml"
-  type_block block:quick-start-roll-out
-  machines='machine3' type_block block:quick-start-start
-  machines='machine1 machine2 machine3'
+  start_two_tunnels
+  add_third_machine block:quick-start-start
   move_members
   add_offered_strict
 
@@ -150,7 +142,7 @@ flagless_last() {
   flagless=2
   with_live_services 2 flags_beside_flagless
   start_tunnels
-  machines='machine1' type_block block:quick-start-attach
+  type_on 1 block:quick-start-attach
   is_rolled_back 2
   move_members
   add_offered_strict
@@ -179,7 +171,7 @@ separate_members() {
 
   # The old port stays closed during the rollback.
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 9094 drop; }'
-  type_block block:roll-back-members
+  type_on_each block:roll-back-members
   said 'has not rejoined its cluster'
 }
 
@@ -191,10 +183,10 @@ separate_services() {
   on_each install_package
   on_each start_service default_flags
   on_each add_own_silence
-  on_workstation "$(guide_block block:service-new-keys)"
-  type_block block:quick-start-start
+  create_keys block:init-first-service
+  type_on_each block:quick-start-start
   reset_capture
-  type_block block:quick-start-attach
+  type_on_each block:quick-start-attach
   passes_doctor
   on_each gets_silence of-machine1
   on_each gets_silence of-machine2
@@ -210,11 +202,17 @@ other_port() {
   refuses_to_move 'set `port = 9095` in [gossip]'
   guide_block block:other-port | sed -n 's/^[+ ]//p' >"$work/changed"
   sed -i -e "/^\[filter\]/{r $work/changed" -e 'd}; /^allow = /d' "$work/hushwire.toml"
-  type_block block:quick-start-roll-out
+  roll_out block:reload
   move_members
   add_offered_strict
   roll_back
   nothing_is_lost
+}
+
+# The reader forgets machine3.
+start_two_tunnels() {
+  local leaders=([1]="${leaders[1]}" [2]="${leaders[2]}")
+  start_tunnels
 }
 
 # repairs_overlay COMMAND TEXT: the command starts a firewall that allows port 51820, but not hush0: first on the machine that

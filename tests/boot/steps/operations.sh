@@ -1,0 +1,83 @@
+# Steps that type the procedures of day two.
+# shellcheck shell=bash
+# shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
+
+# Without alerts, which page twice while a machine rejects a key.
+key_changes() {
+  with_two_machines
+  on_each install_package
+  on_each add_sudo_user
+  create_keys block:init-first-service
+  type_on_each block:quick-start-start
+  type_on_each block:quick-start-attach
+  on_each type_in "systemctl start $DEBIAN"
+  on_each counts_members 2
+
+  list_new_key
+  loop_fails 'a password is required'
+  on_each succeeds sed -i 's/ ALL$/ NOPASSWD: ALL/' /etc/sudoers
+  loop_succeeds
+  type_on 1 block:activate-key
+  delete_old_key
+  sed -i s/^allow\ /alow\ / "$work/hushwire.toml"
+  loop_fails alow
+  sed -i s/^alow/allow/ "$work/hushwire.toml"
+  loop_succeeds
+
+  # The reader forgets machine2 in step 2.
+  list_new_key
+  save_and_type block:reload
+  type_failing "$(guide_block block:activate-key)"
+  said machine2
+  doctor_says "this machine's key"
+  delete_old_key
+  roll_out block:reload
+  on_each counts_members 2
+  type_on_each block:docker-joined
+
+  # A revocation never lists both keys.
+  list_new_key
+  delete_old_key
+  use_machine 2 && save_and_type block:reload
+  use_machine 1 && save_and_type block:activate-key
+  passes_doctor
+}
+
+# Creates a key on machine1, and lists it beside the old one in the reader's copy.
+list_new_key() {
+  type_on 1 block:new-key
+  sed -i "/^name = \"machine1\"/{n; s#= \(.*\)#= [\1, \"$(tail -n 1 "$work/said")\"]#}" "$work/hushwire.toml"
+}
+
+delete_old_key() {
+  sed -i 's/^public_key = \[.*, \(.*\)\]/public_key = \1/' "$work/hushwire.toml"
+}
+
+loop_succeeds() {
+  type_loop || fail "the loop has failed: $(<"$work/said")"
+  (($(grep --count '^hush0 reloaded' "$work/said") == 2)) || fail "the loop: $(<"$work/said")"
+  on_each has_shared_file
+}
+
+has_shared_file() {
+  cmp "$work/hushwire.toml" "$tree/etc/hushwire/hushwire.toml" || fail "machine$machine has another file"
+}
+
+# loop_fails TEXT: it ends at machine1 with this text.
+loop_fails() {
+  ! type_loop || fail "the loop has succeeded: $(<"$work/said")"
+  said "$1"
+  said 'failed on machine1'
+  use_machine 2
+  ! cmp --silent "$work/hushwire.toml" "$tree/etc/hushwire/hushwire.toml" || fail 'the loop has gone on to machine2'
+}
+
+# This host is the reader's workstation, and ssh is a stand-in.
+type_loop() (
+  # shellcheck disable=SC2317 # the block calls it
+  ssh() {
+    use_machine "${1//[^123]/}"
+    on "${AS_READER[@]}" sh -c "${*:2}"
+  }
+  cd "$work" && eval "$(guide_block block:roll-out-loop)" 2>&1 | tee "$work/said"
+)
