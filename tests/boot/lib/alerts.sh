@@ -63,11 +63,16 @@ restart_between_pages() {
 }
 
 type_between_pages() {
+  between_pages type_in "$1"
+}
+
+# between_pages COMMAND...: runs a function while Prometheus pauses, and no page is due.
+between_pages() {
   signal_prometheus STOP
   until_true 60 has_no_page_due || fail "machine$machine holds an alert that nobody pages"
   # The receiver responds after it has written the page down.
   sleep 1
-  type_in "$1"
+  "$@"
   signal_prometheus CONT
 }
 
