@@ -12,18 +12,21 @@
 //!
 //! # Map
 //!
-//! A module imports only those below it, and only the worker and the commands can load a key;
-//! tests/structure/architecture.rs checks both. Each file begins with what it is for.
+//! A module imports only the modules below it in this list, and only the worker and the commands
+//! can load a key; tests/structure/architecture.rs checks both rules. Each file begins with a
+//! comment that states its purpose.
 //!
-//! - `main.rs`, [`cli`]: the commands, each with its arguments, help and output. A command never knows the daemon's
-//!   internals: it has the control socket and the state directory, and the daemon may be another version.
+//! - `main.rs`, [`cli`]: the commands, each with its arguments, help and output. A command reaches
+//!   the daemon only through the control socket and the state directory. It never relies on the
+//!   daemon's internals, because the daemon may be another version.
 //! - [`doctor`]: gathers facts about the host, the peers and Alertmanager, and checks them. It never changes anything,
 //!   and never knows how its findings are printed.
-//! - [`process`]: the parent, the worker, the resolver, the supervisor of `run`, and hushwire's own systemd unit.
-//!   The parent never reads a key, or
-//!   a byte from a peer or a client. The worker never has a capability, and the resolver has neither.
-//! - [`alertmanager`]: launches it on the overlay, installs the launcher in its unit, and observes it. The launcher never
-//!   knows a key, and never needs a running hushwire: whatever fails, Alertmanager starts.
+//! - [`process`]: the parent, the worker, the resolver, the supervisor of `run`, and hushwire's own
+//!   systemd unit. The parent never reads a key, or any input from a peer or a client. The worker
+//!   never has a capability. The resolver has neither keys nor capabilities.
+//! - [`alertmanager`]: launches Alertmanager on the overlay, installs the launcher
+//!   (`hushwire exec`) in Alertmanager's unit, and observes the running Alertmanager. The launcher
+//!   never knows a key, and never needs a running hushwire: whatever fails, Alertmanager starts.
 //! - [`container`]: Docker's network driver, and the client of the engine API. It never knows what runs in a container,
 //!   and leaves the interface to the parent.
 //! - [`overlay`]: reconciles interface, routes and firewall with their declaration. It never knows a key, a session, or
@@ -34,12 +37,13 @@
 //!   measured, and never probes anything.
 //! - [`packets`]: the packet loop, between the TUN, the sockets and the tunnel. It never knows the configuration file or
 //!   a host name, and never takes a lock for a packet.
-//! - [`config`]: parses the TOML file, or reports every error with its position. It never knows the state of the network:
-//!   a port in use is a conflict, and no error of the file.
+//! - [`config`]: parses the TOML file, or reports every error with its position. It never knows the
+//!   state of the network: a port that is in use is a conflict with the machine, and does not make
+//!   the file invalid.
 //! - [`tunnel`]: the WireGuard protocol as pure state, with failover, resend, probes and the leave message. It never
 //!   knows a socket, a file or the clock: bytes and time are arguments.
-//! - [`cause`]: the reasons for failed gossip, with the label, rank, message and fix of each. It never knows how one is
-//!   detected.
+//! - [`cause`]: the reasons for failed gossip, with the label, rank, message and fix of each. It
+//!   never knows how a cause is detected.
 //! - [`sys`]: system calls, netlink, files, the log and the sandbox; all `unsafe` code. It never knows WireGuard, gossip
 //!   or the configuration.
 //! - [`net`]: packet formats and offloads. It never knows a peer, and does no I/O.
@@ -47,10 +51,11 @@
 //!
 //! `../config/README.md` lists the units, packages and guides, and `../tests/README.md` the tests.
 //!
-//! The library exists for the binary and its tests. The public items of versions 0.3 to 0.11 keep compiling, though the
-//! enums that 0.4 added may gain variants. Everything new is `pub(crate)`, except for `cli::main`. When a public type must
-//! grow, its released form moves to `compat/`, with a conversion and a hidden re-export, and one complete private type takes
-//! its place.
+//! The library exists for the binary and its tests. The public items of versions 0.3 to 0.11 keep
+//! compiling, though the enums that 0.4 added may gain variants. Everything new is `pub(crate)`,
+//! except for `cli::main`. When a public type needs another field or variant, its released form
+//! moves to `compat/`, with a conversion and a hidden re-export. hushwire itself then uses a
+//! private type that has both the old and the new parts.
 //!
 //! # Add a flag
 //!
@@ -58,18 +63,23 @@
 //!    file. Its documentation is its help text.
 //! 2. Describe it in `../config/man/hushwire.8`, and run `UPDATE_GOLDEN=1 cargo test --test cli completions`.
 //!
-//! A new command is a new file there, a variant of `Command` in `cli/commands/mod.rs`, and a name in `cli/help.rs`.
+//! A new command needs a new file in `cli/commands/`, a variant of `Command` in
+//! `cli/commands/mod.rs`, and a name in `cli/help.rs`.
 //!
 //! # Add a key to the configuration
 //!
 //! 1. Add a field to `Config` in `config/model.rs`, and its default to the conversion in `compat/config.rs`. `Interface`
 //!    and `Peer` are still public, so they need a copy in `compat/` before they can grow.
-//! 2. Read the key in `config/parser.rs`, or in `config/blocks.rs` for `[[peer]]`. A section accepts the keys that are read
-//!    from it. List it in `SECTIONS` of `config/section.rs`, for the hint about a line in the wrong section.
+//! 2. Read the key in `config/parser.rs`, or in `config/blocks.rs` for `[[peer]]`. That makes the
+//!    key valid, because a section accepts exactly the keys that the parser reads from it. Also
+//!    list the key in `SECTIONS` of `config/section.rs`, so that a user who puts it in the wrong
+//!    section gets a hint.
 //! 3. Describe it in `../config/hushwire.toml` and `../config/man/hushwire.toml.5`, and add an invalid value to
 //!    `../tests/cli/config_errors/`.
 //!
-//! Older versions reject the key, also after a rollback. `config/strict.rs` shows how to hide one in the last good copy.
+//! Older versions reject the new key, so after a rollback they also reject the saved copy of the
+//! last good configuration. To avoid that, comment the key out in the copy, as `config/strict.rs`
+//! does.
 //!
 //! # Add a metric
 //!
@@ -80,16 +90,17 @@
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!
-//! 1. `packets/mod.rs`, `read`: reads the packet from the TUN, and its headers
-//! 2. `packets/mod.rs`, `seal_or_queue`: lets it overtake large packets that wait
-//! 3. `tunnel/device.rs`, `handle_queued`: finds the peer by the destination; `watch_gossip` informs the probes and the leave
-//! 4. `net/offload/segment.rs`, `next`: finishes the checksum, or cuts a large packet
+//! 1. `packets/mod.rs`, `read`: reads the packet from the TUN, and parses its headers
+//! 2. `packets/mod.rs`, `seal_or_queue`: lets the small packet overtake the queue of large packets
+//! 3. `tunnel/device.rs`, `handle_queued`: finds the peer by the destination address;
+//!    `watch_gossip` inspects the packet for the firewall probes and the leave message
+//! 4. `net/offload/segment.rs`, `next`: finishes the checksum, or splits a large packet
 //! 5. `tunnel/peer.rs`, `send`: keeps gossip until the peer acknowledges it
-//! 6. `tunnel/sessions.rs`, `seal`: encrypts it
+//! 6. `tunnel/sessions.rs`, `seal`: encrypts the packet
 //! 7. `packets/mod.rs`, `send`: sends the datagram to the peer
 //! 8. `packets/mod.rs`, `receive`: the peer's loop receives it
 //! 9. `tunnel/device.rs`, `handle_burst`: finds the session by its index
-//! 10. `tunnel/sessions.rs`, `open`: decrypts it
+//! 10. `tunnel/sessions.rs`, `open`: decrypts the datagram
 //! 11. `packets/mod.rs`, `write`: writes the packet to the TUN
 //!
 //! # The start of an Alertmanager, and its crash
@@ -98,9 +109,11 @@
 //! 2. `alertmanager/membership.rs`, `find`: reads the addresses that the parent has published
 //! 3. `alertmanager/flags.rs`, `with_addresses`: replaces Alertmanager's address flags
 //! 4. `alertmanager/launch/timers.rs`, `missing`: adds the cluster timers that the operator has not set
-//! 5. `alertmanager/launch/launcher.rs`, `run`: execs Alertmanager; without the overlay, runs it alone until that is up
+//! 5. `alertmanager/launch/launcher.rs`, `run`: execs Alertmanager; if the overlay is unusable,
+//!    runs Alertmanager without a cluster until the overlay is up
 //! 6. `process/parent/active.rs`, `poll_alertmanager`: sees the new listener, updates `strict`, and tells the worker
-//! 7. `tunnel/resets.rs`, `poll`: ends the join to an unreachable peer early
+//! 7. `tunnel/resets.rs`, `poll`: ends Alertmanager's attempt to join an unreachable peer, which
+//!    would delay its start
 //! 8. `process/parent/alertmanager_exit.rs`, `update`: after a crash, sees that the gossip port has closed
 //! 9. `tunnel/leave.rs`, `leaves`: builds the leave message for each peer
 //!
@@ -110,25 +123,28 @@
 //! 2. `process/supervisor/mod.rs`, `run`: starts the launcher as Alertmanager's user
 //! 3. `process/supervisor/tunnel.rs`, `start_if_due`: starts the tunnel, also after each exit
 //! 4. `process/supervisor/mod.rs`, `wait_for_member`: forwards signals until Alertmanager exits
-//! 5. `process/supervisor/mod.rs`, `stop_tunnel`: lets the leave message out, and stops the tunnel
+//! 5. `process/supervisor/mod.rs`, `stop_tunnel`: gives the tunnel time to send the leave message,
+//!    and then stops it
 //!
 //! # The move of a member in a live cluster
 //!
 //! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next two steps
 //! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
-//! 3. `alertmanager/convergence/joined.rs`, `poll`: decides whether they are one cluster, with all its live members
-//! 4. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless that check passes again
+//! 3. `alertmanager/convergence/joined.rs`, `poll`: decides whether those members form one cluster,
+//!    and whether they include every live member of that cluster
+//! 4. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless the check
+//!    of step 3 passes again
 //!
 //! # A reload
 //!
-//! 1. `cli/commands/reload.rs`, `run`: checks the file, and asks the running hushwire
+//! 1. `cli/commands/reload.rs`, `run`: checks the file, and asks the running hushwire to reload
 //! 2. `process/worker/mod.rs`, `handle_control`: passes the request on to the parent
 //! 3. `process/parent/mod.rs`, `reload`: reads the file, and starts a worker with it
 //! 4. `process/worker/mod.rs`, `start`: reads the keys, and finds its `[[peer]]` block
 //! 5. `process/parent/mod.rs`, `activate`: switches to the new configuration, or rolls back
-//! 6. `process/parent/sockets.rs`, `open`: keeps the sockets, or opens others
+//! 6. `process/parent/sockets.rs`, `open`: reuses the current sockets, or opens new ones
 //! 7. `overlay/reconciler.rs`, `apply`: changes interface, routes and firewall where they differ
-//! 8. `process/parent/mod.rs`, `drain`: stops the old worker, which responds to the client
+//! 8. `process/parent/mod.rs`, `drain`: lets the old worker respond to the client, and stops it
 //! 9. `process/parent/active.rs`, `hand_over`: gives the new worker its sockets
 //!
 //! A first start, a crash and an upgrade take the same path from step 3 or 4 on.
@@ -137,23 +153,28 @@
 //!
 //! 1. `process/worker/monitor.rs`, `query_cluster`: a client wants to know what all machines see
 //! 2. `tunnel/query/mod.rs`, `request`: sends each peer a request through the tunnel
-//! 3. `tunnel/query/mod.rs`, `receive`: the peer takes it out of the tunnel
-//! 4. `process/worker/monitor.rs`, `respond`: responds with what it sees
+//! 3. `tunnel/query/mod.rs`, `receive`: the peer intercepts the request before it reaches the TUN
+//! 4. `process/worker/monitor.rs`, `respond`: the peer responds with its own view of the cluster
 //! 5. `process/worker/query.rs`, `collect`: asks a silent machine through a peer that reaches it
-//! 6. `process/worker/mod.rs`, `reply_later`: sends the client the responses of half a second at most
+//! 6. `process/worker/mod.rs`, `reply_later`: sends the client the responses that have arrived
+//!    within half a second
 //!
 //! # `attach docker:NAME`, and the start of that container
 //!
-//! 1. `cli/commands/attach_container/mod.rs`, `attach`: asks Docker for the container, and refuses what would harm a member
+//! 1. `cli/commands/attach_container/mod.rs`, `attach`: asks Docker for the container, and refuses
+//!    to go on if the change would harm a member
 //! 2. `cli/commands/attach_container/host.rs`, `attach`: installs the launcher, `hushwire.netns` and the drop-in, and
 //!    restarts hushwire; after a failure, it rolls all that back
-//! 3. `alertmanager/container/additions.rs`, `render`: lists the lines that the operator adds to the container, and deploys
+//! 3. `alertmanager/container/additions.rs`, `render`: lists the lines to add to the container's
+//!    definition; the operator adds them, and deploys the container again
 //! 4. `process/parent/container_watcher.rs`, `watch`: the parent has started a process that follows the container
 //! 5. `alertmanager/launch/launcher.rs`, `wait_for_overlay`: in the new container, the launcher waits for its address
-//! 6. `container/engine/mod.rs`, `follow`: Docker names the container's first process, and the parent gets its descriptor
+//! 6. `container/engine/mod.rs`, `follow`: Docker reports the container's init process, and the
+//!    parent receives a descriptor of that process
 //! 7. `process/parent/managed_overlay.rs`, `set_target`: the interface now belongs in the namespace of that process
 //! 8. `overlay/reconciler.rs`, `apply`: moves a new interface there, and gives it the firewall table, addresses and routes
-//! 9. `packets/mod.rs`, `set_tun`: packets pass, in the sessions that were there, and the launcher execs Alertmanager
+//! 9. `packets/mod.rs`, `set_tun`: packets flow through the new TUN, using the existing sessions,
+//!    and the launcher execs Alertmanager
 //!
 //! Each restart or replacement of the container repeats the steps from 5 on.
 
