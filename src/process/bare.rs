@@ -60,7 +60,8 @@ pub struct BareOptions {
 /// # Errors
 /// [`Error`] if it cannot start or continue.
 pub fn run_bare(options: &BareOptions, ready: impl FnOnce()) -> Result<(), Error> {
-    // Adopt them before opening other descriptors, which could get these numbers.
+    // Adopt the inherited descriptors before opening any other. If a variable names a closed
+    // descriptor, a newly opened one could get that number and be adopted by mistake.
     let tun =
         adopt("WG_TUN_FD", options.tun, |fd| inherit::take_descriptor(fd).and_then(Tun::from_fd))?;
     let socket = adopt("WG_UAPI_FD", options.control, |fd| {
@@ -103,7 +104,8 @@ fn adopt<T>(
 
 /// Drops the privileges that a bare device does not need.
 fn confine(socket: Option<&SocketFile>) -> Result<Rights, Error> {
-    // The socket file is removed on exit.
+    // The sandbox must allow access to the socket's directory, so that we can remove the socket
+    // file on exit.
     let directory = socket.and_then(|socket| socket.path().parent()).map(Path::to_owned);
     sandbox::drop_rights(CAPABILITIES).map_err(Error::Sandbox)?;
     let files = Files { sockets: directory };
@@ -118,7 +120,8 @@ struct Bare {
     packets: Handle,
     notices: mpsc::UnboundedReceiver<Notice>,
     calls: mpsc::Receiver<TypedCall>,
-    /// The control socket's file, whose removal stops the device. `None` for an adopted socket.
+    /// The control socket's file, whose removal stops the device. `None` if the socket was adopted
+    /// and its file cannot be found.
     file: Option<SocketFile>,
     monitor: AsyncFd<LinkMonitor>,
     rights: Rights,
@@ -141,7 +144,7 @@ impl Bare {
         let clock = Clock::start();
         let monitor = LinkMonitor::subscribe().and_then(readable);
         let monitor = monitor.map_err(|error| Error::Start("netlink", error))?;
-        // Before the first thread starts, and before the first request is read.
+        // Drop privileges before the first thread starts, and before the first request is read.
         let rights = confine(file.as_ref())?;
         let copy = tun.try_clone().map_err(|error| Error::Start("the TUN", error))?;
         let (notify, notices) = mpsc::unbounded_channel();
@@ -184,7 +187,8 @@ impl Bare {
                         self.follow_interface(&interface).await;
                         interface.here
                     }
-                    // The state is unknown. Open sockets do no harm if the interface is down.
+                    // The interface's state is unknown, so assume that it is up. Open sockets do no
+                    // harm if it is down.
                     Err(_) => {
                         self.set_up(true).await;
                         false
@@ -296,13 +300,15 @@ impl Bare {
             info!(interface = interface.name, mtu, "MTU changed");
             self.mtu = mtu;
         }
-        // In another namespace, a change goes unnoticed for up to a second, and the first packets would be lost.
+        // Treat an interface in another namespace as always up. We can only poll it there, so we
+        // would notice up to a second late that it has come up, and lose its first packets.
         self.set_up(interface.up || !interface.here).await;
     }
 
     /// Opens the sockets when the interface comes up, and closes them when it goes down.
     ///
-    /// The first packet can arrive before this notices that the interface is up. So the TUN stays paused until then.
+    /// The first packet can arrive before we notice that the interface is up. So reading from the
+    /// TUN stays paused until the sockets are open.
     async fn set_up(&mut self, is_up: bool) {
         if std::mem::replace(&mut self.is_up, is_up) == is_up {
             return;

@@ -1,7 +1,8 @@
 //! The socket between parent and worker, and its messages.
 //!
-//! The worker can name its `[[peer]]` block, a peer, an MTU, and a container that Docker has named. No message contains
-//! an address, a prefix or an interface: a compromised worker cannot divert other traffic into the tunnel.
+//! The worker's messages can refer to its `[[peer]]` block, a peer, an MTU, and a container from a
+//! request by Docker. They never contain an address, a prefix or an interface, so a compromised
+//! worker cannot divert other traffic into the tunnel.
 
 use std::io;
 use std::net::IpAddr;
@@ -39,11 +40,13 @@ pub(super) fn errors(errors: &impl ToString) -> String {
 pub enum FromWorker {
     /// The public key of a worker that is starting, for [`ToWorker::Successor`].
     PublicKey(PublicKey),
-    /// The keys were read, and this `[[peer]]` block is our own. Accepted once, before the worker has a socket.
+    /// The worker has read its keys. The value is the index of this machine's `[[peer]]` block, if
+    /// it has one. The parent accepts this message only once, before the worker has a socket.
     Machine(Option<usize>),
     /// The packet size that fits the smallest path MTU.
     Mtu(u16),
-    /// Packets can pass. The text says how many peers are up; a change is sent again.
+    /// The worker is ready to carry packets. The text says how many peers are up, and the message
+    /// is sent again whenever the text changes.
     Ready(String),
     /// The packet loop is running. Only sent for the watchdog of the service manager.
     Alive,
@@ -57,11 +60,13 @@ pub enum FromWorker {
     Resolve(NameOf),
     /// Requests a socket for a TCP connection to a peer. The response has the same number.
     OpenTcp { number: usize, is_ipv4: bool },
-    /// Requests the number of packets that the firewall has refused, which changes without an event.
+    /// Requests the number of packets that the firewall has refused. The parent cannot publish this
+    /// number, because the kernel does not notify it of changes.
     Count,
     /// A client has requested a reload.
     Reload,
-    /// Docker starts a container with the interface, or has stopped it.
+    /// Docker is starting this container, which needs the interface. `None` means that the
+    /// container has stopped.
     Docker(Option<Endpoint>),
     /// The configuration has errors that only the worker can find, because it reads the keys.
     Refused(String),
@@ -83,19 +88,24 @@ pub enum ToWorker {
     Listen(Socket),
     /// The state of the machine. It comes after [`ToWorker::Serve`], and after each change.
     State(Box<State>),
-    /// The response to [`FromWorker::Resolve`], with the output of `hushwire resolve-endpoint`. It has no descriptor if
-    /// that could not be started.
+    /// The response to [`FromWorker::Resolve`]. Its descriptor is a pipe with the output of
+    /// `hushwire resolve-endpoint`, and is missing if that process could not be started.
     Resolving(NameOf),
-    /// The response to [`FromWorker::OpenTcp`], with the socket. It has no descriptor if that could not be opened.
+    /// The response to [`FromWorker::OpenTcp`]. Its descriptor is the socket, and is missing if the
+    /// socket could not be opened.
     Tcp(usize),
-    /// The response to [`FromWorker::Count`]. The last state reflects everything that happened before the request. The
-    /// number counts datagrams to members outside the overlay.
+    /// The response to [`FromWorker::Count`]. The `u64` counts datagrams to members outside the
+    /// overlay. When this arrives, the last [`ToWorker::State`] already reflects everything that
+    /// the parent handled before the request.
     Counted(Refused, u64),
-    /// The gossip port got a new listener this long ago, which now joins its peers.
+    /// The local Alertmanager began to listen on the gossip port this long ago, and is now joining
+    /// its peers.
     AlertmanagerStarted(Duration),
-    /// Whether the peers are told when this Alertmanager has gone. `hushwire exec --no-timers` turns that off.
+    /// Whether to send the peers a leave message when the local Alertmanager exits.
+    /// `hushwire exec --no-timers` turns the leave message off.
     SendsLeave(bool),
-    /// The gossip port had no listener at this time of the monotonic clock. It is repeated after each poll.
+    /// The gossip port had no listener at this time of the monotonic clock. The parent repeats the
+    /// message after each poll that finds the port closed.
     GossipPortClosed(Duration),
     /// The response to [`FromWorker::Docker`]; an error says why the container cannot have the interface.
     Docker(Result<(), String>),
@@ -138,7 +148,7 @@ pub enum Socket {
 pub struct State {
     /// True if the interface exists, has its addresses and is up.
     pub attached: bool,
-    /// The reason if it is not, and what to do.
+    /// Why the interface is not attached, and what to do about it.
     pub detail: String,
     /// Addresses that the interface cannot have.
     pub missing: Vec<IpNet>,
@@ -146,7 +156,8 @@ pub struct State {
     pub misrouted: Vec<IpAddr>,
     pub mtu: u16,
     pub parent: ParentStatus,
-    /// Its `conflicts` are empty: the worker derives them from the warnings.
+    /// The status of the configuration. The parent leaves `conflicts` empty, and the worker fills
+    /// that field from `warnings`.
     pub configuration: ConfigurationStatus,
     pub(crate) warnings: Vec<Warning>,
     /// True if an Alertmanager listens on the gossip port.
@@ -156,7 +167,7 @@ pub struct State {
 }
 
 impl State {
-    /// Returns true if a warning says that an Alertmanager is outside the overlay in this way.
+    /// Returns true if there is a warning of this kind about an Alertmanager outside the overlay.
     pub(crate) fn has(&self, outside: Outside) -> bool {
         self.warnings.iter().any(|warning| warning.kind == Kind::Outside(outside))
     }
@@ -192,7 +203,7 @@ impl Link {
         }
     }
 
-    /// Lets the other end receive the end of the stream, after the messages that were sent.
+    /// Shuts down the sending side. The other end reads the pending messages, and then end-of-file.
     pub(super) fn close(&self) -> io::Result<()> {
         Ok(rustix::net::shutdown(self.0.get_ref(), Shutdown::Write)?)
     }

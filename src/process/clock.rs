@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 /// an hour, and correcting that would keep changing the displayed time of a handshake.
 const CLOCK_CHANGE: Duration = Duration::from_millis(500);
 
-/// One moment on both clocks, from which other times are converted.
+/// Converts instants to wall-clock times, relative to an anchor: one moment read from both clocks.
 pub(super) struct Clock {
     pub(super) started: Instant,
     anchor: Cell<(Instant, SystemTime)>,
@@ -21,7 +21,8 @@ pub(super) fn unix_time() -> f64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
-/// Returns the time of the clock that all processes share. An `Instant` cannot be stored or sent.
+/// Returns the time of `CLOCK_MONOTONIC`. Unlike an `Instant`, this value can be stored, or sent to
+/// another process.
 pub(super) fn monotonic() -> Duration {
     clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }

@@ -101,7 +101,8 @@ impl Error {
         matches!(self, Self::NoRightToEnter | Self::NoRightForDocker)
     }
 
-    /// Returns the exit code: 2 for errors in the configuration, that of a failed worker, or 1.
+    /// Returns the exit code: 2 for configuration errors, the worker's own code if the worker has
+    /// failed, and 1 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Configuration(_) | Self::Refused(_) | Self::Taken(_) => 2,

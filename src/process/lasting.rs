@@ -1,10 +1,12 @@
-//! Tells a condition that lasts from one that every boot or deploy passes through. Only the first deserves a warning.
+//! Detects that a condition has lasted long enough to deserve a warning. Some conditions occur
+//! briefly during every boot or deploy, and are a problem only if they persist.
 
 use std::time::Duration;
 
 use super::clock::monotonic;
 
-/// By then, a launcher with `--wait=30` has given up on the overlay.
+/// How long a condition must hold before it is reported. After this time, a launcher with
+/// `--wait=30` has stopped waiting for the overlay.
 const THRESHOLD: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]

@@ -1,6 +1,7 @@
-//! Waits for a descriptor by which the kernel says that something has changed.
+//! Waits for change notifications from the kernel, such as on a netlink or inotify descriptor.
 //!
-//! A notification says when to look, never what there is: its content is discarded.
+//! The content of a notification is discarded. It only tells the caller to read the current state
+//! again.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -16,13 +17,15 @@ use crate::sys::{discard_input, readable};
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Notifications {
-    /// `None` if the kernel sends none. Then something may have changed at any time, and the owner polls.
+    /// The descriptor that delivers the notifications; `None` if subscribing has failed. In that
+    /// case, we always report a possible change, so the caller ends up polling.
     source: Option<AsyncFd<OwnedFd>>,
     next: Instant,
 }
 
 impl Notifications {
-    /// `subject` is what they are about, for the log. Must run inside a tokio runtime.
+    /// Wraps a subscription. `subject` names what is watched, for the warning if `source` is an
+    /// error. Must run inside a tokio runtime.
     pub(super) fn new(subject: &str, source: io::Result<impl Into<OwnedFd>>) -> Self {
         let source = source.and_then(|source| readable(source.into()));
         let warn = |error: &io::Error| warn!(%error, "no notifications about {subject}: polling");

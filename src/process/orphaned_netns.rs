@@ -1,8 +1,9 @@
 //! Detects the exit of the container that shares its network namespace with hushwire.
 //!
-//! Docker then removes the interfaces, and gives the next container another namespace. hushwire keeps the old
-//! one alive and is alone in it. A network card that was unplugged returns to the same namespace, so its loss
-//! does not count.
+//! When that container exits, Docker removes its interfaces, and gives the next container a new
+//! namespace. hushwire is left alone in the old namespace, without a network. The loss of a
+//! physical network card does not count, because the card returns to the same namespace when it is
+//! plugged in again.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -15,8 +16,9 @@ use tracing::{error, info, warn};
 use crate::sys::netlink::{Link, LinkMonitor};
 use crate::sys::{platform, readable};
 
-/// The delay between losing the last interface and exiting. Docker needs half a second to restart the container. It
-/// starts hushwire only once, and that fails if the container is not running yet.
+/// The delay between losing the last interface and exiting. Docker needs half a second to restart
+/// the container whose namespace we share. It tries only once to restart hushwire's container, and
+/// that attempt fails if the other container is not running yet.
 const EXIT_DELAY: Duration = Duration::from_secs(2);
 
 /// Watches the interfaces through which datagrams can leave.
@@ -24,7 +26,8 @@ pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications, or none are needed.
     monitor: Option<AsyncFd<LinkMonitor>>,
     known: BTreeMap<u32, Link>,
-    /// The last interface once it is removed, and when hushwire exits unless another one appears.
+    /// Set when the last interface is removed: its name, and the time at which hushwire exits
+    /// unless another interface appears.
     lost: Option<(String, Instant)>,
 }
 

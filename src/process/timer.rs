@@ -1,4 +1,5 @@
-//! A timer of the kernel, which wakes the thread once. A long one of tokio does so up to three times.
+//! A timer based on timerfd, which wakes the thread once per expiry. For a long delay, tokio's own
+//! timer wakes the thread up to three times.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -26,12 +27,13 @@ impl Timer {
         Self::new().inspect(|timer| timer.set(Duration::ZERO, period))
     }
 
-    /// Waits for the next tick. Missed ones count as one. Cancel safe.
+    /// Waits for the next tick. Several missed ticks count as one tick. Cancel safe.
     pub(super) async fn tick(&self) {
         // This fails only while the runtime shuts down.
         while let Ok(mut ready) = self.0.readable().await {
             ready.clear_ready();
-            // The readiness may be that of an earlier setting.
+            // The readiness may be left over from before the timer was last set. Only a successful
+            // read proves that the timer has expired.
             if rustix::io::read(&self.0, &mut [0; 8]).is_ok() {
                 return;
             }
@@ -54,7 +56,7 @@ impl Timer {
         let [it_value, it_interval] = [delay.max(Duration::from_nanos(1)), period]
             .map(|time| time.try_into().unwrap_or_default());
         let times = Itimerspec { it_interval, it_value };
-        // It fails only for another kind of descriptor.
+        // This call can fail only if the descriptor is not a timer.
         let _ = time::timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &times);
     }
 }

@@ -33,7 +33,7 @@ use crate::process::error::Error;
 use crate::sys::sandbox;
 use crate::sys::udp::Paths;
 
-/// A worker is replaced once checks have found its watchdog expired for longer than this.
+/// How long the worker's watchdog may stay expired before the worker is replaced.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that each start or reload replaces as a unit.
@@ -44,23 +44,25 @@ pub(super) struct Generation {
     pub(super) sockets: Sockets,
 }
 
-/// What remains to be shut down after a change.
+/// The previous worker and overlay, which the caller must shut down after a configuration change.
 #[derive(Default)]
 pub(super) struct Replaced {
     pub(super) worker: Option<Child>,
-    /// The overlay under its old interface name, and its sockets, which stay open until it is removed.
+    /// The old overlay, if the interface name has changed. Its sockets stay open until it is
+    /// removed.
     pub(super) overlay: Option<(Reconciler, Sockets)>,
 }
 
 pub(super) struct Active {
-    /// `None` while it is being replaced. It is dropped first, because it has copies of all descriptors.
+    /// The serving worker; `None` while it is being replaced. This field comes first so that it is
+    /// dropped first, because the worker holds copies of all descriptors.
     worker: Option<Child>,
     overlay: ManagedOverlay,
     current: Generation,
     is_sidecar: bool,
     /// The worker's summary of its peers. Empty until packets can pass.
     summary: String,
-    /// True once packets could pass with this configuration.
+    /// True once the tunnel has become ready with this configuration.
     is_proven: bool,
     /// The first line of the reason why the last reload was refused.
     refusal: Option<String>,
@@ -68,12 +70,13 @@ pub(super) struct Active {
     unsaved: Option<String>,
     conflicts: Conflicts,
     scans: ScanSchedule,
-    /// Cached until the next reconciliation.
+    /// The conflicts with other interfaces' addresses and routes, cached until the next
+    /// reconciliation.
     route_conflicts: Option<RouteConflicts>,
     member: MemberWatch,
     exit: ExitWatch,
     exposure: Exposure,
-    /// True if the kernel has listed no sockets at the last poll.
+    /// True if the last poll could not get the list of sockets from the kernel.
     lacks_socket_list: bool,
 }
 
@@ -98,7 +101,8 @@ impl Active {
             lacks_socket_list: false,
         };
 
-        // An Alertmanager that listens before the interface exists has no join to wait for.
+        // Record the current listeners now, so that an Alertmanager that is already running is not
+        // taken for one that has just started and is joining its peers.
         active.poll_alertmanager();
         active
     }
@@ -256,7 +260,8 @@ impl Active {
         removed.len() as u64
     }
 
-    /// Adds time to the worker's silence, and kills it if it has timed out.
+    /// Adds `elapsed` to the time for which the worker has been unresponsive, and kills the worker
+    /// if that time exceeds the limit.
     pub(super) fn tick(&mut self, elapsed: Duration) {
         let Some(worker) = &mut self.worker else { return };
         worker.tick(elapsed);
@@ -266,13 +271,16 @@ impl Active {
         }
     }
 
-    /// Returns the time of the next check if an event will announce every urgent change; `None` if polls must find them.
+    /// Returns the time until which the parent may sleep, because any urgent change would wake it
+    /// with an event. Returns `None` if the parent must keep polling.
     pub(super) fn rests_until(&self) -> Option<Instant> {
         let is_up = self.overlay.status().is_up;
         let is_served =
             self.worker.as_ref().is_some_and(|worker| !worker.is_silent_for(Duration::ZERO));
 
-        // A start on the overlay is announced by the worker. One outside it is not, and `strict` must close its port.
+        // With `strict`, keep polling while no Alertmanager runs. The worker reports one that
+        // starts on the overlay. But nothing reports a start outside the overlay, where `strict`
+        // must block the gossip port.
         let may_stray = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
@@ -282,7 +290,8 @@ impl Active {
             .then(|| self.scans.next_scan())
     }
 
-    /// Follows the sockets of Alertmanager: declares the rules of `strict`, and tells the worker of a start or an exit.
+    /// Polls Alertmanager's sockets, updates the rules of `strict`, and tells the worker if
+    /// Alertmanager has started or exited.
     pub(super) fn poll_alertmanager(&mut self) {
         let polled = monotonic();
         let port = self.config().gossip_port();
@@ -312,7 +321,8 @@ impl Active {
         }
     }
 
-    /// Declares the rules of `strict` for these sockets, and schedules a scan if their warning has changed.
+    /// Updates the rules of `strict` for these sockets. Schedules a conflict scan if the warning
+    /// about an Alertmanager outside the overlay has changed.
     fn update_exposure(&mut self, observed: &NamespaceSockets) {
         let before = self.exposure.warning();
         if let Some(rules) = self.exposure.update(&self.current.config, self.is_sidecar, observed) {
@@ -369,7 +379,8 @@ impl Active {
         self.summary = summary;
     }
 
-    /// Reports to the service manager. A start ends when packets can pass, or no container needs the interface yet.
+    /// Reports the status to the service manager. hushwire counts as ready once the worker is
+    /// ready, and the overlay is up or only waits for a container.
     ///
     /// Returns true the first time that this configuration becomes ready.
     pub(super) fn report(&mut self, service: &mut Service, is_being_replaced: bool) -> bool {
@@ -446,7 +457,8 @@ impl Active {
     }
 }
 
-/// Lists the sockets of this network namespace. The next scan warns of a kernel that cannot.
+/// Lists the sockets of this network namespace; `None` if the kernel cannot list them. The next
+/// conflict scan warns of that failure.
 fn list_sockets(gossip_port: u16) -> Option<sockets::Sockets> {
     sockets::Sockets::list(gossip_port).ok()
 }

@@ -1,6 +1,7 @@
 //! Tells the worker when the local Alertmanager has gone, so that it sends the peers a leave message.
 //!
-//! Only a closed gossip port or a stopped container counts. What the parent cannot see is never taken for an exit.
+//! Only a closed gossip port or a stopped container counts as an exit. If the parent merely fails
+//! to list the sockets, it reports nothing.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,20 +12,23 @@ use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::channel::ToWorker;
 use crate::process::clock::monotonic;
 
-/// How long the polls go on after an exit. The worker repeats the leave after each, for 10 s.
+/// How long the parent keeps polling after Alertmanager's exit. For 10 s, the worker repeats the
+/// leave message after each poll.
 const REPEAT_PERIOD: Duration = Duration::from_secs(11);
 
 #[derive(Debug, Default)]
 pub(super) struct ExitWatch {
-    /// The last listeners that the gossip port had. Empty if it never had one: Alertmanager may be behind a NAT.
+    /// The socket cookies of the gossip port's most recent listeners. Empty if the port never had a
+    /// listener, as when Alertmanager is behind a NAT.
     listeners: Vec<u64>,
-    /// True if their launcher has turned the leave off.
+    /// True if this Alertmanager's launcher has turned the leave message off.
     is_turned_off: bool,
-    /// True if the present worker has been told of that.
+    /// True if the current worker has been sent the value of `is_turned_off`.
     has_told: bool,
-    /// True if the port had a UDP socket at the last poll. The kernel reports when that is closed.
+    /// True if the gossip port had a UDP socket at the last poll. The kernel notifies us when such
+    /// a socket closes, so no polling is needed then.
     has_udp: bool,
-    /// The first of the polls that have found the port closed.
+    /// The monotonic time of the first poll that found the port closed.
     closed_at: Option<Duration>,
 }
 
@@ -51,7 +55,8 @@ impl ExitWatch {
         let mut bound = sockets.udp.iter().map(|socket| socket.address.ip());
         self.has_udp = bound.any(|ip| ip == address.ip() || ip.is_unspecified());
 
-        // The kernel's list of all listeners can skip one while others change, so the UDP socket must be gone too.
+        // Require the UDP socket to be gone too. The kernel's list of TCP listeners can skip an
+        // entry while other listeners are opened or closed.
         let has_exited = listeners.is_empty() && !self.has_udp && !self.listeners.is_empty();
         self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled));
         if listeners.is_empty() {
@@ -72,13 +77,14 @@ impl ExitWatch {
         is_news.then_some(ToWorker::SendsLeave(!self.is_turned_off))
     }
 
-    /// Returns true if no event will announce the exit of a running member, or a leave is being repeated.
+    /// Returns true if the parent must keep polling: either no event would report the running
+    /// member's exit, or the leave message is still being repeated.
     pub(super) fn needs_polls(&self, is_running: bool) -> bool {
         is_running && !self.has_udp
             || self.closed_at.is_some_and(|at| monotonic() < at + REPEAT_PERIOD)
     }
 
-    /// Handles a new worker, which knows nothing.
+    /// Makes the next update tell the new worker whether to send the leave message.
     pub(super) fn worker_replaced(&mut self) {
         self.has_told = false;
     }

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The time after which a worker has ended the join to every unreachable peer.
+/// How long after its start Alertmanager counts as joining. By then, the worker has ended its
+/// connection attempts to all unreachable peers.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long stray gossip is reported. In a large cluster, Alertmanager probes each member only now and then.
+/// How long the warning stays after the last gossip to a member outside the overlay. Such gossip
+/// can be rare: in a large cluster, Alertmanager probes each member only now and then.
 const STRAY_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -28,7 +30,7 @@ impl MemberWatch {
 
         if is_new {
             self.last_start = Some(Instant::now());
-            // The stray gossip so far was its predecessor's.
+            // Forget the stray gossip so far, which the previous Alertmanager sent.
             self.strays = None;
             self.last_stray = None;
         }

@@ -1,7 +1,7 @@
 //! The prefixes that the firewall blocks outside the tunnel, although no machine in the configuration has them.
 //!
-//! Alertmanagers tell each other about members. So each of them also sends to machines that were removed from the local
-//! file, or are not in it yet.
+//! Alertmanagers learn about members from each other. So the local Alertmanager also sends to
+//! machines that were removed from the local configuration, or are not in it yet.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,12 +17,14 @@ use crate::health::warning::{Kind, Warning};
 use crate::overlay::foreign;
 use crate::process::join;
 
-/// How long the address of a removed machine stays routed into the interface. One failed probe is enough.
+/// How long the address of a removed machine stays routed into the interface. Alertmanager needs
+/// only one unanswered probe in that time to mark the member as failed.
 ///
-/// The route cannot stay for good: it hides those of other interfaces, for which the address is unblocked.
+/// The route must expire, because it hides any route of another interface to that address. We need
+/// to see such a route, to unblock the address.
 const ROUTE_TTL: Duration = Duration::from_secs(120);
 
-/// Keeps track of these prefixes while other interfaces come and go.
+/// Tracks the blocked prefixes while other interfaces come and go.
 pub(super) struct BlockedPrefixes {
     removed: Removed,
     /// When the last machine was removed, or hushwire started.
@@ -31,7 +33,7 @@ pub(super) struct BlockedPrefixes {
     interfaces: Vec<String>,
     /// The subnets of the overlay.
     networks: Vec<IpNet>,
-    /// The reason for each of those subnets that is not blocked.
+    /// A warning for each subnet in `networks` that is not blocked, with the reason.
     open: Vec<Warning>,
 }
 
@@ -63,7 +65,9 @@ impl BlockedPrefixes {
 
     /// Returns the addresses of removed machines that are routed into the interface, where the worker drops packets.
     ///
-    /// If the firewall drops a probe, sending it fails, and Alertmanager 0.25 keeps the member alive for good.
+    /// Without the route, the firewall would drop Alertmanager's probes, and the send call would
+    /// fail. Alertmanager 0.25 does not count that as an unanswered probe, and would list the
+    /// member as alive forever.
     pub(super) fn routed(&self) -> BTreeSet<IpNet> {
         let addresses = self.removed.addresses().iter().map(|address| IpNet::from(*address));
         if self.last_removal.elapsed() < ROUTE_TTL { addresses.collect() } else { BTreeSet::new() }

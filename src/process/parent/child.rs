@@ -28,19 +28,20 @@ pub(super) struct Child {
     /// The timer that a serving worker keeps postponing.
     watchdog: AsyncFd<OwnedFd>,
     silence: Silence,
-    /// The last state that was sent to it.
+    /// The last state that was sent to the worker.
     published: Option<State>,
 }
 
-/// The time without a sign of life, excluding time in which the parent did not run either.
+/// How long the worker has been unresponsive, excluding time in which the parent did not run
+/// either.
 #[derive(Debug, Default)]
 struct Silence(Duration);
 
 impl Silence {
     /// Adds the time between two checks.
     ///
-    /// After a pause of the entire machine, the parent may run before the worker. So no pause counts for more than one
-    /// interval.
+    /// Each call adds at most one check interval. After a pause of the entire machine, the parent
+    /// may run before the worker, and must not count the pause against the worker.
     fn add(&mut self, time: Duration) {
         self.0 += time.min(CHECK_INTERVAL);
     }
@@ -50,7 +51,7 @@ impl Silence {
         self.0 = Duration::ZERO;
     }
 
-    /// Returns true if there was none for longer than this time.
+    /// Returns true if the worker has been unresponsive for longer than `time`.
     fn exceeds(&self, time: Duration) -> bool {
         self.0 > time
     }
@@ -75,7 +76,8 @@ impl Child {
         // Only the parent talks to the service manager.
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
 
-        // It also exits by itself, unless it is suspended: then it would keep the control socket from the next hushwire.
+        // Have the kernel kill the worker when the parent exits. A worker normally exits by itself
+        // then, but a suspended worker would hold the control socket and block the next hushwire.
         let process = end_with_starter(&mut command).spawn()?;
         let worker = Self { process, link, watchdog, silence: Silence::default(), published: None };
 
@@ -106,7 +108,8 @@ impl Child {
         }
     }
 
-    /// Counts the time between two checks as silence, unless the watchdog is running.
+    /// Adds `elapsed` to the worker's unresponsive time if its watchdog has expired, and otherwise
+    /// resets that time.
     pub(super) fn tick(&mut self, elapsed: Duration) {
         if watchdog::has_expired(&self.watchdog) {
             self.silence.add(elapsed);
@@ -131,8 +134,8 @@ impl Child {
         }
     }
 
-    /// Sends a message. Returns false after an error, which is logged: a worker that does not read soon times out and
-    /// is replaced.
+    /// Sends a message. Logs an error and returns false if that fails. No further handling is
+    /// needed, because a worker that has stopped reading will time out and be replaced.
     pub(super) fn send(&self, message: &ToWorker, fds: &[BorrowedFd<'_>]) -> bool {
         let sent = self.link.send(message, fds);
         sent.inspect_err(|error| warn!(%error, "cannot send a message to the worker")).is_ok()

@@ -16,12 +16,12 @@ pub(super) struct ConfigSource {
     last_known_good: LastKnownGood,
     /// Present with `--watch`.
     watch: Option<Watch>,
-    /// The text of the file at the last poll, while the copy stands in for it.
+    /// The text of the file at the last poll. Used only while the last good copy is in service.
     polled: Option<String>,
 }
 
 impl ConfigSource {
-    /// `watch` locates the key files, if changes are to be detected.
+    /// Creates the source. With `--watch`, `watch` is the environment that locates the key files.
     pub(super) fn new(
         path: PathBuf,
         last_known_good: LastKnownGood,
@@ -74,7 +74,8 @@ impl ConfigSource {
             self.last_known_good.usable_path().display()
         );
 
-        // A machine may have been removed from the file since. A file that cannot be read revokes nobody.
+        // Revoke the copy's public keys that the invalid file no longer contains, because the
+        // operator may have removed a machine. If the file cannot be read, no key is revoked.
         let current = config::read(&self.path).unwrap_or_default();
         let revoked = loaded.for_all().keys_missing_in(&current);
         match revoked.len() {
@@ -90,7 +91,7 @@ impl ConfigSource {
 
     /// Returns the file if it is valid, and unchanged since the last call: an editor may not have finished writing.
     pub(super) fn poll_repaired(&mut self) -> Option<LoadedConfig> {
-        // The status already says that the file has errors.
+        // A read error needs no report: the status already says that the file has errors.
         let text = config::read(&self.path).ok()?;
         let is_stable = self.polled.replace(text.clone()).as_ref() == Some(&text);
         LoadedConfig::parse(text, &self.path).ok().filter(|_| is_stable)
@@ -104,7 +105,7 @@ impl ConfigSource {
 
         let fix = match (error.kind(), path.exists()) {
             (_, true) => "delete that file, or a start with an invalid file will use it",
-            // A container without a volume for the copy.
+            // This is normal in a container without a volume for the copy, so do not warn.
             (ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied, false) => {
                 info!("{problem}; a start with an invalid file will fail");
                 return None;

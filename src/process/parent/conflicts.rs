@@ -1,6 +1,7 @@
 //! Conflicts of the running overlay with other software on the host, which come and go.
 //!
-//! None is fatal: the overlay omits what conflicts. The log and `status` report them.
+//! No conflict is fatal: the overlay leaves out the conflicting part, and the log and `status`
+//! report the conflict.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,7 +14,8 @@ use crate::config::model::Config;
 use crate::health::warning::Warning;
 use crate::process::lasting::Lasting;
 
-/// Both lists must fit into one message to the worker.
+/// Limits for the warnings and the misrouted addresses, which must fit into one message to the
+/// worker.
 const MAX_CONFLICTS: usize = 20;
 const MAX_MISROUTED: usize = 500;
 
@@ -30,7 +32,7 @@ impl Conflicts {
     pub(super) fn update(&mut self, mut warnings: Vec<Warning>, misrouted: &[(IpAddr, String)]) {
         warnings.truncate(MAX_CONFLICTS);
         for new in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
-            // Every setup passes through these states.
+            // These two states occur briefly during a normal setup, so log them only at INFO.
             if *new == Warning::not_attached_yet() || new.is_port_on_host() {
                 info!("{}", new.text);
             } else {

@@ -1,6 +1,7 @@
-//! The container that has the interface, with Docker's network driver.
+//! Remembers which container has the interface when hushwire is Docker's network driver.
 //!
-//! It is stored in a file, so that a restarted hushwire finds it without querying Docker.
+//! The container is recorded in a file, so that a restarted hushwire finds it without querying
+//! Docker.
 
 use std::fs;
 use std::io;
@@ -21,7 +22,7 @@ pub(super) fn namespace(container: &Endpoint) -> PathBuf {
 
 /// Returns true if the container's namespace is a file directly in Docker's directory.
 ///
-/// It must not be `default` either, which is the machine's own namespace.
+/// Only hexadecimal names pass. That also excludes `default`, the machine's own namespace.
 pub(super) fn is_plain(container: &Endpoint) -> bool {
     let sandbox = &container.sandbox;
     !sandbox.is_empty() && sandbox.bytes().all(|byte| byte.is_ascii_hexdigit())
@@ -33,7 +34,8 @@ pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
     let text = file::read(Path::new(FILE), file::MAX_LEN).ok();
     let remembered = text.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_plain);
 
-    // hushwire 0.1 has no such file, and that of another version may be older than the interface.
+    // If the file and the interface disagree, trust the interface. hushwire 0.1 does not write the
+    // file, so the file may be missing or outdated.
     match tun.and_then(with_interface) {
         Some(found) if remembered.as_ref().is_none_or(|stored| stored.sandbox != found.sandbox) => {
             Some(found)
@@ -42,9 +44,11 @@ pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
     }
 }
 
-/// Returns the container whose namespace has an interface. Docker is not queried: it may be waiting for hushwire.
+/// Returns the container whose namespace holds `tun`. This does not query Docker, which may itself
+/// be waiting for hushwire.
 fn with_interface(tun: &Tun) -> Option<Endpoint> {
-    // A namespace that cannot be opened belongs to a container that has exited, and without Docker there is no directory.
+    // An error below means that there is no such container: either it has exited and its namespace
+    // is gone, or Docker is absent and so is its directory.
     let there = Namespace::from(tun.namespace().ok()?);
     let files = fs::read_dir(SANDBOXES).ok()?.flatten();
     let names = files.filter_map(|file| file.file_name().into_string().ok());

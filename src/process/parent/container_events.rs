@@ -1,6 +1,8 @@
-//! The changes in a container that end the parent's rest: of its routes, its firewall and its gossip port, and its exit.
+//! The events in a container that wake the parent: a change of its routes or firewall, the closing
+//! of its gossip port, and its exit.
 //!
-//! The sockets keep the container's network namespace alive, so they must not outlast its process.
+//! Our netlink sockets keep the container's network namespace alive, so they must be closed when
+//! the container's process exits.
 
 use std::os::fd::AsFd;
 
@@ -19,7 +21,8 @@ pub(super) struct ContainerEvents {
 }
 
 impl ContainerEvents {
-    /// Subscribes in the interface's namespace; `None` unless that belongs to a running process.
+    /// Subscribes to the events in the interface's namespace. Returns `None` unless the namespace
+    /// was selected by a process that is still running.
     pub(super) fn subscribe(reconciler: &Reconciler, gossip_port: u16) -> Option<Self> {
         let process = running_owner(reconciler)?;
         let (routes, tables, closed_ports) = reconciler.in_its_namespace(|| {
@@ -40,14 +43,14 @@ impl ContainerEvents {
         })
     }
 
-    /// Returns true if a new subscription would be the same.
+    /// Returns true if this subscription is still for the right process and gossip port.
     pub(super) fn is_current(&self, reconciler: &Reconciler, gossip_port: u16) -> bool {
         running_owner(reconciler) == Some(&self.process) && gossip_port == self.gossip_port
     }
 
     /// Discards the notifications. Returns true if there were any.
     pub(super) fn take(&self) -> bool {
-        // Not `||`, which would leave the notifications of the later ones.
+        // Use `|` to drain all three sources. `||` would stop at the first that has a notification.
         self.routes.take() | self.tables.take() | self.closed_ports.take()
     }
 

@@ -31,7 +31,8 @@ pub(super) struct ContainerWatcher {
 }
 
 impl ContainerWatcher {
-    /// Starts the helper for the container that `netns` names, and stops that of another one.
+    /// Starts a helper for the container that `netns` names, and stops any helper for another
+    /// container.
     pub(super) fn watch(&mut self, netns: Option<&Netns>) {
         let wanted = match netns {
             Some(Netns::Container(container)) => Some(container),
@@ -56,7 +57,8 @@ impl ContainerWatcher {
         }
     }
 
-    /// Waits until the container starts or stops; without one, forever. Returns `None` if the helper has exited.
+    /// Waits until the container starts or stops, or forever if no helper runs. Returns `None` if
+    /// the helper has exited.
     pub(super) async fn next(&self) -> Option<NetnsTarget> {
         match &self.helper {
             Some(helper) => helper.next().await,
@@ -171,7 +173,8 @@ mod tests {
         let target = |number| initial_target(Some(&Netns::Process(number)));
         assert_eq!(target(i32::MAX), NetnsTarget::Absent(engine::has_ended(i32::MAX)));
 
-        // htop lists threads like processes, but the kernel refuses their ids.
+        // A user may give a thread ID, because htop lists threads like processes. The kernel
+        // refuses to open it.
         let thread =
             std::thread::spawn(move || target(rustix::thread::gettid().as_raw_nonzero().get()));
         let NetnsTarget::Absent(reason) = thread.join().unwrap() else { panic!("it was opened") };

@@ -14,7 +14,8 @@ use crate::sys::tun::Tun;
 /// The MTU before the paths to the peers are known. It fits a path of 1500 bytes over IPv6.
 const INITIAL_MTU: u16 = 1420;
 
-/// Returns the overlay of a configuration. `mtu` is that of the paths to the peers, if it is known.
+/// Returns the overlay of a configuration. `mtu` is the interface MTU that fits the paths to the
+/// peers, if it is known.
 pub(crate) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
     Overlay {
         interface: config.interface.name.clone(),
@@ -48,13 +49,15 @@ pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNe
         .collect()
 }
 
-/// Returns the addresses that overlap with a configuration, of other interfaces that `include` selects by name and group.
+/// Returns the addresses of other interfaces that overlap with the configuration's addresses or
+/// routes. `include` selects the interfaces to consider, by name and group.
 pub(super) fn foreign_addresses(
     config: &Config,
     tun: Option<&Tun>,
     include: impl Fn(&str, u32) -> bool,
 ) -> Vec<UsedAddress> {
-    // Another program may have renamed our interface. A deleted interface has neither name nor address.
+    // Exclude our own interface by its current name too, because another program may have renamed
+    // it. If it was deleted, the lookup fails, but then it has no address to exclude.
     let current = tun.and_then(|tun| Tun::present_name(tun).ok());
     let networks: Vec<_> = routes(config).chain(config.interface.address.iter().copied()).collect();
 

@@ -20,7 +20,7 @@ const MAX_PROCESSES: usize = 64;
 /// The running processes.
 #[derive(Default)]
 pub(super) struct Resolvers {
-    /// Each with the deadline at which it is killed.
+    /// The running lookups, each with the deadline at which its process is killed.
     running: Vec<(Question, Instant)>,
     /// The process ID of the worker that sent the last request.
     worker: u32,
@@ -37,7 +37,7 @@ impl Resolvers {
             }
         }
 
-        // The worker waits for a response, so it gets one without a descriptor after an error.
+        // Respond even after an error, then without a descriptor, because the worker is waiting.
         let output = self.start(active, name);
         if let Err(error) = &output {
             warn!(%error, "cannot resolve the name of a peer");
@@ -56,7 +56,8 @@ impl Resolvers {
         };
 
         let now = Instant::now();
-        // Those that were killed may not have exited yet.
+        // Do not count processes past their deadline: they were killed, but may not have exited
+        // yet.
         if self.running.iter().filter(|(_, end)| *end > now).count() >= MAX_PROCESSES {
             return Err(io::Error::other("too many DNS lookups are pending"));
         }

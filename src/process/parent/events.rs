@@ -1,6 +1,8 @@
-//! The changes of the host that end the parent's rest: of routes, IPsec policies, files and the gossip port.
+//! The events on the host that wake the parent: changes of routes, IPsec policies and files, and
+//! the closing of the gossip port.
 //!
-//! An event only starts the next check. firewall_watch.rs watches the firewall, whose repair cannot wait for that.
+//! An event only schedules the next check. The firewall must be repaired without that delay, so
+//! firewall_watch.rs watches it separately.
 
 use std::future::pending;
 use std::path::Path;
@@ -21,13 +23,15 @@ pub(super) struct Events {
     lacks_watches: bool,
     /// `None` unless the overlay has an IPv6 address, and the host uses IPsec.
     ipsec: Option<Notifications>,
-    /// The gossip port, and the UDP sockets that are closed on it: one is Alertmanager's when it exits.
+    /// The gossip port, and notifications that a UDP socket on that port was closed, as happens
+    /// when Alertmanager exits.
     exits: Option<(u16, Notifications)>,
     container: Option<ContainerEvents>,
 }
 
 impl Events {
-    /// Subscribes to what does not depend on a configuration. Must run inside a tokio runtime.
+    /// Subscribes to the events that do not depend on the configuration. Must run inside a tokio
+    /// runtime.
     pub(super) fn new() -> Self {
         let files = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK);
         Self {
@@ -40,7 +44,8 @@ impl Events {
         }
     }
 
-    /// Subscribes to the rest, and discards old notifications. Call this before a check, so that none is missed.
+    /// Subscribes to the events that depend on the configuration, and discards old notifications.
+    /// Call this before a check, so that a change during the check is not missed.
     ///
     /// Returns true if an IPsec policy may have changed.
     pub(super) fn renew<'a>(
@@ -68,7 +73,8 @@ impl Events {
 
         self.lacks_watches = false;
         for file in files {
-            // After any other error, such as a missing directory, the periodic check finds the change.
+            // `NOSPC` means that the inotify limit is reached. Other errors, such as a missing
+            // directory, are ignored, because the periodic check finds the change.
             if self.watch(file) == Err(Errno::NOSPC) {
                 self.lacks_watches = true;
             }
@@ -77,7 +83,8 @@ impl Events {
         has_ipsec_changed
     }
 
-    /// Does the same for the container that has the interface. Returns true if something may have changed there.
+    /// Like [`Self::renew`], for the container that has the interface. Returns true if something
+    /// may have changed in that container.
     pub(super) fn renew_container(&mut self, reconciler: &Reconciler, gossip_port: u16) -> bool {
         match &self.container {
             Some(events) if events.is_current(reconciler, gossip_port) => events.take(),
@@ -90,12 +97,13 @@ impl Events {
 
     /// Returns true if changes in the interface's namespace cause events.
     ///
-    /// A namespace at a path is polled: nothing announces its deletion, which a socket in it would prevent.
+    /// A namespace that is given by a path must be polled. No event reports its deletion, and a
+    /// netlink socket inside it would keep it alive.
     pub(super) fn cover(&self, place: &NetnsTarget) -> bool {
         *place == NetnsTarget::Own || self.container.is_some()
     }
 
-    /// Watches a file, and the directory in which another one may replace it.
+    /// Watches a file, and also its directory, to notice when the file is replaced.
     fn watch(&self, file: &Path) -> Result<(), Errno> {
         let Some(inotify) = self.files.fd() else { return Ok(()) };
         let itself = WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::MOVE_SELF;
@@ -116,7 +124,7 @@ impl Events {
             }
         }
 
-        // Without all watches, the parent must poll instead of resting.
+        // If a file could not be watched, return at once, so that the parent keeps polling.
         if self.lacks_watches {
             return;
         }

@@ -9,7 +9,8 @@ use crate::config::strict::Strict;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay::Confined;
 
-/// The sockets of hushwire's own network namespace, and of the interface's if that is another one.
+/// The sockets in hushwire's own network namespace (`here`), and in the interface's namespace if
+/// that is a different one (`there`).
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct NamespaceSockets {
     pub(super) here: Sockets,
@@ -32,15 +33,17 @@ impl NamespaceSockets {
 pub(super) struct Exposure {
     /// The sockets for which the rules were last derived.
     observed: Option<NamespaceSockets>,
-    /// The cookies of the listeners that were there before hushwire.
+    /// The socket cookies of the listeners that already existed when hushwire started.
     earlier: Option<Vec<u64>>,
-    /// The cookies of the listeners that the host had while the member was on the overlay. They are other programs'.
+    /// The socket cookies of the host's listeners while the member was on the overlay. If one
+    /// remains after the member has gone, it belongs to another program.
     neighbours: Vec<u64>,
     here: Confinement,
     there: Confinement,
-    /// True if a member is expected, and the gossip port has a listener, but not on its overlay address alone.
+    /// True if the expected member does not listen on its overlay address, but something listens on
+    /// the gossip port at the wildcard address or another non-loopback address.
     is_member_replaced: bool,
-    /// The warning, if a gossip port is open outside the overlay instead.
+    /// The warning if the member is missing from the overlay, and a gossip port is open outside it.
     warning: Option<Warning>,
 }
 
@@ -110,7 +113,8 @@ impl Exposure {
         }
 
         if is_elsewhere {
-            // Docker holds the published port of a container that hushwire does not know.
+            // Look for a gossip port on the host too. Docker may have published it for an
+            // Alertmanager container that hushwire does not know.
             let mut on_host = strict::outside_overlays(&observed.here, config);
             on_host.retain(|socket| !self.neighbours.contains(&socket.cookie));
             return on_host.first().map(|socket| Warning::port_on_host(socket.address));
@@ -133,9 +137,11 @@ impl Exposure {
         self.warning.clone()
     }
 
-    /// Returns the warning if `strict` has lately refused gossip.
+    /// Like [`Self::warning`], for use when `strict` has recently refused gossip.
     pub(super) fn warning_after_refused_gossip(&self) -> Option<Warning> {
-        // Only refused gossip shows that `strict` cuts a cluster, or that a listener with TLS is Alertmanager.
+        // Refused gossip proves what the sockets alone cannot: that `strict` cuts the member off
+        // from a cluster, or that a TLS listener is an Alertmanager. So it justifies a stronger
+        // warning.
         let is_unexplained =
             self.warning.as_ref().is_none_or(|known| *known == Warning::not_attached_yet());
         if self.is_member_replaced && is_unexplained {

@@ -20,7 +20,8 @@ pub(super) struct LoadedConfig {
     problem: Option<String>,
     /// Public keys that the file no longer has. No peer may use them.
     revoked: Revoked,
-    /// The changes of `wg set` since this was read, for the next worker. The parent does not read the file.
+    /// A memory file in which a worker saves the changes of `wg set` for the next worker. The
+    /// changes last until the next reload. The parent never reads this file.
     settings: OnceCell<OwnedFd>,
     hash: u64,
     /// The Unix time at which it was read.
@@ -57,12 +58,13 @@ impl LoadedConfig {
         &self.text
     }
 
-    /// Returns the paths of the key files, unless they are credentials.
+    /// Returns the paths of the key files as configured. Copies in systemd's credentials directory
+    /// are not included.
     pub(super) fn key_files(&self) -> &[PathBuf] {
         &self.key_files
     }
 
-    /// Returns why the file is not in use, if this is its fallback.
+    /// Returns why the configuration file is not in use, if this is the last good copy.
     pub(super) fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
@@ -97,8 +99,9 @@ impl LoadedConfig {
     /// Returns the configuration of the machine with this `[[peer]]` block.
     pub(super) fn for_block(&self, block: Option<usize>) -> Config {
         let mut config = self.config.clone().for_block(block);
-        // The worker has just read this file too, and refers to an endpoint by its position. `hushwire check` warns of
-        // an invalid one.
+        // Add the endpoints from the site file, as the worker has just done. Both lists must match,
+        // because the worker refers to an endpoint by its index. An invalid site file is ignored
+        // here; `hushwire check` warns of it.
         if let (Some(_), Ok(Some(site))) = (block, Site::read(&config.path)) {
             site.add_services(&mut config);
         }

@@ -39,12 +39,13 @@ pub(super) struct ManagedOverlay {
     reconciler: Reconciler,
     container: Option<Endpoint>,
     status: OverlayStatus,
-    /// The present reason why the interface waits for its container.
+    /// Tracks how long the interface has been waiting for its container for the same reason.
     waiting: Lasting,
 }
 
 impl ManagedOverlay {
-    /// `tun` is the interface of a previous hushwire.
+    /// Creates the overlay's state. `tun` is the interface that a previous hushwire has left, if
+    /// any.
     pub(super) fn new(
         Declaration { overlay, target, container }: Declaration,
         tun: Option<Tun>,
@@ -70,7 +71,8 @@ impl ManagedOverlay {
         &self.status
     }
 
-    /// Corrects the host where it differs from the declaration, and passes a new TUN on.
+    /// Corrects the host where it differs from the declaration. If that creates a new TUN, sends it
+    /// to the worker and the service manager.
     pub(super) fn reconcile(&mut self, service: &Service, worker: Option<&Child>) -> Pass {
         let mut state = self.reconciler.apply();
         if let State::Down(overlay::Error::Namespace { error, .. }) = &state
@@ -143,7 +145,8 @@ impl ManagedOverlay {
     /// An interface with a new name comes up beside the old one, whose reconciler is returned for removal.
     ///
     /// # Errors
-    /// That of `commit`; or, in a reload, the new overlay cannot come up although the current one can.
+    /// Fails if `commit` fails. A reload also fails if the new overlay cannot come up although the
+    /// current overlay can.
     pub(super) fn change(
         &mut self,
         Declaration { overlay: wanted, target, container }: Declaration,
@@ -166,7 +169,8 @@ impl ManagedOverlay {
             }
             None
         } else {
-            // Create the interface first: its name may be taken, and the firewall would interrupt the current overlay.
+            // Create the interface before the firewall table. If the name is taken, we then fail
+            // before the new table has interrupted the current overlay.
             let tun = match overlay::make_bare(&wanted.interface, wanted.mtu) {
                 Err(error) if must_work => return Err(Error::Overlay(error)),
                 // The reconciler tries again, and reports the error.

@@ -10,9 +10,10 @@
 //! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`] through [`Startup`] to
 //! [`Active`]. The parent never reads a key, or any input from a peer or the control socket.
 //!
-//! A check compares the host with what is declared. It runs twice a second while something is wrong or under way.
-//! Otherwise the parent rests, and checks only after one of its [`Events`] or a status request, and every 5 s. Most of
-//! those periodic checks read only what has no event, such as Alertmanager's listeners, and skip the overlay.
+//! A *check* compares the host with the declared state. It runs twice a second while something is
+//! wrong or in progress. Otherwise the parent *rests*: it checks only every 5 s, and after one of
+//! its [`Events`] or a status request. Most of the periodic checks skip the overlay, and read only
+//! state for which the kernel sends no events, such as Alertmanager's listeners.
 
 mod active;
 mod alertmanager_exit;
@@ -88,7 +89,8 @@ use state_dir::outage_file::OutageFile;
 
 /// Interval between checks of the overlay and the workers, unless the parent rests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The time after which a check reconciles the overlay without an event. Some settings of the interface have none.
+/// How often the overlay is reconciled even without an event, because some settings of the
+/// interface can change without causing one.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which an invalid file is read again, and failed writes are retried.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
@@ -99,7 +101,8 @@ const LINGER_TIME: Duration = Duration::from_secs(2);
 /// Capabilities for interfaces, addresses, routes and the firewall, and for a port below 1024.
 const BASE_CAPABILITIES: CapabilitySet =
     CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE);
-/// Capabilities to enter another network namespace, and to find that of another user's process.
+/// Capabilities to enter another network namespace, and to open the namespace of another user's
+/// process.
 const NETNS_CAPABILITIES: CapabilitySet = CapabilitySet::SYS_ADMIN.union(CapabilitySet::SYS_PTRACE);
 
 /// The response to Docker if systemd holds the driver's socket, but hushwire does not run as the driver.
@@ -162,7 +165,7 @@ pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(
 /// Returns the capabilities needed for an interface in another network namespace.
 ///
 /// # Errors
-/// One of them is not among the given ones.
+/// Fails if `given` lacks a needed capability.
 pub(crate) fn netns_capabilities(
     config: &Config,
     given: &[String],
@@ -180,10 +183,11 @@ pub(crate) fn netns_capabilities(
     }
 }
 
-/// Briefly serves Docker the reason why hushwire cannot start. Otherwise Docker would hang on systemd's socket.
+/// Answers Docker's requests for a moment with the reason why hushwire cannot start. Otherwise
+/// Docker would hang on the socket, which systemd keeps open.
 async fn refuse_docker(socket: OwnedFd, error: &Error) {
-    // This process is about to exit, and must not read untrusted input with the parent's capabilities.
-    // If this fails too, the error to report is still that of the start.
+    // Drop all capabilities before reading untrusted input; the process is about to exit anyway.
+    // Errors are ignored here, because the caller reports the original startup error.
     if sandbox::drop_rights(CapabilitySet::empty()).is_ok()
         && let Ok(socket) = inherit::listener(socket)
     {
@@ -216,7 +220,7 @@ struct Parent {
     next_check: Instant,
     next_repair: Instant,
     last_reconcile: Instant,
-    /// True if the file of the membership was found or made correct since then.
+    /// True if the membership file has been written or verified since the last reconciliation.
     is_membership_published: bool,
     status: ParentStatus,
 }
@@ -255,14 +259,16 @@ impl Parent {
     async fn run(&mut self) -> Result<(), Error> {
         let mut signals = Signals::listen()?;
         let mut firewall = FirewallWatch::new();
-        // The worker watches too, but a sidecar that waits for a fix has none.
+        // Detect the exit of the container whose namespace we share. The worker does that too, but
+        // a sidecar has no worker while it waits for a failed start to be fixed.
         let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
         let timer = Timer::new()?;
         let mut exit_at = None;
 
         self.start()?;
         loop {
-            // Publish before the next event, so that a status request sees all earlier ones.
+            // Publish the state before handling the next event, so that a status request reflects
+            // all earlier events.
             if let Some(active) = &mut self.active {
                 active.publish(&self.status);
             }
@@ -333,7 +339,8 @@ impl Parent {
         active.rests_until()
     }
 
-    /// Stops the worker, which leaves its buffered gossip to the next start. That may have a new key, which the file lists.
+    /// Stops the worker, which encrypts its buffered gossip for the next start. That start may use
+    /// a new key, so the worker is first sent this machine's public keys from the current file.
     async fn stop_worker(&mut self) {
         let Some(active) = &mut self.active else { return };
 
@@ -351,7 +358,8 @@ impl Parent {
         }
     }
 
-    /// Returns true if Alertmanager may be stopping too. A container engine stops its containers in no order.
+    /// Returns true if the tunnel should stay up briefly after SIGTERM, because Alertmanager may be
+    /// stopping too. A container engine stops its containers in no particular order.
     fn must_linger(&self) -> bool {
         self.is_watching && self.active.as_ref().is_some_and(Active::has_member)
     }
@@ -400,13 +408,14 @@ impl Parent {
     /// Starts a worker with the last good configuration if the file is at fault. Otherwise returns the error.
     fn start_fallback(&mut self, error: Error) -> Result<(), Error> {
         match self.source.fallback(&error) {
-            // If the copy fails too, the operator still has to fix the file.
+            // If the last good copy fails too, report the file's error, which is the one to fix.
             Some(loaded) => self.spawn(Attempt::requested(loaded)).map_err(|_| error),
             None => Err(error),
         }
     }
 
-    /// Returns the error of a start, unless this process waits for a fix.
+    /// Handles a failed start: schedules a retry if `waits_for_fix` is set, and otherwise returns
+    /// the error.
     fn give_up(&mut self, error: Error) -> Result<(), Error> {
         if !self.waits_for_fix {
             return Err(error);
@@ -433,7 +442,7 @@ impl Parent {
             }
             FromWorker::Machine(block) => self.on_keys_read(block).await?,
             FromWorker::Refused(errors) => self.startup.set_refusal(errors),
-            // Accepted only from the worker that serves.
+            // All other messages are accepted only from the active worker.
             _ => {}
         }
         Ok(())
@@ -546,7 +555,8 @@ impl Parent {
         let declaration = Declaration { overlay, target, container };
 
         let Some(active) = &mut self.active else {
-            // The stored interface may have an old name. In a container, Docker has chosen it.
+            // Reuse the stored TUN only if it has the configured name. With the network driver, any
+            // name is fine, because Docker renames the interface in the container.
             let tun = self
                 .stored_tun
                 .take()
@@ -616,10 +626,12 @@ impl Parent {
             warn!(%error, "cannot remove rules and routes of hushwire 0.1");
         }
 
-        // The table that protects the addresses of an invalid file has no interface name.
+        // Remove the table that was installed to protect the addresses in an invalid configuration
+        // file. It uses the empty string as its interface name.
         overlay::remove_firewall("", target);
 
-        // Without a last good configuration, the interface has had no other name.
+        // If the last good configuration has a different interface name, remove that interface's
+        // table too.
         if let Ok(previous) = config::interface_name(self.source.last_known_good().path())
             && previous != active.config().interface.name
         {
@@ -635,8 +647,9 @@ impl Parent {
         self.is_membership_published = published.is_ok();
 
         if published.is_err() {
-            // Without the file, the launcher reads the configuration. An outdated one would mislead it.
-            // If this fails too, it has the same cause as the error that is returned.
+            // Remove the outdated file, which would mislead the launcher. Without the file, the
+            // launcher reads the configuration. A failure to remove it has the same cause as the
+            // error that we return.
             let _ = std::fs::remove_file(&path);
         }
         published
@@ -755,7 +768,7 @@ impl Parent {
         }
 
         if !self.is_membership_published {
-            // Its first failure was logged.
+            // Ignore the error: `activate` logs it if the state directory is not writable.
             let _ = self.publish_membership();
         }
     }
@@ -805,16 +818,17 @@ impl Parent {
                 sockets::send_tcp(worker, number, is_ipv4, fwmark);
             }
             FromWorker::Count => {
-                // Check after the response: another program can hold the kernel's lock on routes for seconds.
+                // Only schedule a check, and respond first. The check could block, because another
+                // program can hold the kernel's routing lock for seconds.
                 self.has_news = true;
                 let reconciler = active.overlay().reconciler();
-                // A table that is missing has no counts, and that check reinstalls it.
+                // If the table is missing, report zero. The scheduled check reinstalls the table.
                 let refused = reconciler.refused().unwrap_or_default();
                 active.send(&ToWorker::Counted(refused, reconciler.strays()));
             }
             FromWorker::Reload => self.reload(),
             FromWorker::Docker(container) => self.on_docker_request(container.as_ref()),
-            // Accepted only once, before the worker had a socket.
+            // These messages are accepted only from a starting worker, which has no socket yet.
             FromWorker::PublicKey(_) | FromWorker::Machine(_) | FromWorker::Refused(_) => {}
         }
     }
@@ -850,7 +864,9 @@ impl Parent {
         };
         self.container_watcher.on_report();
 
-        // A Docker that is stopping never reports the exit, and the new target forgets the process that shows it.
+        // Poll for Alertmanager's exit before changing the target. While Docker itself is stopping,
+        // it does not report the container's exit, and only the old target's process descriptor
+        // shows it.
         active.poll_alertmanager();
 
         let is_running = matches!(target, NetnsTarget::Of(..));

@@ -16,12 +16,14 @@ const DOCKER_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 pub(super) struct OverlayStatus {
     pub(super) is_up: bool,
-    /// The reason if it is not up, and what to do. It appears in `status`, the log and systemd's status line.
+    /// Why the overlay is not up, and what to do. This text appears in `status`, the log and
+    /// systemd's status line.
     pub(super) detail: String,
     /// The declared addresses that the interface cannot have.
     pub(super) missing: Vec<IpNet>,
     pub(super) poll_interval: Duration,
-    /// True if the service manager need not wait for more: the overlay is up, or waits for a container.
+    /// True if hushwire may report readiness to the service manager: the overlay is up, or waits
+    /// for a container.
     pub(super) can_end_start: bool,
 }
 
@@ -44,7 +46,8 @@ impl OverlayStatus {
                 false,
             ),
             State::Waiting(Some(reason)) => (format!("detached: {reason}"), CHECK_INTERVAL, true),
-            // A container can start after hushwire, and its namespace is missing until then.
+            // An error in another namespace does not delay readiness: the container may start after
+            // hushwire, and its namespace is missing until then.
             State::Down(error) => {
                 (error.to_string(), RETRY_INTERVAL, *reconciler.place() != NetnsTarget::Own)
             }

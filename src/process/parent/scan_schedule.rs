@@ -1,4 +1,5 @@
-//! When the parent next scans the host for conflicts. At rest, that is also the time of its next check.
+//! Schedules the parent's scans of the host for conflicts. An idle parent sleeps until the next
+//! scan is due.
 
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ mod tests {
     #[test]
     fn changes_of_the_host_shorten_the_scan_interval_but_do_not_remove_it() {
         let scanned_at = |time| ScanSchedule { last_scan: Some(time), ..ScanSchedule::default() };
-        // In the future, so that a busy machine cannot make it due.
+        // Put the last scan in the future, so that the next scan cannot become due on a slow
+        // machine.
         let mut fresh = scanned_at(Instant::now() + Duration::from_secs(3600));
         let mut old = scanned_at(Instant::now() - BUSY_SCAN_INTERVAL);
         fresh.on_host_change();

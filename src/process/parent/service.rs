@@ -19,7 +19,7 @@ pub struct ServiceEnvironment {
     pub notify_socket: Option<OsString>,
     /// `$WATCHDOG_USEC`: the maximum time between two watchdog pings, in microseconds.
     pub watchdog_usec: Option<String>,
-    /// `$WATCHDOG_PID`: the process that must send them; ours if it is not set.
+    /// `$WATCHDOG_PID`: the process that must send the watchdog pings. The default is this process.
     pub watchdog_pid: Option<String>,
     /// `$LISTEN_FDS`: the number of passed descriptors.
     pub listen_fds: Option<String>,
@@ -35,7 +35,7 @@ pub struct Service {
     notifier: Option<Notifier>,
     /// The longest interval of watchdog pings: a quarter of the timeout.
     watchdog: Option<Duration>,
-    /// Descriptors that it has stored for this start.
+    /// The descriptors that the service manager has passed to this process, with their names.
     stored: Vec<(String, OwnedFd)>,
     phase: Phase,
     status: String,
@@ -87,7 +87,8 @@ impl Service {
     /// Returns a copy of a stored descriptor, which stays in the list.
     pub fn copy_stored(&self, name: &str) -> Option<OwnedFd> {
         let (_, stored) = self.stored.iter().find(|(stored, _)| stored == name)?;
-        // This fails only without free descriptors, which the start reports next.
+        // Cloning fails only if the process is out of descriptors. The start then fails too, and
+        // reports that error.
         stored.try_clone().ok()
     }
 
@@ -108,7 +109,7 @@ impl Service {
         }
     }
 
-    /// Reports readiness, or only the status line once started.
+    /// Reports readiness during startup. After startup, it only updates the status line.
     pub fn ready(&mut self, status: String) {
         match self.phase {
             Phase::Starting => self.end(status),

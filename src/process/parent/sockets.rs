@@ -36,7 +36,8 @@ pub(in crate::process) type Listener = (SocketFile, UnixListener);
 #[derive(Clone)]
 pub(super) struct Sockets {
     udp: Rc<Udp>,
-    /// Why `udp` is not bound to the configured port. Only the network driver continues in that case.
+    /// Why `udp` is not bound to the configured port. hushwire runs on another port only if it is
+    /// Docker's network driver.
     port_problem: Option<String>,
     control: Rc<Listener>,
     docker: Option<Rc<Listener>>,
@@ -58,7 +59,8 @@ impl Sockets {
         present: Option<(&Config, &Sockets)>,
         service: &mut Service,
     ) -> Result<Self, Error> {
-        // Do not wait during a reload: the parent must check the overlay and the worker.
+        // Wait for a port in use only at the first start. During a reload, waiting would keep the
+        // parent from checking the overlay and the worker.
         let time = if present.is_none() { PREDECESSOR_TIMEOUT } else { Duration::ZERO };
         let (metrics, metrics_problem) = bind_metrics(config, present, time).await?;
 
@@ -94,7 +96,8 @@ impl Sockets {
         }
 
         if let Err(error) = self.set_fwmark(wanted) {
-            // The socket that has refused the new mark may refuse the old one too, but it still has that.
+            // Roll back, and ignore errors: a socket that refused the new mark still has the old
+            // mark.
             let _ = self.set_fwmark(present);
             return Err(Error::Underlay(error));
         }
@@ -137,7 +140,8 @@ impl Sockets {
                     restored.push(file.path().to_owned());
                     *present = Rc::new((file, listener));
                 }
-                // systemd created the directory for the service's user, which cannot recreate it.
+                // systemd creates the socket's directory. If it was removed, the service's user
+                // lacks the permission to recreate it.
                 Err(BindError::System(path, error))
                     if error.kind() == io::ErrorKind::PermissionDenied =>
                 {
@@ -242,7 +246,7 @@ impl Sockets {
 pub(super) fn send_tcp(worker: &Child, number: usize, is_ipv4: bool, fwmark: u32) {
     let family = if is_ipv4 { Family::V4 } else { Family::V6 };
     let socket = tcp::open(family, fwmark);
-    // A machine without IPv6 may have an IPv6 peer, and the worker retries twice a second.
+    // Log only at DEBUG: on a machine without IPv6, this fails twice a second for an IPv6 peer.
     let socket = socket.inspect_err(|error| debug!(%error, "cannot open a TCP socket")).ok();
     let fds: Vec<_> = socket.iter().map(AsFd::as_fd).collect();
     worker.send(&ToWorker::Tcp(number), &fds);
@@ -275,10 +279,12 @@ async fn open_udp(
         return Ok((present.udp.clone(), None));
     }
 
-    // A reload to a port that another program has changes nothing.
+    // A temporary port is acceptable at the first start, or if we already use one. Any other reload
+    // to a port that is in use must fail and change nothing.
     let may_wait = present.is_none_or(|present| present.port_problem.is_some());
     match bind_underlay(service, wanted.listen_port, wanted.fwmark, time).await {
-        // To start, a container needs only its address, not a working tunnel.
+        // As Docker's network driver, continue on a temporary port, so that the container can
+        // start. It needs only its address for that, not a working tunnel.
         Err(Error::Underlay(error)) if config.docker_plugin && may_wait && is_in_use(&error) => {
             let other = Udp::bind(0, wanted.fwmark).map_err(Error::Underlay)?;
             let problem = format!("other machines cannot reach this one yet: {error}");
@@ -300,7 +306,8 @@ fn open_docker(
     };
 
     Ok(match existing {
-        // Docker waits on this socket even if the running hushwire is not the driver.
+        // Keep a socket from systemd even if we are not the driver, because Docker would otherwise
+        // wait on it for a response.
         Some(docker) if config.docker_plugin || docker.0.is_of_manager() => Some(docker),
         _ if !config.docker_plugin => None,
         _ => Some(Rc::new(driver::listen().map_err(Error::Driver)?)),
@@ -355,7 +362,8 @@ async fn bind_underlay(
 
 /// Returns the metrics socket, or the reason why there is none yet.
 ///
-/// Gossip does not depend on it, so only a reload to an address that this machine cannot bind fails.
+/// Gossip does not depend on metrics, so a failure to bind is normally just a warning. It is an
+/// error only if a reload changes the address, and the cause is not a port in use.
 async fn bind_metrics(
     config: &Config,
     present: Option<(&Config, &Sockets)>,

@@ -16,7 +16,8 @@ use crate::process::error::Error;
 
 /// Time for a new worker to read its keys. The service manager waits for 10 s.
 const START_TIMEOUT: Duration = Duration::from_secs(8);
-/// How long a first start waits for a port or socket in use. With the first and last attempt, it stays below 10 s.
+/// How long a first start keeps retrying while its port or socket is in use. Including the first
+/// and last attempts, the start stays within the service manager's timeout of 10 s.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Minimum interval between replacements of crashed workers.
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +28,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(super) struct Attempt {
     pub(super) loaded: Rc<LoadedConfig>,
-    /// True if nobody has requested it: it tests whether an invalid file was fixed.
+    /// True if nobody has requested this attempt, and the parent is only testing whether an invalid
+    /// file was fixed.
     pub(super) is_speculative: bool,
 }
 
@@ -52,7 +54,8 @@ struct Starting {
 pub(super) struct Startup {
     config_path: PathBuf,
     log_level: Option<String>,
-    /// The last endpoints of the peers, for the next worker. The parent does not read the file.
+    /// A memory file in which a worker saves the peers' last endpoints for the next worker. The
+    /// parent never reads this file.
     endpoints: OwnedFd,
     starting: Option<Starting>,
     /// A first start that waits because another process has its port or socket.
@@ -125,7 +128,8 @@ impl Startup {
         self.starting = None;
     }
 
-    /// Adds time to the silence of the worker that is starting. Returns true if it has timed out.
+    /// Adds `elapsed` to the time that the starting worker has taken. Returns true if it has timed
+    /// out.
     pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
         let Some(Starting { worker, .. }) = &mut self.starting else { return false };
         worker.tick(elapsed);

@@ -1,6 +1,7 @@
 //! Detects changes to the configuration file, the site file and the key files, for `hushwire up --watch`.
 //!
-//! It compares their metadata at each check. That follows the symbolic links which the kubelet swaps, and reads no key.
+//! Each check compares the files' metadata, so no key is read. Symbolic links are followed, which
+//! detects an update that the kubelet makes by swapping a link.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ type Fingerprint = Vec<Option<Version>>;
 struct Version {
     inode: u64,
     size: u64,
-    /// Seconds and nanoseconds.
+    /// The file's ctime, in seconds and nanoseconds.
     changed: (i64, i64),
 }
 

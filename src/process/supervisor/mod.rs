@@ -31,23 +31,26 @@ use tunnel::Tunnel;
 const RARE_SIGNALS: [Signal; 5] =
     [Signal::ABORT, Signal::ALARM, Signal::CONT, Signal::POWER, Signal::WINCH];
 
-/// How long the tunnel outlives a clean exit, to send Alertmanager's last packets.
+/// How long the tunnel keeps running after Alertmanager's clean exit, to send its last packets.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
-/// How long the tunnel outlives a crash, to notice it and send the leave message.
+/// How long the tunnel keeps running after Alertmanager's crash, to notice the crash and send the
+/// leave message.
 const LEAVE_TIME: Duration = Duration::from_secs(1);
 /// How long the tunnel may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The wait for a signal if no timer is running.
 const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
 
-/// Runs both commands, and exits with Alertmanager's status. `lock` is in the state directory.
+/// Runs the tunnel and the launcher, and exits with Alertmanager's status. `lock` is the path of
+/// the lock file in the state directory.
 ///
 /// Returns only if the launcher cannot be started. No tunnel has run in that case.
 pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Result<Infallible> {
     spawn::keep_exit_statuses();
     let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS).chain(RARE_SIGNALS))?;
     spawn::supervise(signals.unblock_in(&mut up));
-    // The launcher inherits the signals that it handles as blocked, so an early SIGHUP cannot kill it.
+    // Unblock only the rare signals for the launcher. The signals that it handles itself stay
+    // blocked, so an early SIGHUP cannot kill it.
     spawn::supervise(Blocked::new(RARE_SIGNALS)?.unblock_in(&mut launcher));
 
     let member = Pid::from_child(&launcher.spawn()?);
@@ -59,7 +62,7 @@ pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Re
 
 struct Supervisor {
     signals: Blocked,
-    /// The launcher, and after its exec Alertmanager.
+    /// The launcher's process, which becomes Alertmanager by exec.
     member: Pid,
     tunnel: Tunnel,
 }
@@ -77,8 +80,9 @@ impl Supervisor {
 
             while let Some((pid, status)) = reap() {
                 if pid == self.member {
-                    // A shell without `exec` exits alone, and Alertmanager would keep its ports.
-                    // Otherwise the group is empty, and this call fails.
+                    // Stop the rest of the process group. If a shell started Alertmanager without
+                    // `exec`, only the shell has exited, and Alertmanager still holds its ports.
+                    // Normally the group is empty, and this call fails harmlessly.
                     let _ = kill_process_group(self.member, Signal::TERM);
                     return status;
                 }
@@ -102,7 +106,8 @@ impl Supervisor {
             return;
         }
 
-        // After SIGTERM, `up --watch` may linger. Signals to our own, unreaped child cannot fail.
+        // Send SIGINT, because `up --watch` may delay its exit after SIGTERM. Signalling our own,
+        // unreaped child cannot fail.
         let _ = kill_process(tunnel, Signal::INT);
         if !self.exits_within(tunnel, STOP_TIMEOUT) {
             let _ = kill_process(tunnel, Signal::KILL);

@@ -22,12 +22,12 @@ pub(super) struct StateLock {
 impl StateLock {
     /// Creates the lock file, and the state directory with a mode that lets the launcher read it.
     ///
-    /// In an image without `/var`, the tunnel would otherwise create that for its control socket,
-    /// and only root could enter it.
+    /// In an image without `/var`, the tunnel would otherwise create `/var` for its control socket,
+    /// with a mode that lets only root enter it.
     pub(super) fn open(path: &Path) -> Self {
         let directory = path.parent().unwrap_or(path);
         let mut options = File::options();
-        // Any user who can open the file could hold the lock.
+        // Restrict the file to its owner, because any user who can open it could hold the lock.
         options.append(true).create(true).mode(0o600);
         options.custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
 

@@ -30,15 +30,17 @@ impl LastKnownGood {
         &self.0
     }
 
-    /// Returns the path to show an operator, of a file that every version reads as the original.
+    /// Returns the path of the copy to show to an operator. This prefers the verbatim copy, in
+    /// which `strict` is not commented out.
     pub(crate) fn usable_path(&self) -> PathBuf {
         let verbatim = self.verbatim_path();
-        // Version 0.4 updates only the other copy.
+        // The verbatim copy may be outdated, because version 0.4 updates only the main copy.
         let is_current = self.read().is_some_and(|text| has_text(&verbatim, &text));
         if is_current { verbatim } else { self.0.clone() }
     }
 
-    /// Returns the path of the second copy, which exists if the first hides a key from version 0.3.
+    /// Returns the path of the verbatim copy. That copy exists only if the main copy has `strict`
+    /// commented out, so that version 0.3 can read it.
     fn verbatim_path(&self) -> PathBuf {
         let mut path = self.0.clone();
         path.as_mut_os_string().push(".verbatim");
@@ -47,7 +49,7 @@ impl LastKnownGood {
 
     /// Returns the last good configuration, if there is one.
     pub fn read(&self) -> Option<String> {
-        // A copy that cannot be read is as good as none. The next configuration that works replaces it.
+        // Treat an unreadable copy as missing. The next configuration that works replaces it.
         let text = file::read(&self.0, file::MAX_LEN).ok()?;
         str::from_utf8(&text).ok().map(strict::reveal)
     }
@@ -59,12 +61,14 @@ impl LastKnownGood {
     pub fn write(&self, text: &str) -> io::Result<()> {
         let hidden = strict::hide(text);
 
-        // Without the second copy, operators are pointed to the first, which this version reads in full.
+        // Failing to write the verbatim copy is not an error. Operators are then pointed to the
+        // main copy, from which this version restores `strict`.
         let verbatim = self.verbatim_path();
         let has_verbatim =
             hidden != text && (has_text(&verbatim, text) || replace(&verbatim, text).is_ok());
         if !has_verbatim {
-            // Usually there is none, and `usable_path` ignores an outdated one.
+            // Ignore errors: the file usually does not exist, and `usable_path` ignores it if it is
+            // outdated.
             let _ = fs::remove_file(&verbatim);
         }
 
@@ -78,7 +82,8 @@ impl LastKnownGood {
             return Ok(());
         }
 
-        // That copy must not stay: it may contain the key of a removed machine. The caller warns if it does.
+        // Delete the older copy, because it may contain the key of a removed machine. The caller
+        // warns if the file is still there.
         let _ = fs::remove_file(&self.0);
         Err(error)
     }
@@ -93,7 +98,8 @@ fn has_text(path: &Path, text: &str) -> bool {
 /// # Errors
 /// Fails if the directory is not writable, or the disk is full. The file is then unchanged.
 pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    // The file contains no secret, and the boot unit reads it as another user.
+    // Make the file world-readable: it contains no secret, and the boot unit reads it as another
+    // user.
     file::replace(path, text.as_bytes(), 0o644)
 }
 
@@ -102,7 +108,8 @@ fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let file = fs::File::options().write(true).open(path)?;
     let Some((first, rest)) = text.split_first() else { return file.set_len(0) };
 
-    // This byte makes the file invalid TOML, so that a crash leaves no partial configuration to load.
+    // Put a NUL at the start until the rest is written. That makes the file invalid TOML, so a
+    // crash leaves no partial configuration that could be loaded.
     file.write_all_at(b"\0", 0)?;
     file.sync_data()?;
 

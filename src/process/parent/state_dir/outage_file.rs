@@ -1,6 +1,7 @@
 //! The file of the outage log, beside the last good configuration.
 //!
-//! The worker writes it, but may not open it. The parent adds the time at which hushwire stops, and reads nothing.
+//! The worker writes the log, but its sandbox cannot open files, so the parent opens it. The parent
+//! only records when hushwire stops or replaces the worker, and never reads the log.
 
 use std::fs::{self, File};
 use std::io;
@@ -26,8 +27,8 @@ impl OutageFile {
         Self { path: last_known_good.path().with_extension("record"), file: None }
     }
 
-    /// Returns the file for the next worker. Where none can be created, as in a container without a volume, it is in memory,
-    /// and lasts as long as this process.
+    /// Returns the log file for the next worker. If it cannot be created, as in a container without
+    /// a volume, this returns a memory file, which lasts as long as this process.
     pub(crate) fn open(&mut self) -> Option<&File> {
         let is_first = self.file.is_none();
         match open(&self.path) {
@@ -35,7 +36,7 @@ impl OutageFile {
             Err(error) if is_first => {
                 let path = self.path.display();
                 info!(%error, "cannot keep the outage log in {path}: a restart will clear it");
-                // Without even that, the tunnel runs without an outage log.
+                // If the memory file fails too, the tunnel runs without an outage log.
                 self.file = memfd_create("record", MemfdFlags::CLOEXEC).ok().map(File::from);
             }
             // The previous worker's file stays in use.

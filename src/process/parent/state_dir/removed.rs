@@ -26,22 +26,25 @@ const HEADER: &str = "\
 # its line, then run `hushwire reload`.
 ";
 
-/// The list of one configuration file.
+/// The addresses of the machines that were removed from one configuration file.
 #[derive(Clone, Debug)]
 pub struct Removed {
     path: PathBuf,
-    /// The oldest first.
+    /// The removed addresses, oldest first.
     addresses: Vec<IpAddr>,
     /// The overlay addresses of the last configuration.
     earlier: Vec<IpNet>,
-    /// True if the file has the list. The file is then authoritative, because an operator may edit it.
+    /// True if the list has been saved to its file. The file is then authoritative, because an
+    /// operator may edit it.
     is_written: bool,
 }
 
 impl Removed {
-    /// Reads the list and the last good configuration: a machine may be removed while hushwire is stopped.
+    /// Starts from the addresses of the last good configuration, to detect machines that were
+    /// removed while hushwire was stopped. The saved list is read later, by `update`.
     pub(crate) fn read(last_known_good: &LastKnownGood) -> Self {
-        // After a rollback, this version may reject the copy. Then only the list applies.
+        // After a rollback, this version may be unable to parse the last good copy. Then only the
+        // addresses in the saved list count as removed.
         let last = last_known_good
             .read()
             .and_then(|text| parser::parse_for_all(&text, last_known_good.path()).ok());
@@ -78,7 +81,8 @@ impl Removed {
         &self.addresses
     }
 
-    /// Adds the addresses that only the last configuration has, and deletes those that the new one has again.
+    /// Adds the addresses that the previous configuration had and `config` lacks. Deletes the
+    /// addresses that are back in `config`.
     pub(crate) fn update(&mut self, config: &Config) {
         if self.is_written {
             match read(&self.path) {
@@ -108,7 +112,8 @@ impl Removed {
     /// # Errors
     /// Fails if the directory is not writable. The list in memory then applies until the process exits.
     pub(crate) fn write(&mut self) -> io::Result<()> {
-        // `update` has warned of a file that cannot be read. It is replaced only if there is an address to keep.
+        // An unreadable file counts as empty, so it is replaced only if there is an address to
+        // save. `update` has already warned of it.
         self.is_written = read(&self.path).unwrap_or_default() == self.addresses;
         if !self.is_written {
             let lines: String =
@@ -157,7 +162,8 @@ mod tests {
         parser::parse_for_all(&file(machines), Path::new("t.toml")).unwrap()
     }
 
-    /// Returns the last byte of each address after another configuration.
+    /// Updates the list for a configuration with these machines, and returns the last byte of each
+    /// removed address.
     fn after(removed: &mut Removed, machines: &[u8]) -> Vec<u8> {
         removed.update(&parse(machines));
         let last = |address: &IpAddr| address.to_string().rsplit('.').next()?.parse().ok();
@@ -193,7 +199,7 @@ mod tests {
         assert_eq!(after(&mut removed, &[1]), [2]);
         removed.write().unwrap();
 
-        // Unlike a mode, the size also stops root.
+        // Make the file too large to read. Removing its read permission would not stop root.
         fs::write(removed.path(), "10.99.0.2\n".repeat(MAX_FILE_LEN)).unwrap();
         let log = directory.path().join("log");
         let logger = tracing_subscriber::fmt().with_writer(fs::File::create(&log).unwrap());
