@@ -1,4 +1,5 @@
-//! Names the step or line of a container's recipe that is missing, as far as the launcher can see that from inside.
+//! Hints for the log about what a container's setup lacks, such as a volume or a flag. They cover
+//! only what the launcher can see from inside the container.
 
 use std::path::Path;
 

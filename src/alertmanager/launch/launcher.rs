@@ -1,7 +1,8 @@
 //! Starts Alertmanager on the overlay, or alone with its gossip port closed.
 //!
-//! Normally the launcher execs Alertmanager. Only if no interface has the overlay address yet does it stay as the parent,
-//! to restart Alertmanager when the overlay comes up with an address that it lacks. It has no key and needs no capability.
+//! Normally the launcher execs Alertmanager. If the overlay is not usable yet, the launcher runs
+//! Alertmanager as a child instead, so that it can restart Alertmanager with the overlay address
+//! later. The launcher has no key and needs no capability.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -36,20 +37,22 @@ const SHELL: &str = "/bin/sh";
 /// One start of an Alertmanager.
 pub(crate) struct Launcher {
     pub(crate) invocation: Invocation,
-    /// The words that run this launcher, up to the command, as a shell line.
+    /// The launcher's own command line without Alertmanager's command, quoted for a shell.
     pub(crate) own_line: String,
     pub(crate) sources: Sources,
     pub(crate) migration: Option<Migration>,
-    /// True if a given `--cluster.peer-name` gets the name of the `[[peer]]` block.
+    /// True if the value of an existing `--cluster.peer-name` is replaced with the name in this
+    /// machine's `[[peer]]` block.
     pub(crate) replaces_peer_name: bool,
-    /// True if it adds the cluster timers that the operator has not set.
+    /// True if the launcher adds the cluster timers that the operator has not set.
     pub(crate) adds_timers: bool,
     /// True if systemd has passed sockets, as for `--web.systemd-socket`.
     pub(crate) is_socket_activated: bool,
 }
 
 impl Launcher {
-    /// Becomes Alertmanager, after waiting at most this long for the overlay. Returns only if it cannot be executed.
+    /// Waits up to `wait` for the overlay, and then runs Alertmanager. Returns only with an error,
+    /// such as when Alertmanager cannot be executed.
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
         let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
         self.wait_for_overlay(wait, &signals);
@@ -62,7 +65,8 @@ impl Launcher {
 
         // Each pass is one start, and ends only if the launcher has stopped Alertmanager for a restart.
         loop {
-            // Before the check, or an overlay that comes up in between would be neither used nor awaited.
+            // Read this before `check`. In the other order, if the overlay came up between the two
+            // calls, Alertmanager would start without it and never be restarted.
             let had_overlay = self.has_overlay();
             let checked = self.check();
 
@@ -87,7 +91,7 @@ impl Launcher {
         words.extend(self.arguments(membership.as_ref().ok(), self.migration));
 
         let mut warnings = Vec::new();
-        // No bind here: the running Alertmanager has the port.
+        // Unlike `check`, do not try to bind the address: the running Alertmanager has the port.
         if let Err(problem) = membership.and_then(require_assigned) {
             warnings.push(format!("for now, Alertmanager would run alone: {problem}"));
         }
@@ -130,7 +134,8 @@ impl Launcher {
         had_overlay: bool,
         signals: &Blocked,
     ) -> io::Result<()> {
-        // The other members will go on to the next step, so this one is taken as soon as the overlay is up.
+        // If the overlay is not up yet, stay as the parent and retry the step once it is up. The
+        // other members will go on to the next step, and this member must not be left behind.
         let stays = !had_overlay && self.can_restart();
         let mut command = self.command(stays, signals);
         command.args(self.unchanged_arguments()).env(MODE_VARIABLE, LaunchMode::Unchanged.name());
@@ -159,7 +164,9 @@ impl Launcher {
         self.prepare(&mut command, checked, step);
 
         let _no_leave = membership.and_then(|membership| self.turn_leave_off(membership));
-        // A table of an older version would pass the signal on to the gossip port.
+        // Tell the firewall table that the member is starting, so that it resets connections to
+        // unreachable peers. `protects` rules out an older version's table, which would let the
+        // signal's datagram through to the gossip port.
         if let Some(membership) = membership
             && is_live
             && self.survives_reset()
@@ -189,7 +196,8 @@ impl Launcher {
         [&prefix[1..], &flags.with_addresses(&flags.addresses())].concat()
     }
 
-    /// Returns why the settings rule out the step of a migration. A wrapper that gets no flag has its own warning.
+    /// Returns why the flags or the configuration rule out the requested migration step. The check
+    /// is skipped if a wrapper prevents adding flags, because that case has its own warning.
     fn refusal(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
         if self.objection().is_some() {
             return None;
@@ -225,19 +233,21 @@ impl Launcher {
         self.sources.find().is_ok_and(|membership| membership.is_assigned())
     }
 
-    /// Returns true if the launcher can stay as the parent, and a restart would bring other flags.
+    /// Returns true if the launcher can stay as the parent, and could change the flags in a
+    /// restart.
     fn can_restart(&self) -> bool {
         self.objection().is_none() && (!self.is_socket_activated || Path::new(SHELL).is_file())
     }
 
-    /// Returns why a wrapper must get no flag.
+    /// Returns why no flag may be added to the wrapper's command, if there is such a reason.
     fn objection(&self) -> Option<String> {
         self.invocation.wrapper.as_ref()?.objection()
     }
 
-    /// Returns true if Alertmanager is known to repeat a join before it notifies.
+    /// Returns true if Alertmanager is known to retry a failed join before it sends notifications.
     ///
-    /// The table resets connections by a timer, and so also those of a slow start to healthy peers.
+    /// Only then may the firewall table reset its connections. The table goes by a timer alone, so
+    /// if Alertmanager starts slowly, it also resets connections to healthy peers.
     fn survives_reset(&self) -> bool {
         let Invocation { flags, wrapper, .. } = &self.invocation;
         self.adds_timers && wrapper.is_none() && timers::reconnects_at_once(flags)
@@ -306,13 +316,15 @@ impl Launcher {
     fn command(&self, is_child: bool, signals: &Blocked) -> Command {
         let mut command = Command::new(self.program());
         if is_child && self.is_socket_activated {
-            // Only the process that this variable names accepts the sockets.
+            // Socket activation requires `LISTEN_PID` to be Alertmanager's process ID. So a shell
+            // sets the variable to its own ID, and then execs Alertmanager.
             command = Command::new(SHELL);
             command.args(["-c", "export LISTEN_PID=$$; exec \"$0\" \"$@\""]).arg(self.program());
         }
 
-        // Alertmanager handles a reload only after its join, and would die of an earlier one. A shell, though, cannot
-        // trap a signal that it inherits as ignored.
+        // Start Alertmanager with SIGHUP ignored. It installs its handler only after joining the
+        // cluster, so an earlier reload would kill it. Do not do this for a wrapper, because a
+        // shell cannot trap a signal that it inherits as ignored.
         if self.invocation.wrapper.is_none() {
             signals::ignore_hangup_in(&mut command);
         }

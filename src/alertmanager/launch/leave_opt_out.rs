@@ -1,7 +1,8 @@
 //! How `hushwire exec --no-timers` tells the daemon to send no leave message for its Alertmanager.
 //!
-//! The two may share nothing but a network namespace. So the launcher binds an abstract Unix socket, which Alertmanager
-//! inherits and never uses. It lasts as long as that process, across restarts of the daemon, and carries no data.
+//! The launcher and the daemon may share nothing but a network namespace. So the launcher binds an
+//! abstract Unix socket as a marker, which Alertmanager inherits and never uses. The socket carries
+//! no data, and exists for as long as Alertmanager runs, even if the daemon restarts.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use rustix::io::{FdFlags, fcntl_setfd};
 /// Returns the socket that turns the leave off for the member at an address. It stays open across an exec.
 pub(crate) fn turn_off(member: SocketAddr) -> io::Result<UnixDatagram> {
     let socket = UnixDatagram::bind_addr(&name(member)?)?;
-    // Nobody can queue data or descriptors in it.
+    // Shut down reading, so that no other process can queue data or descriptors in the socket.
     socket.shutdown(std::net::Shutdown::Read)?;
     fcntl_setfd(&socket, FdFlags::empty())?;
     Ok(socket)

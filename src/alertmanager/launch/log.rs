@@ -16,7 +16,8 @@ pub(crate) fn warn(line: &str) {
     write(Level::WARN, line);
 }
 
-/// A closed log must not prevent the start.
+/// Writes a line to standard error. Errors are ignored, because a closed log must not keep
+/// Alertmanager from starting.
 fn write(level: Level, line: &str) {
     let line = format!("hushwire: {}\n", line.replace(char::is_control, " "));
     let _ = io::stderr().write_all(journal::with_priority(level, &line).as_bytes());

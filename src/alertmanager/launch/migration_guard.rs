@@ -1,6 +1,7 @@
 //! Refuses a step of `hushwire exec --migrate` that would cut the member off from its live cluster.
 //!
-//! `attach` can refuse and leave the old process running. The launcher must start one, so a refusal only selects its flags.
+//! `attach` can refuse a step and leave the old Alertmanager running. The launcher must always
+//! start Alertmanager, so here a refusal only decides which flags Alertmanager gets.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -11,7 +12,8 @@ use crate::alertmanager::flags::{ADVERTISE, Flags, Migration};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::membership::Membership;
 
-/// Long enough for the kernel to retransmit a SYN that the first handshake has delayed.
+/// How long to wait for a member's response. This leaves the kernel time to retransmit a SYN that
+/// the tunnel's first handshake has delayed.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Why a step is not taken.
@@ -33,7 +35,8 @@ impl Refusal {
     }
 }
 
-/// Checks a step against the flags and the configuration. `membership` may be the reason why there is none.
+/// Checks a step against the flags and the configuration. If `membership` is an error, it says why
+/// the overlay cannot be used.
 pub(super) fn check_settings(
     step: Migration,
     invocation: &Invocation,
@@ -56,7 +59,8 @@ pub(super) fn check_settings(
         ));
     }
 
-    // Step 1 advertises a specific listen address too.
+    // Alertmanager refuses a repeated flag, so we cannot add an advertise address if the wrapper
+    // sets one. Step 2 always adds it, and so does step 1 if the old flags name a specific address.
     if flags.migrating(step, membership).iter().any(|flag| flag.starts_with(ADVERTISE))
         && let Some(place) = wrapper.as_ref().and_then(|wrapper| wrapper.place_of(ADVERTISE))
     {
@@ -68,7 +72,8 @@ pub(super) fn check_settings(
         return Some(Refusal::without_overlay(&format!("no interface has {}", own.ip())));
     }
 
-    // At step 2, the members gossip through the tunnel, and it is the old flags that `strict` would cut off.
+    // `strict` rules out only step 1. At step 2, the members gossip through the tunnel, and a
+    // refusal would restore the old flags, whose gossip `strict` blocks.
     if step == Migration::Listen && membership.is_strict {
         let fix = "remove strict from your copy of the configuration; then copy the file to all machines, and reload";
         return Some(Refusal::new("strict blocks the gossip of the old cluster", fix));
@@ -76,7 +81,8 @@ pub(super) fn check_settings(
     None
 }
 
-/// Checks that step 1 is done everywhere: each member that runs also answers on the overlay. This one must not run yet.
+/// Checks that step 1 is done everywhere: each running member also answers on the overlay. Call
+/// this before the local Alertmanager starts, or it would be counted too.
 pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refusal> {
     let mut on_overlay = running(&membership.peers, flags);
     if on_overlay.len() == membership.peers.len() {
@@ -109,7 +115,8 @@ pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refu
 fn count_running(flags: &Flags, on_overlay: &[(SocketAddr, Alive)]) -> usize {
     let at_old_address = running(&resolve(&flags.peers()), flags);
 
-    // The flags may name a member twice, or only some members. A member list has each once.
+    // Prefer the member lists to the flags. The flags may name a member twice or omit it, whereas a
+    // member list has each member once.
     let mut listed = BTreeSet::new();
     for (_, alive) in at_old_address.iter().chain(on_overlay) {
         listed.extend(alive.iter().map(|(address, _)| *address));
@@ -126,7 +133,8 @@ fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> 
     silent
 }
 
-/// Returns the addresses at which a member answers, each with the members that it lists. With TLS, those are unknown.
+/// Returns the addresses at which a member answers, each with that member's list of live members.
+/// The list is empty if it cannot be read, as with TLS.
 fn running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> {
     let members: Vec<_> = addresses.iter().copied().map(Member::at).collect();
     let responses = memberlist::fetch_members(&members, &flags.label(), QUERY_TIMEOUT);
@@ -136,7 +144,8 @@ fn running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> 
         match response {
             Ok(alive) => running.push((address, alive)),
             Err(Error::Tls | Error::Truncated(_)) => running.push((address, Alive::new())),
-            // A proxy or a published port accepts connections without a member behind it.
+            // Other errors do not prove that a member runs: a proxy or a published port accepts
+            // connections even if no member is behind it.
             Err(_) => {}
         }
     }

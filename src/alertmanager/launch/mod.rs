@@ -1,11 +1,13 @@
-//! Starts an Alertmanager with the overlay's flags. It runs with Alertmanager's user, and without a key.
+//! Starts an Alertmanager with the overlay's flags. This code runs as Alertmanager's user, and has
+//! no key.
 //!
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
-//! - [`supervisor`]: stays as the parent until then; [`log`]: the messages of both
+//! - [`supervisor`]: stays as Alertmanager's parent, to restart it when the overlay is up
+//! - [`log`]: writes the messages of the launcher and the supervisor
 //! - [`container_hints`]: what a container's setup lacks
 //! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
-//! - [`timers`]: the default flags that it adds
-//! - [`leave_opt_out`]: how it turns the leave message off
+//! - [`timers`]: the timer flags that the launcher adds by default
+//! - [`leave_opt_out`]: how the launcher turns the daemon's leave message off
 //! - [`migration_guard`]: whether a step of `--migrate` would cut the member off
 //! - [`rehearsal`]: whether a restart would succeed
 

@@ -1,7 +1,9 @@
 //! Finds out whether a running Alertmanager could start again, before hushwire restarts it.
 //!
-//! Its files may have been broken since it read them. So a copy of the process is started, with spare ports on loopback.
-//! The copy must leave no trace: it has no peer, no storage and no event recorder, and gets no request that it could trace.
+//! Alertmanager's configuration or templates may have become invalid since it read them. So we
+//! start a copy of the process, on free loopback ports. The copy must have no side effects: it has
+//! no peers, no storage and no event recorder, and gets no request for which it would export a
+//! trace.
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -17,18 +19,20 @@ use crate::alertmanager::observe::discover::Process;
 use crate::sys::end_with_starter;
 use crate::sys::timed_stream::TimedStream;
 
-/// How often to poll the copy. A copy that has not failed by then counts as able to start.
+/// How many times to poll the copy. A copy that has not failed by then counts as able to start.
 const MAX_POLLS: usize = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// A directory that every image has, without a snapshot, and in which not even root can create a file.
+/// The copy's `--storage.path`. This directory exists in every image and holds no snapshot, and not
+/// even root can create a file in it.
 const STORAGE: &str = "/proc/self/task";
 const FEATURES: &str = "--enable-feature";
 
-/// Returns Alertmanager's own error if it would not start, with or without a cluster.
+/// Returns Alertmanager's own error message if it would fail to start. `has_cluster` says whether
+/// to try it with clustering enabled.
 ///
-/// `process` is Alertmanager, or a program that has started it. `arguments` replace its present ones. If the copy cannot
-/// be tried, nothing is returned.
+/// `process` is Alertmanager, or a program that has started it. `arguments`, if given, replace
+/// Alertmanager's current arguments. The result is also `None` if no copy can be started.
 pub(crate) fn obstacle(
     process: Process,
     arguments: Option<&[OsString]>,
@@ -43,10 +47,10 @@ pub(crate) fn obstacle(
     // A copy that cannot be spawned says nothing about Alertmanager's files.
     let (mut copy, web) = start_copy(process, &flags, has_cluster).ok()?;
     let error = wait_for_failure(&mut copy, web);
-    // A copy that survives this ends with the calling process.
+    // Ignore errors: a copy that is not killed here is killed when this process exits.
     let _ = copy.kill().and_then(|()| copy.wait());
 
-    // A sandbox may allow only the original's ports.
+    // Ignore a failure to bind: Alertmanager's sandbox may allow only the original's ports.
     error.filter(|error| !error.contains("bind: "))
 }
 
@@ -64,7 +68,8 @@ fn start_copy(
         format!("{WEB_LISTEN}={web}"),
         format!("{LISTEN}={}", if has_cluster { "127.0.0.1:0" } else { "" }),
     ];
-    // The recorder reports each start to a file, a webhook or Kafka. Other features decide whether the file is valid.
+    // Turn the event recorder off, because it reports each start to a file, a webhook or Kafka.
+    // Keep the other features, because they affect whether the configuration is valid.
     if let Some(features) = flags.value(FEATURES) {
         let kept: Vec<_> = features.split(',').filter(|name| *name != "event-recorder").collect();
         changed.push(format!("{FEATURES}={}", kept.join(",")));
@@ -73,12 +78,14 @@ fn start_copy(
     let mut command = process.duplicate()?;
     command.args(flags.without(&replaced).with_addresses(&changed));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
-    // After Ctrl-C, its exit would look like a failure to start.
+    // Give the copy its own process group. Otherwise Ctrl-C would stop it, and its exit would look
+    // like a failure to start.
     command.process_group(0);
     Ok((end_with_starter(&mut command).spawn()?, web))
 }
 
-/// Returns the copy's error if it exits by itself. An outcome that cannot be read is no evidence against a restart.
+/// Returns the copy's error if it exits by itself. Returns `None` if its status or log cannot be
+/// read, because that does not show that a restart would fail.
 fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
     for _ in 0..MAX_POLLS {
         sleep(POLL_INTERVAL);
@@ -87,7 +94,7 @@ fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
             copy.stderr.take()?.read_to_end(&mut log).ok()?;
             let log = String::from_utf8_lossy(&log);
 
-            // A sandbox may hide `/proc`.
+            // A sandbox may hide `/proc`, and with it `STORAGE`. That error affects only the copy.
             let lacks_storage = log.contains("create data directory");
             let was_killed = status.code().is_none();
             return (!lacks_storage && !was_killed).then(|| first_error(&log));
@@ -99,7 +106,8 @@ fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
     None
 }
 
-/// Returns true if the HTTP server responds. Go answers this request itself, also without the TLS that it expects.
+/// Returns true if the HTTP server responds. Go's server answers `OPTIONS *` without calling
+/// Alertmanager's handlers, and sends a response even if it expects TLS.
 fn is_serving(web: SocketAddr) -> bool {
     let response = TimedStream::tcp(web, RESPONSE_TIMEOUT).and_then(|mut stream| {
         stream.write_all(b"OPTIONS * HTTP/1.0\r\n\r\n")?;
@@ -109,7 +117,7 @@ fn is_serving(web: SocketAddr) -> bool {
 }
 
 fn first_error(log: &str) -> String {
-    // On its way out, the copy fails to write its snapshots.
+    // Skip the errors about `STORAGE`: the copy cannot write its snapshots there when it exits.
     let lines: Vec<_> = log.lines().filter(|line| !line.contains(STORAGE)).collect();
     let line = lines
         .iter()

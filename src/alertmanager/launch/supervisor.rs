@@ -1,6 +1,8 @@
-//! The launcher as Alertmanager's parent: forwards signals, and stops it for one restart when the overlay is up.
+//! Runs Alertmanager as the launcher's child, forwards signals to it, and stops it for one restart
+//! when the overlay is up.
 //!
-//! That restart is ours, so it never stops an Alertmanager that would not start again.
+//! The operator has not asked for that restart. So the launcher first checks that Alertmanager
+//! would start again, and otherwise leaves it running.
 #![expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
 
 use std::io;
@@ -30,12 +32,15 @@ const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The time for Alertmanager to save its state before the restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often to check whether a wrapper's child has exited. No signal tells.
+/// How often to check whether a wrapper's child has exited. We get no SIGCHLD for a grandchild.
 const EXIT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs Alertmanager, and exits with it. Returns once it has been stopped for a restart.
+/// Runs Alertmanager as a child, and exits with its status. Returns instead if Alertmanager was
+/// stopped for a restart.
 ///
-/// `given` is the membership in its flags, if any. Unless that address appears, it is restarted once `is_ready`.
+/// Alertmanager is stopped for the restart once `is_ready` returns true. `given` is the membership
+/// that its flags already contain, if any. If an interface gets that membership's address, no
+/// restart is needed.
 pub(super) fn run(
     command: &mut Command,
     given: Option<&Membership>,
@@ -124,7 +129,8 @@ impl Supervisor<'_> {
     }
 }
 
-/// Stops an Alertmanager that a wrapper has started as its child. A shell would exit alone, and leave the ports taken.
+/// Stops an Alertmanager that a wrapper has started as its child. If we signalled only the wrapper,
+/// a shell would exit and leave Alertmanager running on its ports.
 fn stop_descendant(wrapper: Process) {
     let Some(process) = wrapper.find_alertmanager().filter(|found| *found != wrapper) else {
         return;
@@ -132,7 +138,7 @@ fn stop_descendant(wrapper: Process) {
     let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return };
 
     let since = Instant::now();
-    // It may have exited by itself, and the wait has a limit in any case.
+    // Ignore errors: Alertmanager may have exited already, and the wait below has a timeout.
     let _ = kill_process(pid, Signal::TERM);
     while process.is_running() && since.elapsed() < STOP_TIMEOUT {
         sleep(EXIT_INTERVAL);

@@ -1,4 +1,4 @@
-//! The cluster timers that the launcher gives Alertmanager, whose defaults suit a LAN.
+//! The cluster timers that the launcher sets, because Alertmanager's own defaults assume a LAN.
 //!
 //! A timer that the operator has set is never added: Alertmanager refuses a repeated flag. The values come from the
 //! benchmark in tests/notifications.
@@ -7,19 +7,23 @@ use std::time::Duration;
 
 use crate::alertmanager::flags::Flags;
 
-/// A silent member is declared dead after five to seven intervals. From then on, the others no longer wait for it.
+/// The interval of Alertmanager's failure probes. A silent member is declared dead after five to
+/// seven intervals. From then on, the other members no longer wait for it before they notify.
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A full exchange must repair lost gossip within the peer timeout of 15 s.
+/// The interval of the full state exchange, which must repair lost gossip within Alertmanager's
+/// peer timeout of 15 s.
 const PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
-/// Without a leave message, a restarted member's address counts as failed, and gets the full state at each reconnect.
-/// Afterwards, Alertmanager still tries each `--cluster.peer` every 15 s.
+/// How long Alertmanager keeps reconnecting to a failed member. This is short because a member that
+/// restarts without a leave message still counts as failed, and is sent the full state at each
+/// reconnect. After the timeout, Alertmanager still tries each `--cluster.peer` every 15 s.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Returns the timer flags that the given ones lack.
+/// Returns a flag for each timer that `given` does not set.
 pub(crate) fn missing(given: &Flags) -> Vec<String> {
-    // A probe ends with its interval, and needs the second half for indirect probes and TCP.
+    // Keep the timeout at no more than half the interval. A probe must finish within its interval,
+    // and needs the second half for indirect probes and the TCP fallback.
     let interval = given.duration("--cluster.probe-interval");
     let timeout = given.duration("--cluster.probe-timeout");
     let timeout_within = interval.map_or(PROBE_TIMEOUT, |interval| PROBE_TIMEOUT.min(interval / 2));

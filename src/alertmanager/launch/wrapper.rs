@@ -1,7 +1,10 @@
-//! Tells a wrapper from a plain prefix, and finds the flags that the launcher must not repeat behind it.
+//! Analyses the part of a command that precedes Alertmanager's binary. A plain prefix, such as
+//! `nice`, passes the arguments on unchanged. A wrapper, such as a script, may drop them or set
+//! flags of its own.
 //!
-//! A script's behaviour cannot be predicted, and Alertmanager refuses a repeated flag. So a flag counts as set wherever the
-//! code names it, and a script gets no timers. `systemd/launch.sh` reads the same text, for a machine without the binary.
+//! A script's behaviour cannot be predicted, and Alertmanager refuses a repeated flag. So a flag
+//! counts as set if the wrapper's code mentions it anywhere, and the launcher adds no timer flags
+//! to a script. `systemd/launch.sh` searches the same text when the hushwire binary is missing.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -15,15 +18,18 @@ use crate::alertmanager::command::{
 };
 use crate::alertmanager::flags::{ADVERTISE, Flags, LISTEN};
 
-/// The programs that run text, without a version at the end of their names.
+/// The names of script interpreters, without a version suffix such as the 3 in `python3`.
 const INTERPRETERS: &str =
     "sh ash bash dash hush ksh mksh zsh csh tcsh fish execlineb python perl ruby node php lua";
-/// Limits for what a wrapper includes or calls, and for each file.
+/// How many files of a wrapper are read, including those that it sources or calls, and how many
+/// bytes of each.
 const MAX_FILES: usize = 64;
 const MAX_FILE_LEN: u64 = 16 << 20;
-/// A larger file without a shebang is data, such as a log.
+/// The size above which a file without a shebang counts as data, such as a log, and is not
+/// searched.
 const MAX_PLAIN_FILE_LEN: usize = 256 << 10;
-/// How our own log lines begin, after `hushwire: `. They quote flags, and a wrapper may read the log of its last start.
+/// How our own log lines begin, after `hushwire: `. The search skips these lines: they quote flags,
+/// and a wrapper may read the log of its last start.
 const LOG_LINES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
 
 /// The environment in which the launcher's command runs.
@@ -47,9 +53,10 @@ pub(crate) struct Invocation {
 pub(crate) struct Wrapper {
     /// True for a script, a shell line, or a compiled program that names a cluster flag.
     may_set_flags: bool,
-    /// True if it would take another flag as its own, and fail.
+    /// True if the wrapper would parse an added flag as one of its own options, and fail.
     refuses_flags: bool,
-    /// The error for a script that the launcher cannot read. Behind `sudo`, it may run nonetheless.
+    /// The error if the launcher cannot read a script. The script may still run, such as under
+    /// `sudo`.
     unreadable: Option<String>,
     lines: Vec<Line>,
 }
@@ -63,14 +70,14 @@ struct Line {
 /// A word of the command, in front of Alertmanager's binary.
 struct Word<'a> {
     text: &'a OsStr,
-    /// The file that it would execute, or else the word as a path.
+    /// The executable that the word resolves to, or else the word itself as a path.
     path: PathBuf,
     is_executable: bool,
 }
 
 /// The content of the file that a word of the command names.
 enum Content {
-    /// Nothing that runs, such as the lock of `flock`; or there is no such file.
+    /// A file that is not executed, such as the lock file of `flock`, or no file at all.
     Data,
     /// A compiled program.
     Program,
@@ -83,7 +90,8 @@ impl Invocation {
         let binary = find_binary(words, environment.search_path);
         let wrapper = Wrapper::find(words, binary, environment);
 
-        // In `sh -c '… "$@"' --`, the last word is the name of the shell.
+        // If the binary is not among the words, the flags begin after the last `--`. A `--` at the
+        // very end counts only for a script: in `sh -c '… "$@"' --`, it is the shell's `$0`.
         let is_script = wrapper.as_ref().is_some_and(|wrapper| wrapper.may_set_flags);
         let searched = &words[..words.len() - usize::from(!is_script)];
         let end = binary.or(searched.iter().rposition(|word| word == "--")).unwrap_or_default();
@@ -96,7 +104,8 @@ impl Invocation {
 impl Wrapper {
     /// Returns the wrapper among the words in front of Alertmanager's binary; `None` for a plain prefix.
     ///
-    /// Without a `binary`, Alertmanager is hidden in one of the words.
+    /// `binary` is the index of Alertmanager's binary in `command`. If it is `None`, one of the
+    /// words must start Alertmanager indirectly.
     fn find(
         command: &[OsString],
         binary: Option<usize>,
@@ -127,7 +136,7 @@ impl Wrapper {
                     wrapper.unreadable =
                         Some(format!("{} cannot be read ({error})", word.path.display()));
                 }
-                // It is data, or a program that may only be executed.
+                // The unreadable file is data, or a compiled program with execute permission only.
                 Err(_) => {}
             }
         }
@@ -138,12 +147,12 @@ impl Wrapper {
         (wrapper.may_set_flags || hides_binary).then_some(wrapper)
     }
 
-    /// Returns true if it may set a timer itself.
+    /// Returns true if the wrapper may set a timer flag itself.
     pub(crate) fn may_set_timers(&self) -> bool {
         self.may_set_flags
     }
 
-    /// Returns why one more flag could keep Alertmanager from starting.
+    /// Returns why adding a flag to the wrapper's command could keep Alertmanager from starting.
     pub(crate) fn objection(&self) -> Option<String> {
         match self.place_of(LISTEN) {
             Some(place) => Some(format!("{place} names a listen address")),
@@ -152,12 +161,13 @@ impl Wrapper {
         }
     }
 
-    /// Returns where it names an address flag.
+    /// Returns where the wrapper mentions this address flag, such as a file name and line number.
     pub(crate) fn place_of(&self, flag: &str) -> Option<&str> {
         self.line_with(flag).map(|line| line.place.as_str())
     }
 
-    /// Returns the change that puts `launcher`, a shell line, directly in front of Alertmanager.
+    /// Returns advice on how to move the launcher into the wrapper, directly in front of
+    /// Alertmanager. `launcher` is the launcher's command line.
     pub(crate) fn advice(&self, launcher: &str) -> String {
         let change = self.lines.iter().rev().find_map(|line| line.advice(launcher));
         let change = change
@@ -201,7 +211,8 @@ impl Wrapper {
 
     /// Adds the address flags that a compiled program contains.
     fn read_program(&mut self, path: &Path) {
-        // Alertmanager's binary may be named as a user or a container.
+        // Skip Alertmanager's own binary, which contains every flag. A word can resolve to it by
+        // accident, if a user or a container is called `alertmanager`.
         if !contains(path, "--cluster.") || is_binary(path) {
             return;
         }
@@ -214,7 +225,8 @@ impl Wrapper {
         }
     }
 
-    /// Adds the variables that the text names, and the files that it includes or calls.
+    /// Adds the values of the variables that the wrapper mentions, and the files that it sources or
+    /// calls.
     fn read_included(&mut self, scripts: &[PathBuf], environment: &CommandEnvironment<'_>) {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
         let mut files = BTreeSet::from_iter(scripts.iter().cloned());
@@ -263,7 +275,8 @@ impl<'a> Word<'a> {
                 && self.path.canonicalize().is_ok_and(|target| is_interpreter(&target)))
     }
 
-    /// Reads its file. If the word `follows_code`, that code may run any text file.
+    /// Reads and classifies the file that the word names. `follows_code` means that an earlier word
+    /// may be a script or an interpreter, so any text file counts as a script.
     fn content(&self, follows_code: bool) -> io::Result<Content> {
         if !self.path.is_file() {
             return Ok(Content::Data);
@@ -275,7 +288,9 @@ impl<'a> Word<'a> {
 
         let lines = read_lines(file, &self.path)?;
         let is_script = match lines.first().and_then(|line| line.text.strip_prefix("#!")) {
-            // A file of one line may stand for a link, as in `#!/usr/bin/coreutils --coreutils-prog-shebang=env`.
+            // A file with only a shebang line is a script only if it names an interpreter.
+            // Otherwise it acts as a link, as in
+            // `#!/usr/bin/coreutils --coreutils-prog-shebang=env`.
             Some(shebang) if lines.len() == 1 => {
                 shebang.split(' ').map(Path::new).any(is_interpreter)
             }
@@ -285,9 +300,11 @@ impl<'a> Word<'a> {
         Ok(if is_script || follows_code { Content::Script(lines) } else { Content::Data })
     }
 
-    /// Returns true if its file, which the launcher cannot read, may be a script that the words `before` it run.
+    /// Returns true if the word's file, which the launcher cannot read, may still run as a script.
+    /// `before` holds the preceding words, such as `sudo`.
     fn may_run_as_script(&self, before: &[OsString]) -> bool {
-        // The first word runs as the launcher's user, and no script is setuid.
+        // The first word runs as the launcher's user, who could not run an unreadable script. A
+        // setuid file is not a script either.
         let Some(previous) = before.last() else { return false };
         let is_setuid =
             self.path.metadata().is_ok_and(|metadata| metadata.mode() & libc::S_ISUID != 0);
@@ -308,12 +325,14 @@ impl Line {
         tokens(&self.text).any(|token| name == token)
     }
 
-    /// Returns how to put `launcher` into this line; `None` unless it seems to start Alertmanager.
+    /// Returns advice on how to insert `launcher` into this line; `None` unless the line seems to
+    /// start Alertmanager.
     fn advice(&self, launcher: &str) -> Option<String> {
         let (place, line) = (&self.place, self.text.trim());
         let (before, command) = line.split_at(binary_in_line(line)?);
 
-        // A shell does not pass SIGTERM on, so Alertmanager would be killed before it has saved its silences.
+        // Advise `exec` if the line lacks it. A shell does not pass SIGTERM on, so Alertmanager
+        // would be killed before it has saved its silences.
         let (exec, note) = if tokens(before).any(|token| token == "exec") {
             ("", "")
         } else if before.is_empty() && !command.contains(['&', '|', ';']) {
@@ -326,9 +345,10 @@ impl Line {
         ))
     }
 
-    /// Returns the text files that it executes or reads. A path with a variable is looked for in `directory`.
+    /// Returns the text files that this line executes or reads. Each file name is also looked up in
+    /// `directory`, because its path may contain a variable.
     fn included(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
-        // A file that it writes may hold the flags of the last start.
+        // Ignore everything after `>`: an output file may hold the flags of the last start.
         let code = self.text.split('>').next().unwrap_or_default();
         let reads_files =
             code.replace("$@", "").contains(['<', '@']) || tokens(code).any(is_reader);
@@ -360,7 +380,8 @@ fn names_flag(text: &str, flag: &str) -> bool {
         return true;
     }
 
-    // In `--cluster.$name`, the name stands elsewhere. So it counts unless it completes another flag.
+    // A script may build the flag as `--cluster.$name`. So a bare `listen-address` counts too,
+    // unless it is part of another flag, such as `--web.listen-address`.
     let name = flag.trim_start_matches("--cluster.");
     text.match_indices(name).any(|(at, _)| !ends_in_another_flag(&text[..at]))
 }
@@ -372,7 +393,8 @@ fn ends_in_another_flag(text: &str) -> bool {
     !last.ends_with("cluster.") && (last.starts_with('-') || last.ends_with("web."))
 }
 
-/// Returns true if the words end in a command for `su`, `flock -c` or the like, which parse all later options.
+/// Returns true if the words end in `su`, `flock -c` or the like, which would parse any added flag
+/// as their own option.
 fn refuses_flags(words: &[OsString]) -> bool {
     let last_command = words.rsplit(|word| word == "--").next().unwrap_or_default();
     let mut programs = last_command.iter().map(Path::new);
@@ -424,7 +446,7 @@ fn read_lines(file: File, path: &Path) -> io::Result<Vec<Line>> {
     for (text, number) in String::from_utf8_lossy(&bytes).lines().zip(1_usize..) {
         let place = format!("{}, line {number}", path.display());
         if has_shebang && number == 1 {
-            // The kernel runs this line.
+            // Keep the shebang line, which `Line::new` would strip as a comment.
             lines.push(Line { place, text: text.to_owned() });
         } else if has_shebang || !is_our_log_line(text) {
             lines.push(Line::new(place, text));
