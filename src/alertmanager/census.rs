@@ -1,7 +1,8 @@
 //! Finds out which member of a cluster answers at an address, whatever address that member advertises.
 //!
-//! A member that listens on all addresses answers on the overlay before it has moved there. Its member list does not say
-//! which entry is its own, but memberlist acknowledges a ping only if that names the receiver.
+//! A member that listens on all addresses answers on the overlay even before it has moved there.
+//! Its member list does not say which entry is its own. So we ping it under each listed name,
+//! because memberlist acknowledges only a ping that is addressed to its own name.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,7 +22,7 @@ pub(crate) type Identity = (SocketAddr, Vec<u8>);
 pub(crate) struct Answer {
     pub(crate) listed: Alive,
     pub(crate) suspects: Alive,
-    /// Its own entry; `None` if it has acknowledged no ping.
+    /// The member's own entry in its list; `None` if it has acknowledged no ping.
     pub(crate) identity: Option<Identity>,
 }
 
@@ -29,7 +30,8 @@ pub(crate) struct Answer {
 #[derive(Default)]
 pub(crate) struct PeersOutside {
     pub(crate) names: Vec<String>,
-    /// The members that have accepted a connection, and not said whether they have moved.
+    /// The members that accepted a connection but could not be identified, so that we do not know
+    /// whether they have moved.
     pub(crate) silent: Vec<Member>,
 }
 
@@ -46,7 +48,7 @@ pub(crate) fn take(
     })
 }
 
-/// Returns the members of the other machines. `config` is that of this machine.
+/// Returns the members of the other machines. `config` must be this machine's configuration.
 pub(crate) fn other_members(config: &Config) -> Vec<Member> {
     let member = |peer| {
         let address = (config.address_of(peer)?, config.gossip_port()).into();
@@ -74,7 +76,8 @@ pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
 
 /// Returns the entry of a member list that belongs to the member at an address.
 pub(crate) fn identify(address: SocketAddr, listed: &Alive, label: &str) -> Option<Identity> {
-    // A member on the overlay advertises this address, and then takes one ping.
+    // Try the entries with this address first. A member that has moved to the overlay advertises
+    // it, so one ping is enough.
     let mut candidates = Vec::from_iter(listed);
     candidates.sort_by_key(|(advertised, _)| *advertised != address);
 

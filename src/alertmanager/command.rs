@@ -9,7 +9,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The help for `--config.file` in every Alertmanager. It is stored in two parts, so that hushwire does not contain it.
+/// The help text of `--config.file`, which identifies an Alertmanager binary. It is stored in two
+/// parts, so that hushwire's own binary does not match.
 const HELP_TEXT: [&str; 2] = ["Alertmanager configuration", "file name."];
 
 /// Returns the position of Alertmanager's binary in a command. `search_path` is the value of `$PATH`.
@@ -24,13 +25,15 @@ pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usi
         }
     }
 
-    // The search for the help text reads a whole file, so all names come first.
+    // Check the names of all candidates first, because searching for the help text reads a whole
+    // file.
     let named = candidates.iter().find(|(_, file)| has_name(file));
     let (at, _) = named.or_else(|| candidates.iter().find(|(_, file)| has_help(file)))?;
     Some(*at)
 }
 
-/// Returns true if the words after this one are all flags, as Alertmanager takes no other argument.
+/// Returns true if the word at `at` can be Alertmanager's binary. Unless it is the first word, only
+/// flags may follow it, because Alertmanager takes no positional arguments.
 fn may_be_binary(words: &[OsString], at: usize) -> bool {
     if at == 0 {
         return true;
@@ -91,14 +94,16 @@ pub(crate) fn is_missing(word: &OsStr, search_path: &OsStr) -> bool {
     std::env::split_paths(search_path).all(|directory| is_absent(&directory.join(word)))
 }
 
-/// Returns true for a compiled program. A script has to be readable, so an unreadable file counts.
+/// Returns true for a compiled program. An unreadable file counts as compiled, because a script
+/// must be readable to run.
 pub(super) fn is_elf(path: &Path) -> bool {
     let Ok(mut file) = File::open(path) else { return true };
     let mut start = [0; 4];
     file.read_exact(&mut start).is_ok() && start == *b"\x7fELF"
 }
 
-/// Returns true if a binary with another name is an Alertmanager. Grafana has its cluster code, but not its flags.
+/// Returns true if a binary contains Alertmanager's help text. This recognizes a renamed
+/// Alertmanager, but not Grafana, which embeds Alertmanager's cluster code without its flags.
 fn has_help(path: &Path) -> bool {
     contains(path, &HELP_TEXT.join(" "))
 }
@@ -121,7 +126,7 @@ pub(super) fn contains(path: &Path, text: &str) -> bool {
     false
 }
 
-/// Returns the position of a word that looks like Alertmanager's binary with its arguments.
+/// Returns the byte offset at which a line of a script or unit seems to invoke Alertmanager.
 pub(super) fn binary_in_line(line: &str) -> Option<usize> {
     const QUOTES: [char; 2] = ['"', '\''];
     let is_argument = |word: &&str| {
@@ -139,7 +144,8 @@ pub(super) fn binary_in_line(line: &str) -> Option<usize> {
         let is_command = next.is_some_and(is_argument) || previous.ends_with("exec");
 
         if is_named && is_command && !awaits_value(previous) {
-            // A quote that the word does not close belongs to `sh -c`.
+            // Skip an opening quote that the word does not close: it encloses the whole command, as
+            // in `sh -c '…'`.
             let opens_quote = word.starts_with(QUOTES) && word.matches(QUOTES).count() == 1;
             return Some(at + usize::from(opens_quote));
         }

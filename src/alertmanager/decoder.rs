@@ -1,13 +1,16 @@
-//! Decodes what a gossip port or an API sends in a child process, which has no privilege and no key.
+//! Uses a child process without privileges or keys to decode the responses of a gossip port or an
+//! API.
 //!
-//! A command may run as root, and hold the keys. So it only connects and sends its request. The socket becomes the standard
-//! input of `hushwire decode-in-sandbox`, a fresh execution of this binary, which can do nothing but read it and print:
+//! A command may run as root and hold the keys, so it only connects and sends its request. It then
+//! passes the socket as standard input to `hushwire decode-in-sandbox`, a fresh execution of this
+//! binary. That process can only read the socket and write its output, which consists of:
 //!
 //! 1. [`READY`], once it is in its sandbox
 //! 2. any number of [`RECORD`], each followed by a [`Record`]
 //! 3. [`RESULT`], followed by JSON
 //!
-//! A compromised decoder can print anything, so its output is limited in time and size, and is believed no more than a peer.
+//! A compromised decoder can print anything. So its output has a size limit and a timeout, and is
+//! trusted no more than a peer.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -32,16 +35,18 @@ const READY: u8 = 0;
 const RECORD: u8 = 1;
 const RESULT: u8 = 2;
 
-/// A start takes milliseconds, and far longer on a busy machine. It does not count against the server's time.
+/// How long the decoder may take to start. That normally takes milliseconds, but far longer on a
+/// busy machine. It does not count against the timeout for the server's response.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Twice the size of the largest HTTP body.
+/// The maximum size of a decoder's JSON result: twice the size of the largest HTTP body.
 const MAX_RESULT_LEN: u64 = 32 << 20;
 const MAX_MESSAGE_LEN: u64 = 500;
 
 /// The kind of error if the decoder itself has failed, which says nothing about the server.
 pub(super) const FAILED: ErrorKind = ErrorKind::Unsupported;
 
-/// Set by [`enable`].
+/// The function that reports a decoder's failure. [`enable`] sets it; until then, no child process
+/// is used.
 static REPORT: OnceLock<fn(String)> = OnceLock::new();
 
 /// A part of a response that is passed on as it arrives, so that a response of any size fits in memory.
@@ -50,23 +55,25 @@ pub(super) type Visit<'a> = &'a mut dyn FnMut(Record);
 
 /// A kind of response, and the function that decodes it.
 pub(crate) struct Format<T> {
-    /// The argument that selects it in the child.
+    /// The command-line argument that selects this format in the child.
     pub(super) name: &'static str,
     pub(super) decode: fn(&mut dyn BufRead, Visit<'_>) -> io::Result<T>,
 }
 
-/// An error of [`Format::decode`], on its way to the command.
+/// An error of [`Format::decode`], in the form in which the child sends it to the command.
 #[derive(Serialize, Deserialize)]
 struct Rejection {
     is_malformed: bool,
     message: String,
 }
 
-/// Makes this process decode in children from now on. `report` gets a message the first time that one fails.
+/// Turns on decoding in child processes. `report` is called with a message the first time that a
+/// child fails.
 ///
-/// Only the `hushwire` binary can do so. Another program that links this library has no such command, and decodes in place.
+/// Only the `hushwire` binary may call this. Another program that links this library lacks the
+/// `decode-in-sandbox` command, and decodes in its own process.
 pub(crate) fn enable(report: fn(String)) {
-    // If it is already set, decoding is enabled too.
+    // This fails only on a second call, when decoding in children is already enabled.
     let _ = REPORT.set(report);
 }
 
@@ -90,7 +97,9 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
 
         let (socket, left) = stream.into_socket()?;
         let (_process, output) = match start(self.name, &socket, left) {
-            // A unit's filter may forbid the system calls of a sandbox, and a failed `ExecStartPost=` stops Alertmanager.
+            // If the child cannot start and we have no privileges, decode in this process. A unit's
+            // system call filter may forbid creating a sandbox, and a failed `ExecStartPost=` would
+            // stop Alertmanager.
             Err(_) if !geteuid().is_root() && sandbox::capabilities().is_empty() => {
                 return (self.decode)(&mut BufReader::new(TimedStream::new(socket, left)), visit);
             }
@@ -104,7 +113,8 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         }
     }
 
-    /// Does the work of the child, if this is the format with that name. The caller has entered the sandbox.
+    /// Decodes standard input in the child; `None` if `name` selects another format. The caller
+    /// must have entered the sandbox.
     pub(crate) fn serve(&self, name: &str, out: &mut dyn Write) -> Option<io::Result<()>> {
         (name == self.name).then(|| self.send(&mut io::stdin().lock(), out))
     }
@@ -115,7 +125,8 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         out.flush()?;
 
         let result = (self.decode)(input, &mut |record| {
-            // After an error, writing the result fails as well.
+            // Ignore write errors here: writing the result below will fail too, and report the
+            // error.
             let _ = out.write_all(&[RECORD]);
             let _ = out.write_all(record.map(u64::to_ne_bytes).as_flattened());
         });
@@ -131,12 +142,13 @@ struct Decoder(Child);
 
 impl Drop for Decoder {
     fn drop(&mut self) {
-        // Neither fails for a child that nothing else waits for.
+        // Neither call can fail, because nothing else reaps this child.
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
-/// Starts a decoder for a socket. Returns its output after [`READY`], which has the time that is `left`.
+/// Starts a decoder for a socket, and waits for [`READY`]. Returns the process and its output
+/// stream, whose timeout is set to `left`.
 fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder, TimedStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let process = Command::new("/proc/self/exe")
@@ -195,7 +207,7 @@ impl From<io::Error> for Rejection {
 impl From<Rejection> for io::Error {
     fn from(Rejection { is_malformed, message }: Rejection) -> Self {
         let kind = if is_malformed { ErrorKind::InvalidData } else { ErrorKind::Other };
-        // A terminal shows the message.
+        // Remove control characters, because this untrusted message is shown in a terminal.
         let printable = message.chars().filter(|c| !c.is_control());
         Self::new(kind, printable.take(MAX_MESSAGE_LEN as usize).collect::<String>())
     }
@@ -205,7 +217,7 @@ impl From<Rejection> for io::Error {
 mod tests {
     use super::*;
 
-    /// Has a record for each digit, and rejects other bytes.
+    /// A test format that yields a record for each digit, and rejects other bytes.
     const DIGITS: Format<usize> = Format {
         name: "digits",
         decode: |input, visit| {

@@ -1,7 +1,7 @@
 //! How the launcher has started an Alertmanager.
 //!
-//! The names are in Alertmanager's environment and in the records of `attach`. Other versions and `launch.sh` read and
-//! write them too, so they never change.
+//! The names of the modes are stored in Alertmanager's environment and in the records of `attach`.
+//! Other versions and `launch.sh` read and write them too, so they must never change.
 
 use crate::alertmanager::flags::Migration;
 
@@ -10,9 +10,9 @@ use crate::alertmanager::flags::Migration;
 pub(crate) enum LaunchMode {
     Overlay,
     Migrating(Migration),
-    /// Its gossip port is closed.
+    /// Alertmanager runs without a cluster, and its gossip port is closed.
     Alone,
-    /// It has its own flags.
+    /// Alertmanager keeps the cluster flags that the operator has given it.
     Unchanged,
 }
 

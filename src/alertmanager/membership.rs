@@ -43,7 +43,7 @@ impl Membership {
         })
     }
 
-    /// Returns the path of the published file, given that of the last good configuration.
+    /// Returns the path of the published file, given the path of the last good configuration.
     pub(crate) fn path_beside(last_good: &Path) -> PathBuf {
         let mut path = last_good.as_os_str().to_owned();
         path.push(".member");
@@ -91,8 +91,9 @@ impl Membership {
 
 /// Returns true if an interface has this address.
 ///
-/// With `ip_nonlocal_bind`, a bind proves nothing, and Alertmanager's unit may forbid netlink. Connecting a UDP socket
-/// sends no packet, and only for a local address does the kernel choose the same one as the source.
+/// This connects a UDP socket to the address, which sends no packet. The kernel chooses the
+/// destination as the source address only if it is local. The obvious methods do not work: with
+/// `ip_nonlocal_bind`, any bind succeeds, and Alertmanager's unit may forbid netlink.
 pub(super) fn is_assigned(address: SocketAddr) -> bool {
     let source = || {
         let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
@@ -106,7 +107,7 @@ pub(super) fn is_assigned(address: SocketAddr) -> bool {
 pub(crate) struct Sources {
     /// The name of this machine's `[[peer]]` block, if the operator has given it.
     pub(crate) name: Option<String>,
-    /// The paths at which the daemon may have published it.
+    /// The paths at which the daemon may have published the membership.
     pub(crate) published: Vec<PathBuf>,
     pub(crate) config: PathBuf,
 }
@@ -114,13 +115,15 @@ pub(crate) struct Sources {
 impl Sources {
     /// Returns the membership, or the reason why it is unknown.
     ///
-    /// The published file takes precedence, because the configuration may have changed without a reload. It does not if
-    /// the operator names a block, or if it is outdated: the running overlay has another address of the configuration.
+    /// The published file takes precedence, because the configuration may have changed without a
+    /// reload. The configuration wins in two cases: the operator has named a `[[peer]]` block, or
+    /// an interface has the configured address and none has the published address.
     pub(crate) fn find(&self) -> Result<Membership, String> {
         match (&self.name, self.read_published()) {
             (None, Ok(published)) if published.is_assigned() => Ok(published),
             (None, Ok(published)) => {
-                // The published file is the best that is known if the configuration cannot be read.
+                // No interface has the published address. Use the configuration if an interface has
+                // its address, and otherwise keep the published file.
                 Ok(self.read_config().ok().filter(Membership::is_assigned).unwrap_or(published))
             }
             (_, published) => self.read_config().or_else(|problem| {
@@ -129,7 +132,7 @@ impl Sources {
         }
     }
 
-    /// Returns true if no published file exists. One that cannot be read is another problem.
+    /// Returns true if no published file exists. An unreadable file does not count as missing.
     pub(crate) fn is_unpublished(&self) -> bool {
         self.published.iter().all(|path| matches!(path.try_exists(), Ok(false)))
     }
@@ -168,7 +171,8 @@ impl Sources {
         }
 
         if let Some(own) = all.interface.address.first() {
-            // The file is for this machine alone, which need not have a block.
+            // A file with `address` in `[interface]` is specific to this machine, and may have no
+            // `[[peer]]` block for it.
             let is_own = |peer: &config::Peer| {
                 peer.allowed_ips.iter().any(|network| network.contains(&own.addr()))
             };

@@ -1,7 +1,8 @@
 //! Where this machine's member stands: absent, alone, in a live cluster outside the overlay, or on the overlay.
 //!
-//! Automation turns `strict` on by this answer, which needs no running hushwire. A wrong one would cut a live cluster, so
-//! whatever cannot be observed is an error.
+//! Automation uses the result to decide whether to turn `strict` on, and no running hushwire is
+//! needed for it. A wrong result would split a live cluster, so a state that cannot be observed is
+//! an error.
 
 use std::io::ErrorKind;
 use std::thread::sleep;
@@ -23,14 +24,15 @@ use crate::container::engine::Docker;
 
 /// How long a member gets to start. It may wait 30 s for the interface, and then for peers that do not answer.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a member with peers must stay alone. Alertmanager dials a missing peer again after 15 s at the latest.
+/// How long a member with configured peers must stay alone before we report it as alone.
+/// Alertmanager dials a missing peer again after 15 s at the latest.
 const ALONE_THRESHOLD: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Which Alertmanager is the member.
 pub(crate) enum Target<'a> {
-    /// The only one on this machine.
+    /// The only Alertmanager on this machine.
     Any,
     Unit(&'a str),
     Container(Container),
@@ -42,11 +44,11 @@ pub(crate) enum State {
     /// No member runs.
     #[default]
     None,
-    /// It runs outside the overlay, and gossips with no other.
+    /// The member runs outside the overlay, and gossips with no other member.
     Alone,
-    /// It is in a live cluster, and has not moved.
+    /// The member is in a live cluster, and has not moved to the overlay.
     Outside,
-    /// It listens on its overlay address, and nowhere else.
+    /// The member listens only on its overlay address.
     Overlay,
 }
 
@@ -55,9 +57,10 @@ pub(crate) enum State {
 pub(crate) struct Standing {
     pub(crate) state: State,
     pub(crate) process: Option<Process>,
-    /// Why it cannot take a rolling restart.
+    /// Why the member cannot move by a rolling restart.
     pub(crate) exception: Option<Exception>,
-    /// True if it is alone although its flags name peers, and a member on the overlay could join it.
+    /// True if the member is alone although its flags name peers, and a member on the overlay could
+    /// join it.
     pub(crate) awaits_peers: bool,
     /// For a member on the overlay: the machines whose member answers through the tunnel, and has not moved.
     pub(crate) peers_outside: Vec<String>,
@@ -104,7 +107,7 @@ impl Standing {
         let silent =
             || Unclear::Yet(format!("{} does not answer; repair or stop it", process.describe()));
         let observed = process.in_its_netns(|| Observed::of(process)).ok_or_else(silent)?;
-        // It opens its API last, after it has joined its peers.
+        // Alertmanager opens its API only after joining its peers, so it may still be starting.
         if observed.api.is_err() && !observed.is_protected() {
             return Err(silent());
         }
@@ -133,7 +136,8 @@ impl Standing {
             });
         }
 
-        // These two still list members that they cannot gossip with.
+        // A member counts as alone if its address no longer exists, or if `strict` blocks it. In
+        // both cases, it still lists members that it cannot gossip with.
         let is_renumbered = !gossip.ip().is_loopback()
             && process.in_its_netns(|| strict::is_outdated(gossip)) == Some(true);
         if is_renumbered || live_cluster::is_cut_off(process, config) {
@@ -145,9 +149,10 @@ impl Standing {
             return if is_assumed { Err(silent()) } else { Ok(outside) };
         }
         match process.in_its_netns(|| observed.members(&flags.label())) {
-            // It is in the middle of a migration, or its cluster flaps.
+            // The member lists others after all: it is in the middle of a migration, or its cluster
+            // flaps.
             Some(Ok(listed)) if listed.len() > 1 => Ok(Self { state: State::Outside, ..alone }),
-            // Its TLS connections would have shown a cluster.
+            // With TLS, `LiveCluster::of` would have detected a cluster by its open connections.
             Some(_) if flags.has_tls() => Ok(alone),
             Some(Ok(_)) => {
                 let is_open = gossip.ip().is_unspecified() && gossip.port() == config.gossip_port();
@@ -157,7 +162,8 @@ impl Standing {
         }
     }
 
-    /// Returns true if it may be alone only for a moment: its cluster flaps, or the launcher is about to restart it.
+    /// Returns true if the member may be alone only for a moment: its cluster flaps, or the
+    /// launcher is about to restart it.
     fn may_yet_join(&self) -> bool {
         let expects_others = |it: Process| {
             !it.flags().peers().is_empty() || it.launch_mode() == Some(LaunchMode::Alone)
@@ -209,7 +215,7 @@ impl Target<'_> {
             return Err(Unclear::Yet(format!("{name} runs, but no Alertmanager runs in it")));
         }
         match live_cluster::processes().first() {
-            // The name may be misspelled.
+            // Another Alertmanager runs, so the given name may be misspelled.
             Some(other) if !is_attached => Err(Unclear::Never(format!(
                 "{name} does not run, but {} does. If that is the member, name it instead; otherwise start {name} \
                  first",

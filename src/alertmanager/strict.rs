@@ -1,7 +1,9 @@
-//! Applies `strict` to a network namespace: finds its users, and tells Alertmanager's sockets from their neighbours.
+//! Derives the rules of `strict` for a network namespace: resolves the users that `strict` names,
+//! and tells Alertmanager's sockets from other programs' sockets.
 //!
-//! Another socket that has the gossip port while the member is on the overlay cannot be that member's. So it is remembered as a
-//! neighbour. The parent runs this code, which therefore asks only the kernel and the user database.
+//! While the member listens on the overlay, a socket with the gossip port on another address must
+//! belong to another program. We remember that socket as a *neighbour*. This code runs in the
+//! privileged parent, so it queries only the kernel and the user database.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,20 +18,22 @@ use crate::sys::accounts;
 /// Derives the firewall rules of one network namespace from its sockets.
 #[derive(Debug, Default)]
 pub(crate) struct Confinement {
-    /// The uids of the named users.
+    /// The uids of the users that `strict` names.
     named: BTreeSet<u32>,
-    /// True if one of them may get another uid later.
+    /// True if a named user has a dynamic uid, or does not exist yet.
     uid_may_change: bool,
     /// The listeners when the names were last looked up.
     looked_up_for: Option<Listeners>,
-    /// The uids in `/etc/passwd` at that time.
+    /// The uids in `/etc/passwd` when the names were last looked up.
     accounts: BTreeSet<u32>,
-    /// The listeners on the gossip port that were last seen beside the member, and the member's uid.
+    /// The other listeners on the gossip port when the member was last seen on the overlay, and the
+    /// member's uid at that time.
     neighbours: Vec<Socket>,
     member_uid: Option<u32>,
 }
 
-/// The TCP listeners of a namespace, as far as a change of them can mean that a named user has a new uid.
+/// A summary of a namespace's TCP listeners. When it changes, a named user may have a new uid, so
+/// the names are looked up again.
 #[derive(Debug, PartialEq, Eq)]
 struct Listeners {
     owners: BTreeSet<u32>,
@@ -76,7 +80,10 @@ impl Confinement {
         let ip = |socket: &Socket| socket.address.ip();
         let others = on_port().chain(&sockets.udp).filter(|socket| !is_confined(socket));
 
-        // A listener on all addresses excludes the member. One on a single address may be a receiver that was there first.
+        // Decide whether a new listener is the member, started outside the overlay. A wildcard
+        // listener counts, because the member could not bind the port beside it. A listener on a
+        // single address counts only if we have seen the member before, because it may otherwise be
+        // a webhook receiver that was there first.
         let replaces_member = |socket: &Socket| {
             let is_new = self.neighbours.iter().all(|known| known.address != socket.address);
             is_new && (socket.address.ip().is_unspecified() || self.member_uid.is_some())
@@ -91,10 +98,12 @@ impl Confinement {
         })
     }
 
-    /// Returns a gossip port of a named user that the rules miss, because it is not the configured one.
+    /// Returns a gossip port that a named user has opened on another port number than the
+    /// configured one, where the rules do not apply.
     pub(crate) fn other_port(&self, config: &Config) -> Option<SocketAddr> {
         let all = outside_overlays(&Sockets::list_all(), config);
-        // hushwire may run as the same user, and its own port has both protocols too.
+        // Skip hushwire's own port too: it may belong to the same user, and also have both TCP and
+        // UDP.
         let known = [config.gossip_port(), config.interface.listen_port];
         let is_missed = |socket: &&Socket| {
             self.named.contains(&socket.uid) && !known.contains(&socket.address.port())
@@ -107,7 +116,7 @@ impl Confinement {
         self.looked_up_for = None;
     }
 
-    /// Resolves the names again if a new listener may belong to one of them.
+    /// Resolves the user names again if the listeners have changed since the last lookup.
     fn look_up(&mut self, names: &[String], listeners: Listeners) {
         if self.looked_up_for.as_ref() == Some(&listeners) {
             return;
@@ -121,14 +130,17 @@ impl Confinement {
         self.looked_up_for = Some(listeners);
     }
 
-    /// Returns the named users. While one has no fixed uid, every uid that is not known to be another user's counts.
+    /// Returns the users to whom the rules apply. If a named user has no fixed uid, the rules apply
+    /// to every uid that is not known to belong to someone else.
     fn users<'a>(&self, on_port: impl Iterator<Item = &'a Socket>) -> Users {
         let named = &self.named;
         if !self.uid_may_change {
             return Users::Only(named.clone());
         }
 
-        // The names were resolved after these sockets had appeared. If none resolves, the lookup itself may have failed.
+        // The names were resolved after these sockets appeared, so a socket with a different, fixed
+        // uid belongs to another user. Do not conclude that if no name has resolved, because the
+        // lookup itself may have failed.
         let present = on_port.map(|socket| socket.uid);
         let present = present.filter(|uid| !named.is_empty() && !accounts::DYNAMIC.contains(uid));
         let neighbours = self.neighbours.iter().map(|socket| socket.uid).chain(present);
@@ -150,7 +162,7 @@ pub(crate) fn in_own_namespace(config: &Config, is_sidecar: bool) -> Strict {
 
 /// Returns the rules for the namespace of this process, by its sockets at this moment.
 pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
-    // The running parent warns if the kernel cannot list them.
+    // Ignore a failure to list the sockets; the running parent warns of it.
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
     let expects_member = config.interface.has_alertmanager && !is_elsewhere(config);
     Confinement::default().update(strict, config, &sockets, expects_member)

@@ -27,7 +27,7 @@ impl Word {
         self.chars.iter().map(|(c, _)| c).collect()
     }
 
-    /// Splits its content into words in turn.
+    /// Splits the word's unquoted content into further words.
     pub(super) fn split(&self) -> Result<Vec<Word>, Unclosed> {
         split_chars(&self.chars)
     }
@@ -74,7 +74,7 @@ fn is_prose(line: &[Char]) -> bool {
     [";", "Description="].iter().any(starts_with)
 }
 
-/// Takes one word from a text that begins with it.
+/// Removes the first word from `rest`, which must begin with a word, and returns it.
 fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
     let all = *rest;
     let mut chars: Vec<Char> = Vec::new();
@@ -118,7 +118,7 @@ fn take_word(rest: &mut &[Char]) -> Result<Word, Unclosed> {
     Ok(Word { chars, span, is_quoted_value: false })
 }
 
-/// Returns the text after a backslash at the end of a line, if it begins with one.
+/// If the text begins with a line continuation (a backslash and a newline), returns the rest.
 fn after_continuation(text: &[Char]) -> Option<&[Char]> {
     match text {
         [('\\', _), ('\n', _), tail @ ..] | [('\\', _), ('\r', _), ('\n', _), tail @ ..] => {

@@ -1,6 +1,8 @@
-//! The lines that put the launcher into the file that creates a container, for Compose or for `docker run`.
+//! Generates the lines that add the launcher to a container's definition, for Compose or for
+//! `docker run`.
 //!
-//! They hold only what Docker and the running process show. Each value is quoted for the file that it goes into.
+//! The lines are derived only from what Docker and the running process report. Each value is quoted
+//! for YAML or for the shell.
 
 use super::{Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
 use crate::alertmanager::flags::TLS_CONFIG;
@@ -18,9 +20,10 @@ pub(crate) struct Additions<'a> {
     launcher: &'a [String],
     /// Alertmanager's binary and flags, if the launcher can simply go in front of them.
     command: Option<Vec<String>>,
-    /// The host's directories that it does not mount yet.
+    /// The host directories that the container needs and does not mount yet.
     directories: Vec<&'static str>,
-    /// The volume with its storage, if the definition does not name that.
+    /// The anonymous volume that holds Alertmanager's storage, which the next container must mount
+    /// by name.
     volume: Option<&'a Mount>,
 }
 
@@ -33,11 +36,11 @@ impl<'a> Additions<'a> {
             return None;
         }
 
-        // Without flags to read, the stock image's volume is the best guess.
+        // If Alertmanager's flags cannot be read, assume the storage path of the official image.
         let storage = container.storage().unwrap_or_else(|| "/alertmanager".into());
         let inherited =
             container.details.mount_of(&storage).filter(|it| is_inherited(container, it));
-        // With `--rm`, such a volume is deleted before the next container could mount it.
+        // With `--rm`, an anonymous volume is deleted before the next container could mount it.
         let outlives_container = !container.details.host_config.auto_remove;
         let volume =
             container.anonymous_volume(&storage).or(inherited).filter(|_| outlives_container);
@@ -48,7 +51,8 @@ impl<'a> Additions<'a> {
 
     /// Returns the lines for a machine, with their instructions.
     ///
-    /// `old_port` is the gossip port if the member gives up its old transport: that published port, and TLS.
+    /// `old_port` is the gossip port, and is given if the member stops using its old transport. The
+    /// instructions then say to stop publishing that port, and to delete the TLS flag.
     pub(crate) fn render(mut self, machine: &str, old_port: Option<u16>) -> String {
         let drops_tls = old_port.is_some() && self.container.flags().is_some_and(|it| it.has_tls());
         if drops_tls && let Some(command) = &mut self.command {
@@ -169,7 +173,7 @@ fn is_inherited(container: &Inspected, mount: &Mount) -> bool {
 fn yaml(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=".contains(c))
         && !text.ends_with(':')
-        // These are no number, date or boolean.
+        // YAML cannot mistake any of these forms for a number, a date or a boolean.
         && (text.starts_with("--") && !text.starts_with("---")
             || text.contains('/')
             || text.len() > 5 && text.starts_with(char::is_alphabetic)
@@ -177,7 +181,8 @@ fn yaml(text: &str) -> String {
     if is_plain { text.to_owned() } else { quoted(text) }
 }
 
-/// Returns the same for a list in brackets, where older parsers take a colon for a key.
+/// Like [`yaml`], for an item of a list in brackets. There, older parsers take any colon as the end
+/// of a key.
 fn yaml_in_list(text: &str) -> String {
     if text.contains(':') { quoted(text) } else { yaml(text) }
 }

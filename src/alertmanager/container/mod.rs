@@ -1,7 +1,7 @@
 //! The containers of Alertmanager on this machine, as Docker and `/proc` show them.
 //!
-//! Only its owner, such as Compose or a unit, stops and replaces a container. This module changes none, and reads no script
-//! in one.
+//! Only a container's owner, such as Compose or a unit, stops and replaces it. This module never
+//! changes a container, and never reads the scripts inside it.
 
 pub(crate) mod additions;
 
@@ -27,7 +27,8 @@ pub(crate) struct Inspected {
     pub(crate) process: Option<Process>,
 }
 
-/// Returns true if this machine has, or has had, an Alertmanager in a container. No other needs to ask Docker.
+/// Returns true if this machine has, or has had, an Alertmanager in a container. Otherwise there is
+/// no need to query Docker.
 pub(crate) fn is_host() -> bool {
     Path::new(LAUNCHER_DIRECTORY).exists()
         || live_cluster::processes().iter().any(|process| process.other_container().is_some())
@@ -62,12 +63,14 @@ impl Inspected {
     pub(crate) fn new(details: Details) -> Self {
         let is_inside = |it: &Process| it.container().is_some_and(|(_, id)| id == details.id);
         let inside = discover::processes().filter(Process::may_gossip).filter(is_inside);
-        // A script or `sudo` in front of Alertmanager has the same flags, and counts only until that has started.
+        // Prefer the process that owns the gossip port. A script or `sudo` in front of Alertmanager
+        // has the same flags, and is chosen only if Alertmanager has not started yet.
         let process = inside.min_by_key(|it| (!owns_gossip_port(*it), !it.is_alertmanager()));
         Self { details, process }
     }
 
-    /// Returns true if Alertmanager runs in it, or its definition names one.
+    /// Returns true if Alertmanager runs in the container, or the container's definition refers to
+    /// Alertmanager.
     pub(crate) fn is_alertmanager(&self) -> bool {
         self.process.is_some()
             || self.is_prepared()
@@ -81,19 +84,22 @@ impl Inspected {
         name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
     }
 
-    /// Returns true if its command or its Alertmanager shows the launcher.
+    /// Returns true if the container's command includes the launcher, or the launcher has started
+    /// its Alertmanager.
     pub(crate) fn has_launcher(&self) -> bool {
         self.launcher().is_some() || self.process.is_some_and(|it| it.launch_mode().is_some())
     }
 
-    /// Returns true if it has the launcher, or mounts it for a script that has yet to start Alertmanager.
+    /// Returns true if the container uses the launcher. While no Alertmanager runs, mounting the
+    /// launcher is enough, because a start script may call it.
     pub(crate) fn is_prepared(&self) -> bool {
         let is_mounted = self.details.on_host(Path::new(LAUNCHER)).is_some_and(|it| it.is_file())
             && self.details.mounts.iter().any(|it| it.destination == Path::new(LAUNCHER_DIRECTORY));
         self.has_launcher() || is_mounted && self.process.is_none()
     }
 
-    /// Returns true if it gets the launcher from a sidecar's volume, and so needs no hushwire on the host.
+    /// Returns true if the container gets the launcher from a sidecar's volume, and so needs no
+    /// hushwire on the host.
     pub(crate) fn has_sidecar(&self) -> bool {
         self.details.mount_of(Path::new(LAUNCHER)).is_some_and(|mount| mount.kind == "volume")
     }
@@ -113,11 +119,13 @@ impl Inspected {
         options.iter().any(|option| option.split('=').next() == Some(name))
     }
 
-    /// Returns its command if that is Alertmanager's binary with its flags, and no script or other program.
+    /// Returns the container's command if it runs Alertmanager's binary directly, without a script
+    /// or another program in front.
     pub(crate) fn direct_command(&self) -> Option<Vec<String>> {
         let command = self.details.command();
         let is_direct = match self.process {
-            // A script of any name has another command line by now.
+            // If a script has started Alertmanager, Alertmanager's command line differs from the
+            // container's, whatever the script is called.
             Some(process) => process.command().iter().eq(command.iter().map(String::as_str)),
             None => !self.details.state.running && command.first()?.ends_with("alertmanager"),
         };
@@ -135,13 +143,14 @@ impl Inspected {
         self.process.map(|process| process.flags()).or_else(defined)
     }
 
-    /// Returns the directory of its silences, if its flags can be seen.
+    /// Returns Alertmanager's storage directory in the container, if its flags can be seen.
     pub(crate) fn storage(&self) -> Option<PathBuf> {
         let path = self.flags()?.value("--storage.path");
         Some(self.details.resolve(path.as_deref().unwrap_or("data")))
     }
 
-    /// Returns that directory if it ends with the container.
+    /// Returns Alertmanager's storage directory if its content is lost when the container is
+    /// removed.
     pub(crate) fn ephemeral_storage(&self) -> Option<PathBuf> {
         self.storage().filter(|storage| match self.details.mount_of(storage) {
             Some(mount) if mount.kind != "tmpfs" => {
@@ -157,14 +166,14 @@ impl Inspected {
         self.details.implicit_mounts().find(|it| it.destination == mount.destination)
     }
 
-    /// Returns true if it shows a directory of the host at the same path.
+    /// Returns true if the container mounts this directory of the host at the same path.
     pub(crate) fn mounts_from_host(&self, directory: &str) -> bool {
         let Some(source) = self.details.on_host(Path::new(directory)) else { return false };
         let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         real(&source) == real(Path::new(directory))
     }
 
-    /// Returns true if a stop kills it before [`STOP_TIMEOUT`].
+    /// Returns true if `docker stop` would kill the container before [`STOP_TIMEOUT`].
     pub(crate) fn stops_too_fast(&self) -> bool {
         self.details.config.stop_timeout.is_none_or(|time| (0..STOP_TIMEOUT).contains(&time))
     }

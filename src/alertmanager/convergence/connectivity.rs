@@ -1,7 +1,7 @@
 //! Checks that all members reach each other: by their member lists, and by the tunnel between each pair.
 //!
-//! The lists alone do not prove it. memberlist probes through a third member, so two members that cannot reach each other
-//! stay listed until that third one restarts.
+//! The member lists alone do not prove connectivity. memberlist also probes through a third member,
+//! so two members that cannot reach each other stay listed until the third member restarts.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::tunnel::Trouble;
 
 /// Returns how the member lists differ.
 pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
-    // Each member lists itself, so equal lists are complete.
+    // Each member lists itself, so if all lists are equal, no member is missing from any list.
     let all: BTreeSet<_> = lists.iter().flat_map(|(_, alive)| *alive).collect();
     let label = |address: SocketAddr| {
         let known = lists.iter().find(|(member, _)| member.address == address);
@@ -45,7 +45,7 @@ pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Pairs {
     pub(super) broken: Vec<String>,
-    /// Neither end has reported, as before version 0.3.
+    /// The pairs in which neither machine has sent a report. Versions before 0.3 send none.
     pub(super) unknown: Vec<String>,
 }
 
@@ -72,7 +72,8 @@ pub(super) fn pairs(machines: &[&Machine]) -> Pairs {
             } else if has(Trouble::FirewallIn) || has(Trouble::FirewallOut) {
                 pairs.broken.push(format!("a host firewall drops gossip between {both}"));
             } else if has(Trouble::FirewallThere) {
-                // Only the machine that drops them can tell a firewall from another cause.
+                // Do not blame a firewall here. Only the machine that drops the connections can
+                // tell a firewall from another cause.
                 pairs.broken.push(format!("gossip connections between {both} get no response"));
             } else if views.is_empty() {
                 pairs.unknown.push(both);

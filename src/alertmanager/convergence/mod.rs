@@ -1,9 +1,10 @@
 //! Decides whether the next Alertmanager may restart, for `hushwire wait --cluster`.
 //!
-//! That holds when all members reach each other ([`connectivity`]), have the same silences and notifications
-//! ([`replication`]), and can notify ([`warmup`]). The checks change nothing in the cluster. [`joined`] is the weaker
-//! check of `wait --joined`, which also holds while a cluster moves to the overlay.
-//! [`tunnels`] is the check of `wait --tunnels`, which needs no member.
+//! A restart is safe when all members reach each other ([`connectivity`]), have the same silences
+//! and notifications ([`replication`]), and can notify ([`warmup`]). The checks change nothing in
+//! the cluster. [`joined`] is the weaker check of `wait --joined`, which also passes while a
+//! cluster moves to the overlay. [`tunnels`] is the check of `wait --tunnels`, which needs no
+//! member.
 
 pub(crate) mod connectivity;
 pub(crate) mod joined;
@@ -31,14 +32,16 @@ use crate::health::cluster::Machine;
 use crate::health::state::DaemonState;
 use crate::health::status::PeerStatus;
 
-/// Bounds for the time of one exchange. The upper one is three times what Alertmanager allows its peers.
+/// Bounds for the timeout of one state exchange. The maximum is three times Alertmanager's own
+/// timeout for its peers.
 const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bounds for the pause between polls. Each poll makes every member serialize its full state.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Alertmanager's defaults. It settles after five polls, ten gossip intervals apart.
+/// Alertmanager's default timers. A new member settles after polling its member list five times,
+/// ten gossip intervals apart.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLE_INTERVALS: u32 = 50;
@@ -53,7 +56,7 @@ pub(crate) struct Progress {
     pub(crate) missing: Vec<String>,
     /// What could not be checked.
     pub(crate) unchecked: Vec<String>,
-    /// True if a member was still busy when the command timed out.
+    /// True if a request to a member timed out only because the command had little time left.
     pub(crate) is_cut_short: bool,
     /// True if every member has sent its state.
     pub(crate) is_complete: bool,
@@ -65,7 +68,7 @@ pub(crate) struct Progress {
 
 /// The members' responses to one poll.
 struct Exchange {
-    /// The member list of each member, in their order.
+    /// The member list of each member, in the order in which the members were given.
     results: Vec<Result<Alive, Error>>,
     /// The silences and notifications that members lack; `None` unless all have sent their state.
     lacking: Option<Vec<String>>,
@@ -93,7 +96,8 @@ impl Convergence {
         }
     }
 
-    /// Continues with a changed configuration. The members keep the time that they have run.
+    /// Continues with a changed configuration. The state comparison starts over, but the members'
+    /// start times are kept.
     pub(crate) fn set_config(&mut self, config: Config) {
         self.config = config;
         self.replication = Replication::default();
@@ -142,7 +146,7 @@ impl Convergence {
 
         let mut differences = connectivity::list_differences(&lists);
         differences.extend(lacking.into_iter().flatten());
-        // Each line begins with the name of its member.
+        // Group the lines by member. Each line begins with its member's name.
         differences.sort_by_key(|line| line.split([' ', '\'']).next().map(str::to_owned));
         missing.extend(differences);
 
@@ -152,7 +156,8 @@ impl Convergence {
 
         let timers = timers(observed);
         let pending = self.warmup.pending(status.time, &lists, local.as_ref(), timers);
-        // If only time is missing, an earlier poll would find nothing new.
+        // If we are only waiting for timers, pause until the first one expires. An earlier poll
+        // would find nothing new.
         let idle = pending.iter().map(|wait| wait.left).min().filter(|_| missing.is_empty());
         let pause = idle.unwrap_or_default().clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
         missing.extend(pending.into_iter().map(|wait| wait.text));
@@ -211,14 +216,15 @@ impl Convergence {
                 (_, Some(ip)) => {
                     members.push(Member { name, address: (ip, config.gossip_port()).into() });
                 }
-                // `hushwire alertmanager-flags` leaves it out as well.
+                // Skip a peer without a gossip address, as `hushwire alertmanager-flags` does.
                 (_, None) => {}
             }
         }
         (members, missing)
     }
 
-    /// Returns the cluster label: the user's, that on the local Alertmanager's command line, or that in its gossip.
+    /// Returns the cluster label from the first source that has one: `--label`, the local
+    /// Alertmanager's command line, or the gossip that the daemon has seen.
     fn label(
         &self,
         observed: Option<&Observed>,
@@ -259,7 +265,8 @@ impl Convergence {
 
         let cluster = match fetch_cluster(interface) {
             Ok(cluster) => cluster,
-            // An earlier version refuses the request. A slow or restarting daemon will answer it.
+            // An older daemon refuses the request, so the tunnels stay unchecked. Any other error
+            // fails this poll, because a slow or restarting daemon will answer later.
             Err(ClientError::NotHushwire(_)) => {
                 return connectivity::Pairs {
                     broken: vec![],
@@ -330,7 +337,8 @@ fn timers(observed: Option<&Observed>) -> Timers {
     }
 }
 
-/// Returns true if the flags are hidden, as from a sidecar, and the version has a start delay.
+/// Returns true if Alertmanager's version supports a start delay, and we cannot see its flags, as
+/// in a sidecar.
 fn may_hide_start_delay(observed: &Observed) -> bool {
     observed.flags.is_none()
         && observed.api.as_ref().is_ok_and(|api| api.release() >= Some((0, 30)))

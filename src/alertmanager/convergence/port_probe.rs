@@ -18,8 +18,9 @@ use crate::net::tcp::RST;
 
 /// The time for a response. It covers one retransmitted SYN.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The type of service of our SYN. Linux copies it into the reset for a closed IPv4 port, whereas
-/// a firewall's `reject with tcp reset` sends zero.
+/// The type-of-service byte of our SYN, which tells a closed port from a firewall. Linux copies the
+/// byte into the reset for a closed IPv4 port, whereas a firewall's `reject with tcp reset` sends
+/// zero.
 const SYN_TOS: u8 = 0x20;
 
 /// What the probes have shown about one peer.
@@ -28,7 +29,7 @@ pub(super) enum Verdict {
     Passes,
     /// TCP passes. The program that has the port does not respond to our datagram.
     UdpUnknown,
-    /// What was observed, as a clause.
+    /// A probe has failed. The text says what was observed, as the start of a message.
     Blocked(String),
 }
 
@@ -75,10 +76,12 @@ impl PortProbe {
         let is_member = || is_open && memberlist::ping(peer, &self.label, b"", TIMEOUT);
         Ok(match (ping(self.own, peer, &self.label)?, self.own_udp) {
             (Response::Rejected, _) => rejected("UDP"),
-            // A member listens for both protocols, unless it has TLS or is behind a proxy.
+            // A member listens on both TCP and UDP, unless it has TLS or is behind a proxy. Our own
+            // member responds over UDP, so the peer's "closed" must come from a firewall.
             (Response::Closed, Some(Response::Open)) if is_member() => rejected("UDP"),
             (Response::Open | Response::Closed, _) => Verdict::Passes,
-            // A relay such as socat has the port.
+            // Our own gossip port is silent too, so a relay such as socat probably has the port on
+            // both machines.
             (Response::Silent, Some(Response::Silent)) => Verdict::UdpUnknown,
             (Response::Silent, _) if !is_open || is_member() || memberlist::speaks_tls(peer) => {
                 dropped("UDP")
@@ -117,8 +120,9 @@ fn connect(own: IpAddr, to: SocketAddr, is_linux: bool) -> io::Result<Response> 
         sockopt::set_ip_tos(&socket, SYN_TOS)?;
     }
     let port = socket.local_addr()?.port();
-    // connect(2) has one error for a closed port and for most rejections. Without CAP_NET_RAW,
-    // only the running hushwire can tell them apart.
+    // connect(2) returns the same error for a closed port and for most firewall rejections, so
+    // capture the response to tell them apart. That needs CAP_NET_RAW; without it, we rely on the
+    // daemon's probes.
     let capture = Capture::start(own, to.ip()).ok();
 
     Ok(match net::connect(&socket, &to) {

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::alertmanager::memberlist::{Entry, Kind, Member};
 
-/// The entries in one baseline, at about 40 bytes each.
+/// The maximum number of entries in one baseline. Each takes about 40 bytes.
 const MAX_ENTRIES: usize = 200_000;
 /// Entries that expire within this many seconds are ignored: each member deletes them by its own clock.
 const CLOCK_MARGIN: i64 = 60;
@@ -21,14 +21,15 @@ pub(super) type Visit<'a> = &'a (dyn Fn(usize, Entry) + Sync);
 /// The comparison of the members' states, across polls.
 #[derive(Default)]
 pub(super) struct Replication {
-    /// Present while some member lags behind it.
+    /// The baseline from an earlier poll, kept while some member has not caught up with it.
     baseline: Option<Baseline>,
 }
 
 impl Replication {
     /// Returns what each member lacks at the Unix time `now`.
     ///
-    /// `pass` streams the entries of all members, and returns false if one has failed. Then the result is `None`.
+    /// `pass` streams the entries of all members, and returns false if a request has failed. The
+    /// result is then `None`.
     pub(super) fn missing(
         &mut self,
         members: &[Member],
@@ -106,7 +107,7 @@ impl Baseline {
     }
 
     fn insert(&mut self, holder: u16, Entry { kind, key, updated, expires }: Entry) {
-        // The holder breaks ties, so that the order of arrival does not matter.
+        // Break ties by the member's index, so that the order of arrival does not matter.
         let is_newer = |old: &Newest| (updated, holder) > (old.updated, old.holder);
         if !self.keys.contains(&key) || !self.entries.get(&key).is_none_or(is_newer) {
             return;

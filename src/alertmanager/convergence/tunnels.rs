@@ -34,7 +34,7 @@ pub(crate) struct TunnelCheck {
     reporters: Reporters,
     /// The last verdict on each gossip address. Only blocked ones are probed again.
     verdicts: BTreeMap<SocketAddr, Verdict>,
-    /// Since when no fault has been found.
+    /// The time since which no poll has found a fault.
     watched_since: Option<Instant>,
     has_watched: bool,
 }
@@ -55,7 +55,7 @@ impl TunnelCheck {
         if self.has_watched { WATCH_TIME + POLL_INTERVAL } else { Duration::ZERO }
     }
 
-    /// Forgets what has passed, because the tunnels or their configuration have changed.
+    /// Discards all results so far, because the tunnels or their configuration have changed.
     pub(crate) fn restart(&mut self) {
         self.verdicts.clear();
         self.watched_since = None;
@@ -88,7 +88,8 @@ impl TunnelCheck {
             ));
         }
 
-        // Probe despite a reported firewall: a response shows both machines that it was opened.
+        // Probe even if a firewall is reported. If the firewall has been opened since, the response
+        // lets both daemons notice that.
         self.probe(own.address, &status.interface.name, &targets);
         progress.missing = reported_faults(config, &cluster, &targets);
         if progress.missing.is_empty() {
@@ -118,7 +119,7 @@ impl TunnelCheck {
         let label = label.or_else(|| fetch_label(interface)).unwrap_or_default();
         let probe = PortProbe::new(own, label);
         self.verdicts.extend(parallel::map(due, |Target { member, machine }| {
-            // Only hushwire sends reports, and it runs only on Linux.
+            // A peer that has sent a report runs hushwire, and therefore Linux.
             (member.address, probe.run(member.address, machine.report.is_some()))
         }));
     }
@@ -173,7 +174,8 @@ impl TunnelCheck {
     }
 }
 
-/// Returns why the file's peers are not all up, or may not gossip.
+/// Returns why the tunnels cannot be used, such as a peer that is down, or a filter that blocks
+/// gossip.
 fn unusable_tunnels(config: &Config, status: &DaemonState) -> Vec<String> {
     let mut missing = Vec::new();
     if config.peers.is_empty() {
@@ -203,7 +205,8 @@ fn targets<'a>(config: &Config, cluster: &'a Cluster) -> impl Iterator<Item = Ta
     })
 }
 
-/// Returns the faults that the machines report. A located firewall replaces its symptoms.
+/// Returns the faults that the machines report. If a machine reports its own firewall, only
+/// firewalls are returned, because the other faults are likely their symptoms.
 fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -> Vec<String> {
     let is_own = |it: &&Machine| it.public_key.parse().ok() == config.interface.public_key;
     let own = cluster.machines.iter().filter(is_own);

@@ -1,7 +1,8 @@
 //! Checks that each member can notify: it has settled, its start delay is over, and Prometheus has resent its alerts.
 //!
-//! A new Alertmanager notifies nothing while it settles, and holds no alerts, which are neither stored nor gossiped. Only
-//! the local API reports `ready`. For other members, the start time in their generated name stands in for it.
+//! A new Alertmanager sends no notifications while it settles. It also has no alerts, because
+//! alerts are neither stored nor gossiped. We can read `ready` only from the local API. For other
+//! members, we estimate readiness from the start time that is encoded in their generated name.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -10,7 +11,8 @@ use std::time::Duration;
 use crate::alertmanager::flags::START_DELAY;
 use crate::alertmanager::memberlist::{Alive, Member};
 
-/// Seconds between generating the name and starting to settle, for a member that finds its peers at once.
+/// The seconds from when Alertmanager generates its name until it begins to settle, if it finds its
+/// peers at once.
 const STARTUP_MARGIN: f64 = 1.0;
 /// A start time further in the future than this many seconds comes from a wrong clock.
 const MAX_CLOCK_SKEW: f64 = 60.0;
@@ -22,11 +24,12 @@ const API_OPEN_TIMEOUT: f64 = 60.0;
 pub(super) enum Api {
     Ready,
     Settling,
-    /// Its process is visible, and no API responds.
+    /// Alertmanager's process is visible, but its API does not respond.
     Silent,
-    /// It needs a password or TLS.
+    /// The API requires a password or TLS.
     Protected,
-    /// Its process is in another container, and the default port does not respond.
+    /// Alertmanager's process is not visible, as in another container, and the default API port
+    /// does not respond.
     NotFound,
 }
 
@@ -70,18 +73,19 @@ impl Pending {
     }
 }
 
-/// One run of a member.
+/// One instance of a member, from its start to its exit.
 #[derive(PartialEq, Eq, Hash)]
 struct Instance {
     address: SocketAddr,
-    /// `None` if it does not list itself.
+    /// The member's name; `None` if the member does not list itself.
     name: Option<Vec<u8>>,
 }
 
-/// How long a member has run at least.
+/// A lower bound for how long a member has been running.
 struct Age {
     seconds: f64,
-    /// False if its start time is unknown, and the first poll that saw it stands in.
+    /// False if the start time is unknown, so that the age counts from the first poll that saw the
+    /// member.
     is_known: bool,
 }
 
@@ -123,7 +127,8 @@ impl Warmup {
         pending
     }
 
-    /// Returns the first condition that a member does not meet yet. `api` is `None` unless it is the local one.
+    /// Returns the first condition that a member does not meet yet. `api` is given only for the
+    /// local member.
     fn first_unmet(
         &self,
         member: &Member,
@@ -160,7 +165,8 @@ impl Warmup {
     }
 
     fn age(&mut self, now: f64, member: &Member, alive: &Alive, local: Option<&Local>) -> Age {
-        // After a restart, the list may have the old name too. Generated names sort by time.
+        // After a restart, the list may have the old name too. Take the last name, because
+        // generated names sort by time.
         let name = alive.iter().rfind(|(at, _)| *at == member.address).map(|(_, name)| name);
         let instance = Instance { address: member.address, name: name.cloned() };
         let first_seen = *self.first_seen.entry(instance).or_insert(now);
@@ -196,7 +202,7 @@ mod tests {
     const ULID: &str = "01ARYZ6S41TSV4RRFFQ69G5FAV";
     const START: f64 = 1_469_918_176.385;
 
-    /// Polls one member some seconds after [`START`]. It is the local one if it has an API.
+    /// Polls one member some seconds after [`START`]. With `api`, it counts as the local member.
     fn poll(warmup: &mut Warmup, seconds: f64, name: &str, api: Option<Api>) -> String {
         let member = &members(1)[0];
         let alive = Alive::from([(member.address, name.into())]);

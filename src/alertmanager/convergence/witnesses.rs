@@ -1,15 +1,19 @@
-//! Decides what the other machines prove about a tunnel that this one cannot see.
+//! Uses the other machines as witnesses, to tell whether a machine that we cannot reach is still
+//! running.
 //!
-//! A report can be lost or late, and one such poll among many must not pass a check. Another WireGuard, or a very distant
-//! machine, never reports in time. Only then does the list of its Alertmanager decide.
+//! A witness's report can be lost or late, and a check must not pass just because one poll lacks
+//! it. But another WireGuard implementation, or a very distant machine, never reports in time. For
+//! such a witness, its Alertmanager's member list decides instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::health::cluster::{PeerReport, is_connecting};
 
-/// The requests after which a machine that has never reported counts as unable to.
+/// The number of unanswered requests after which we stop waiting for a machine that has never
+/// reported.
 const MAX_REQUESTS: u32 = 3;
-/// The seconds for which a tunnel must be down to outweigh a member list. A stall or a restart is shorter.
+/// The seconds for which a witness's tunnel to a machine must be down until that machine counts as
+/// off, even if its member is still listed. A stall or a restart takes less time.
 const OFF_THRESHOLD: f64 = 10.0;
 
 /// Remembers across polls which machines send reports, by their public keys.
@@ -36,9 +40,11 @@ pub(super) fn not_reported(machine: &str) -> String {
     format!("{machine} has not reported the state of its tunnels")
 }
 
-/// Returns why a machine may be running, as the end of a sentence about a witness.
+/// Returns a witness's evidence that a machine is running, as a phrase to follow the witness's
+/// name.
 ///
-/// `view` is the witness's tunnel to that machine. `is_listed` is true if its Alertmanager lists that member as alive.
+/// `view` is the state of the witness's tunnel to that machine. `is_listed` is true if the
+/// witness's Alertmanager lists that machine's member as alive.
 pub(super) fn sign_of_life(view: Option<&PeerReport>, is_listed: bool) -> Option<&'static str> {
     match view {
         Some(view) if view.down_for.is_none() => Some("reaches it"),

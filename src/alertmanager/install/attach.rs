@@ -16,24 +16,27 @@ use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
 
-/// How often to look for the API of a restarted Alertmanager. With its own flags, it waits 10 s for each absent peer.
+/// How many times to poll for the API of a restarted Alertmanager. The limit is high because, with
+/// its own flags, Alertmanager first waits 10 s for each absent peer.
 const MAX_POLLS: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The number of processes that shows a crash loop. The launcher's own restart makes two.
+/// How many different Alertmanager processes during one start indicate a crash loop. Two are
+/// normal, because the launcher may restart Alertmanager once.
 const CRASH_LOOP_THRESHOLD: usize = 3;
-/// How an Alertmanager gets the launcher, if [`explain`] knows nothing better.
+/// General advice on adding the launcher, for when [`explain`] has nothing more specific.
 pub(crate) const GENERAL_ADVICE: &str =
     "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
 
 /// The effect of a change on a service.
 pub(crate) enum Applied {
     Unchanged,
-    /// Alertmanager's API answers again. It runs alone if there is no gossip address, and has these peers, if known.
+    /// Alertmanager was restarted, and its API answers again. `gossip` is `None` if it runs without
+    /// a cluster, and `peers` is `None` if they were not checked.
     Restarted {
         gossip: Option<SocketAddr>,
         peers: Option<Peers>,
     },
-    /// The change takes effect at its next start.
+    /// The change takes effect at the service's next start.
     Pending,
 }
 
@@ -41,15 +44,16 @@ pub(crate) enum Applied {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Restart {
     No,
-    /// Alertmanager must come up, with its gossip port where it belongs or closed.
+    /// Alertmanager must come up, and its gossip port must be closed or on the expected address.
     Yes,
-    /// It must also be on the overlay, and must not be cut off from all peers that answer.
+    /// Alertmanager must come up on the overlay. If any peer answers, it must also join at least
+    /// one.
     OnOverlay,
-    /// It must be on the overlay, and the caller checks its cluster.
+    /// Alertmanager must come up on the overlay. The caller checks that it joins the cluster.
     IntoCluster,
 }
 
-/// Replaces or deletes the record of a service, and restarts it if it should be running.
+/// Writes or deletes a service's [`record`], and restarts the service if it should be running.
 ///
 /// `verify` is the caller's own check after a restart. Its error causes a rollback too.
 pub(crate) fn apply(
@@ -65,7 +69,8 @@ pub(crate) fn apply(
         )));
     }
     if mode.is_some() && !service.obeys_record() {
-        // The changed wrapper will call the script, perhaps before the next `attach`.
+        // Install the launch script although we fail. Our advice is to call it from the wrapper,
+        // and the service may restart before the next `attach`.
         record::install_launch_script().map_err(|error| cannot_write(name, mode, &error))?;
         return Err(io::Error::other(wrapper_advice(service)));
     }
@@ -97,7 +102,8 @@ pub(crate) fn apply(
         .map_err(|error| roll_back(service, running.as_deref(), &error))
 }
 
-/// Loads a service once systemd has finished a restart, which goes on if the command that began it is killed.
+/// Loads a service, after waiting for any restart in progress. systemd continues a restart even if
+/// the command that requested it was killed.
 pub(crate) fn load_settled(name: &str) -> io::Result<Service> {
     let mut service = Service::load(name)?;
     for _ in 0..MAX_POLLS {
@@ -133,14 +139,17 @@ pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
 /// Returns the mode in which a service starts with its own cluster flags.
 pub(crate) fn own_flags_mode(service: &Service) -> Option<Mode<'static>> {
     let is_wrapped = service.obeys_record() && !service.is_direct();
-    // Debian's drop-in would put a unit without cluster flags on the overlay.
+    // In these cases, deleting the record is not enough. For example, Debian's drop-in would put a
+    // unit without cluster flags back on the overlay.
     (is_wrapped || debian::is_automatic(service)).then_some(Mode::Unchanged)
 }
 
-/// Returns the record with which a service restarts with the cluster flags that it has now.
+/// Returns the record to roll back to, which restarts the service with the cluster flags that it is
+/// running with now.
 ///
-/// That is its present one, unless its next start would differ: by Debian's drop-in, or after `--no-restart`. `wanted` is the
-/// new mode, which has the other settings of an attached service.
+/// That is normally the current record. But the next start may already differ from the running
+/// process, because of Debian's drop-in or an earlier `--no-restart`. A record is then built for
+/// the running mode, with the remaining settings from `wanted`, the new mode.
 fn record_of_running_flags(
     service: &Service,
     wanted: Option<Mode<'_>>,
@@ -153,7 +162,7 @@ fn record_of_running_flags(
     }
 
     let migration = match running {
-        // Debian's drop-in has moved it already.
+        // Debian's drop-in has already moved this Alertmanager to the overlay.
         None if is_automatic && process.flags().value(LISTEN).is_some() => return Ok(present),
         None | Some(LaunchMode::Unchanged)
             if recorded.is_some() || is_automatic && present.is_none() =>
@@ -172,14 +181,15 @@ fn record_of_running_flags(
     }
 }
 
-/// Restarts a service with an earlier record, and returns the error with that outcome.
+/// Restarts a service with an earlier record. Returns `error`, extended with the outcome of the
+/// rollback.
 fn roll_back(service: &Service, record: Option<&str>, error: &io::Error) -> io::Error {
     let name = service.name();
     if let Err(second) = restore(service, record) {
         return rollback_failure(error, &second);
     }
 
-    // The log, to which the message points, has the reason if it does not start.
+    // Ignore a failed restart: the message below points to the journal, which has the reason.
     let _ = service.restart();
     io::Error::other(format!("{error}\nIt was rolled back; see `journalctl -u {name}`."))
 }
@@ -193,7 +203,8 @@ fn rollback_failure(error: &io::Error, second: &io::Error) -> io::Error {
     io::Error::other(format!("{error}\nThe rollback failed too: {second}"))
 }
 
-/// Returns the error for a record or script that cannot be written, with the way to the overlay that needs neither.
+/// Returns the error for a record or script that cannot be written. For `attach`, it also explains
+/// how to add the launcher to the unit by hand.
 fn cannot_write(name: &str, mode: Option<Mode<'_>>, error: &io::Error) -> io::Error {
     let mut message = format!("{error}\nNothing was changed.");
     if let Some(Mode::Overlay { config, migration, adds_timers, .. }) = mode {
@@ -225,7 +236,8 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
         return Err(io::Error::other(cannot_wrap(name)));
     }
 
-    // systemd resolves a bare name only in the first word.
+    // Compare the commands without the program's directory. systemd expands a bare name to a path
+    // only in the first word, and our launch script now comes first.
     let words = |service: &Service| {
         let command = service.command();
         let program = command.first().and_then(|path| path.rsplit('/').next());
@@ -261,7 +273,8 @@ fn restart_and_verify(
 ) -> io::Result<Applied> {
     let name = service.name();
     if name == debian::UNIT {
-        // The file is usually absent, and the drop-in writes it again if it still applies.
+        // Delete the flags that Debian's drop-in has generated, if any. The drop-in writes them
+        // again if it still applies.
         let _ = std::fs::remove_file(debian::GENERATED);
     }
     service.restart()?;
@@ -332,7 +345,8 @@ fn wait_for_start(name: &str) -> io::Result<Started> {
     Err(io::Error::other(format!("the API of {name} does not answer")))
 }
 
-/// Returns the line to change in a wrapper, whose arguments for Alertmanager nobody else can see.
+/// Returns advice on which line of a wrapper to change. We cannot rewrite the flags from outside,
+/// because only the wrapper knows Alertmanager's arguments.
 fn wrapper_advice(service: &Service) -> String {
     let prefix = shell_line(&[LAUNCH, service.name()]);
     let change = match service.wrapper_line() {
@@ -350,7 +364,8 @@ fn wrapper_advice(service: &Service) -> String {
             )
         }
         None => {
-            // The changed line may be in a file that is not scanned. After a restart, the process shows it.
+            // The line may be in a file that we do not scan. So ask for a restart, after which
+            // `attach` can see the change in the running process.
             format!(
                 "Where it starts Alertmanager, put this in front of the binary:\n    {prefix}\n\
                  Then restart the service, and run `hushwire attach {}`.",
@@ -365,7 +380,8 @@ fn wrapper_advice(service: &Service) -> String {
     )
 }
 
-/// Returns a warning if a service's Alertmanager has its own TLS for gossip. A running one has just been restarted.
+/// Returns a warning if a service's Alertmanager uses TLS for gossip. If Alertmanager is running,
+/// its current flags decide, and otherwise the service's files.
 pub(crate) fn tls_warning(service: &Service, restart: Restart) -> Option<String> {
     let line = service.lines().into_iter().find(|line| line.text.contains(TLS_CONFIG));
     let has_tls = match service.alertmanager() {
@@ -423,7 +439,8 @@ pub(crate) fn explain() -> Option<String> {
     } else if let Some((process, container)) =
         here.iter().find_map(|it| Some((it, it.container()?)))
     {
-        // An unused unit would start a second Alertmanager beside this one.
+        // Alertmanager runs in a container, so give no advice about the inactive units. Starting
+        // one would run a second Alertmanager.
         let (engine, id) = container;
         let restart = format!("run `{engine} restart {id:.12}`, and read the container's log");
         return process.launch_mode().map(|_| restart);

@@ -1,6 +1,7 @@
 //! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at each start.
 //!
-//! It leaves a unit with address flags of its own alone. `hushwire attach` supersedes it.
+//! The drop-in does not change a unit that sets its own address flags. `hushwire attach` supersedes
+//! the drop-in.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -16,7 +17,8 @@ pub(crate) const DEFAULTS: &str = "/etc/default/prometheus-alertmanager";
 /// The environment file that the drop-in reads.
 pub(crate) const GENERATED: &str = "/run/hushwire-alertmanager";
 
-/// Uninstalling version 0.3 left this comment, and an empty listen address at the start of `$ARGS`.
+/// A comment that uninstalling version 0.3 left in the defaults file, together with an empty listen
+/// address at the start of `$ARGS`.
 const MARKER: &str = "# With hushwire, its flags replace";
 
 /// Returns true if the drop-in gives a service the overlay's flags, unless a record supersedes it.

@@ -14,8 +14,9 @@ use crate::sys::file;
 /// A position in the text, and why it cannot be parsed there.
 type Refusal = (usize, &'static str);
 
-/// Removes the address flags if Alertmanager listens where the flag `own` says, or has no cluster. Returns them and the
-/// backup, or `None` if the file has no such flags.
+/// Removes the address flags from a file if its listen address is empty, or has the same host as
+/// the listen flag `own`. Returns the removed flags and the path of the backup, or `None` if
+/// nothing was removed.
 pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<String>, PathBuf)>> {
     let path = path.canonicalize()?;
     let bytes = file::read(&path, file::MAX_LEN)?;
@@ -41,7 +42,8 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
     file::replace_like(&backup, &bytes, &original)?;
 
     if let Err(error) = file::replace_like(&path, rest.as_bytes(), &original) {
-        // An uninstall takes a backup as a sign that the flags are gone. The first error is the one to report.
+        // Delete the backup, because an uninstall would take it as a sign that the flags were
+        // removed. If this fails too, still report the first error.
         let _ = std::fs::remove_file(&backup);
         return Err(error);
     }
@@ -66,7 +68,7 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
 
     let mut rest = text.to_owned();
     for Range { start, end } in spans.into_iter().rev() {
-        // One space goes with each word: the one after it, or else the one before it.
+        // Remove one space with each word: the following space, or else the preceding space.
         if rest[end..].starts_with(' ') {
             rest.drain(start..=end);
         } else {
@@ -75,7 +77,8 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
         }
     }
 
-    // The quick start of version 0.2 appended a line, which overrode the operator's own.
+    // The quick start of version 0.2 appended a second `ARGS=` line. If that line is now empty,
+    // delete it, because it would override the operator's own line.
     const EMPTY: &str = "\nARGS=\"\"\n";
     let has_emptied_a_line = rest.matches(EMPTY).count() > text.matches(EMPTY).count();
     if has_emptied_a_line
@@ -125,7 +128,8 @@ fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
     Ok((flags, spans))
 }
 
-/// Collects words. A quoted list of arguments with an address flag gives the words inside it.
+/// Appends the words to `all`. A quoted argument list that contains an address flag is split into
+/// its own words first.
 fn flatten(words: Vec<Word>, all: &mut Vec<Word>) -> Result<(), Unclosed> {
     for word in words {
         let text = word.text();

@@ -1,6 +1,7 @@
 //! Decides what an uninstall does to each Alertmanager that depends on the overlay.
 //!
-//! Afterwards, each must start with its gossip port closed. Where that cannot be arranged, nothing is removed.
+//! After the uninstall, each of these Alertmanagers must still start, with its gossip port closed.
+//! If that cannot be arranged, nothing is removed.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -25,7 +26,7 @@ const EXEC_MARGIN: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Plan {
-    /// The services to take off the overlay, each with the mode that it keeps.
+    /// The services to take off the overlay, each with its mode after the uninstall.
     pub(crate) services: Vec<(Service, Mode<'static>)>,
     addresses: BTreeSet<IpAddr>,
     /// What would keep an Alertmanager from starting, each with its fix.
@@ -64,11 +65,12 @@ impl Plan {
         Self { addresses, ..plan }
     }
 
-    /// Returns the containers whose launcher will start Alertmanager alone after a restart: the runtime, and the id.
+    /// Returns the runtime and ID of each container that the launcher has put on the overlay. After
+    /// a restart, its Alertmanager will run alone.
     ///
     /// Call it after [`unpublish`]. Until then, a launcher can still move its Alertmanager onto the overlay.
     pub(crate) fn containers(&self) -> BTreeSet<(&'static str, String)> {
-        // A launcher that has just read its membership has yet to exec.
+        // Give a launcher that has just read its membership time to exec Alertmanager.
         sleep(EXEC_MARGIN);
         on_overlay(&self.addresses).filter_map(launching_container).collect()
     }
@@ -82,7 +84,8 @@ impl Plan {
         for line in service.lines() {
             let calls_binary = line.text.contains("hushwire exec ")
                 || line.text.contains("hushwire alertmanager-flags");
-            // A container has a copy of the launcher.
+            // A container does not depend on the installed binary, because it has its own copy of
+            // the launcher.
             let depends =
                 calls_binary && !service.is_container() || mentions(&line.text, addresses);
             is_dependent |= depends;
@@ -98,7 +101,8 @@ impl Plan {
         let uses_drop_in = name == debian::UNIT
             && (Path::new(debian::GENERATED).exists()
                 || !service.should_run() && !addresses.is_empty());
-        // With the flags removed from its files, it would listen on all addresses.
+        // Detect a service that is left without address flags. Its Alertmanager would listen on all
+        // addresses.
         let has_lost_flags = service.address_flag().is_none()
             && (uses_drop_in
                 || service.files().iter().any(|file| edit::backup_path(file).exists()));
@@ -111,7 +115,8 @@ impl Plan {
         } else if has_lost_flags && record::read(name).is_none() {
             self.services.push((service, Mode::ClosedByDefault));
         } else if obeys && service.process().is_some_and(|it| is_on_overlay(&it, addresses)) {
-            // Its files have changed since it started, or it gets the flags from one that is not scanned.
+            // Alertmanager runs on the overlay, but the service's files do not show it. Either they
+            // have changed since the start, or the flags come from a file that we do not scan.
             let is_explained = has_lost_flags || service.address_flag().is_some();
             self.services
                 .push((service, if is_explained { Mode::ClosedByDefault } else { Mode::Alone }));
@@ -125,7 +130,8 @@ impl Plan {
         }
 
         for (service, mode) in &self.services {
-            // Debian's drop-in is still installed, and would add the flags again.
+            // Debian's drop-in is still installed, and would add the overlay's flags again. So
+            // force `Alone` for this restart.
             let is_automatic = debian::is_automatic(service);
             service.set_mode(Some(if is_automatic { Mode::Alone } else { *mode }))?;
         }
@@ -154,7 +160,8 @@ pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
     let files = files_in(CONFIG_DIRECTORY, "toml").chain(files_in(STATE_DIRECTORY, "toml"));
     let mut addresses = BTreeSet::new();
     for path in files {
-        // The overlay never ran with an invalid file, and the last good copy has the addresses that it did use.
+        // Skip invalid files. The overlay never ran with one, and the last good copy has the
+        // addresses that it did use.
         let Ok(text) = config::read(&path) else { continue };
         let Ok(config) = parser::parse_for_all(&text, &path) else { continue };
         let own = config.interface.address.iter().copied();
@@ -162,7 +169,7 @@ pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
     }
 
     for path in files_in(STATE_DIRECTORY, "member") {
-        // A launcher cannot use a file that cannot be read here.
+        // Skip a file that we cannot read, because no launcher can use it either.
         if let Ok(membership) = Membership::read(&path) {
             addresses.insert(membership.own.ip());
         }
@@ -210,7 +217,8 @@ fn requires_unit(line: &str) -> bool {
     units.any(|unit| unit.starts_with("hushwire"))
 }
 
-/// Returns true if a line of a unit or script fails without the binary. The launch script stands in for `exec`.
+/// Returns true if a line of a unit or script fails without the hushwire binary. `hushwire exec`
+/// does not count, because the launch script replaces it.
 fn requires_binary(line: &str) -> bool {
     const COMMANDS: [&str; 6] =
         ["alertmanager-flags", "check", "doctor", "install-launcher", "status", "wait"];

@@ -9,7 +9,8 @@ use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::observed::Observed;
 
-/// How often to look for peers that answer and have not joined. Without our timers, Alertmanager retries after 10 s.
+/// How many times to poll while a peer answers but has not joined. This must outlast the 10 s after
+/// which Alertmanager retries by default.
 const JOIN_POLLS: usize = 24;
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,13 +26,14 @@ pub(crate) struct Started {
 #[derive(Default)]
 pub(crate) struct Peers {
     pub(crate) joined: Vec<SocketAddr>,
-    /// Peers that answer this machine on the overlay, and have not joined nonetheless.
+    /// Peers that answer our own query on the overlay, but are not in the local Alertmanager's
+    /// member list.
     pub(crate) apart: Vec<SocketAddr>,
     pub(crate) absent: Vec<SocketAddr>,
 }
 
 impl Started {
-    /// Returns the Alertmanager if it has finished its start. It opens its API last.
+    /// Returns the Alertmanager if its API answers. Opening the API is the last step of its start.
     pub(crate) fn observe(process: Process) -> Option<Self> {
         let observed = process.in_its_netns(|| Observed::of(process))?;
         (observed.api.is_ok() || observed.is_protected())
@@ -47,7 +49,8 @@ impl Started {
         matches!(result, Some(Err(Error::Connect(error))) if error.kind() == ErrorKind::TimedOut)
     }
 
-    /// Waits until each peer has joined or does not answer. Returns `None` if TLS and a password hide the members.
+    /// Waits until each peer has joined or does not answer. Returns `None` if the member list
+    /// cannot be read, because the gossip uses TLS and the API is protected too.
     pub(crate) fn peers(&self) -> Option<Peers> {
         let poll = || self.process.in_its_netns(|| self.peers_now())?;
         let mut peers = poll()?;
@@ -67,12 +70,12 @@ impl Started {
         let listed = match Observed::of(self.process).members(&label) {
             Ok(listed) => listed,
             Err(_) if flags.has_tls() => return None,
-            // Without its list, no peer counts as joined.
+            // If the local member list cannot be read, no peer counts as joined.
             Err(_) => Alive::new(),
         };
 
         let has = |alive: &Alive, peer: &SocketAddr| alive.iter().any(|(at, _)| at == peer);
-        // A peer with a host name is none of the overlay's.
+        // Skip peers that are given by host name. The overlay's peers are always IP addresses.
         let all = flags.peers().into_iter().flat_map(|peer| peer.parse());
         let (joined, missing): (Vec<_>, Vec<_>) = all.partition(|peer| has(&listed, peer));
 

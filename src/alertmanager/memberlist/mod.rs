@@ -1,7 +1,8 @@
 //! A read-only client of Alertmanager's gossip protocol, hashicorp/memberlist.
 //!
-//! Every Alertmanager responds to a push/pull request on its gossip port with its full state. Ours pushes no member,
-//! silence or notification, so it changes nothing there. Only [`super::decoder`] parses the response.
+//! Every Alertmanager responds to a push/pull request on its gossip port with its full state. Our
+//! request pushes no member, silence or notification, so it does not change Alertmanager's state.
+//! Only [`super::decoder`] parses the response.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -27,7 +28,8 @@ pub(crate) const STATE: Format<MemberList> = Format {
     decode: |input, visit| state::read_with_suspects(input, &mut |entry| visit(to_record(entry))),
 };
 
-/// memberlist rejects a label at once. A later close means that it has hit its own deadline of 10 s.
+/// The time within which a closed connection indicates a wrong cluster label, which memberlist
+/// rejects at once. A later close means that memberlist has hit its own deadline of 10 s.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A TLS record with an empty ClientHello, which a TLS server rejects with an alert.
@@ -44,7 +46,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Returns a member whose machine needs no name.
+    /// Returns a member with an empty name, for callers that need only the address.
     pub(crate) fn at(address: SocketAddr) -> Self {
         Self { name: String::new(), address }
     }
@@ -55,11 +57,12 @@ impl Member {
 pub(crate) enum Error {
     /// The connection could not be established.
     Connect(io::Error),
-    /// It closed the connection at once without a response, as memberlist does for another cluster label.
+    /// The member closed the connection at once without a response, as memberlist does if the
+    /// cluster label differs.
     Closed,
-    /// It accepted the connection, and sent nothing for this long.
+    /// The member accepted the connection, and sent nothing for this long.
     Timeout(Duration),
-    /// It sent nothing, and responded to a TLS record.
+    /// The member did not respond to the request, but did respond to a TLS probe.
     Tls,
     /// The response began, but did not end. `TimedOut` if it was still arriving.
     Truncated(io::Error),
@@ -92,7 +95,8 @@ pub(crate) fn fetch_members(
     label: &str,
     timeout: Duration,
 ) -> Vec<Result<Alive, Error>> {
-    // The state is read to its end, or the member would log a failed exchange.
+    // Read the whole state although we need only the list, or the member would log a failed
+    // exchange.
     fetch_states(members, label, timeout, |_, _| {})
 }
 
@@ -110,7 +114,8 @@ pub(crate) fn fetch_states(
     })
 }
 
-/// Returns true if the member at an address has this name. Any other closes the connection without a response.
+/// Returns true if the member at `address` acknowledges a ping for `name`. A member with a
+/// different name closes the connection without a response.
 pub(crate) fn ping(address: SocketAddr, label: &str, name: &[u8], timeout: Duration) -> bool {
     let response = TimedStream::tcp(address, timeout).and_then(|mut stream| {
         stream.write_all(&ping_request(label.as_bytes(), name))?;
@@ -182,7 +187,8 @@ pub(crate) fn state_size(address: SocketAddr, label: &str, timeout: Duration) ->
     size
 }
 
-/// Returns true if the port speaks TLS. Such a member ignores plaintext, so silence alone does not tell it from a slow one.
+/// Returns true if the port speaks TLS. This takes a separate probe, because a member with TLS
+/// ignores a plaintext request, and so looks like a slow member.
 pub(crate) fn speaks_tls(address: SocketAddr) -> bool {
     let mut head = [0; 2];
     let probed = TimedStream::tcp(address, TLS_PROBE_TIMEOUT).and_then(|mut stream| {

@@ -22,7 +22,7 @@ pub type Alive = BTreeSet<(SocketAddr, Vec<u8>)>;
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct MemberList {
     pub(crate) alive: Alive,
-    /// These have missed a probe, and still count for the order of notifications.
+    /// The members that have missed a probe. They still count for the order of notifications.
     pub(crate) suspects: Alive,
 }
 
@@ -122,7 +122,8 @@ fn part(
     })
 }
 
-/// Reads a `MeshSilence` of silence.proto or a `MeshEntry` of nflog.proto. Both number the fields below alike.
+/// Reads a `MeshSilence` of silence.proto or a `MeshEntry` of nflog.proto. The fields that we need
+/// have the same numbers in both.
 fn entry(reader: &mut Reader<impl BufRead>, end: u64, kind: Kind) -> io::Result<Entry> {
     let mut key = DefaultHasher::new();
     key.write_u8(kind as u8);
@@ -244,7 +245,7 @@ pub(crate) mod tests {
         let [Entry { kind: Kind::Silence, updated: 1.., expires, .. }] = entries[..] else {
             panic!("{entries:?}");
         };
-        // It ends in the year 2100, and is retained for five days.
+        // The silence ends in the year 2100, and is retained for five more days.
         assert_eq!(expires, 4_102_444_800 + 5 * 86_400);
         assert_eq!(read(BufReader::with_capacity(1, &response[..])).unwrap(), (alive, entries));
     }

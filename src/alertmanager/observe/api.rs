@@ -1,6 +1,7 @@
 //! Reads Alertmanager's status, metrics and alerts from its HTTP API.
 //!
-//! Any program can listen on that port, and anybody can post alerts. So [`crate::alertmanager::decoder`] parses the responses.
+//! The responses are untrusted: any program can listen on the API's port, and anybody can post
+//! alerts. So [`crate::alertmanager::decoder`] parses them in a sandbox.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, ErrorKind};
@@ -17,7 +18,7 @@ use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// For the metrics and the alerts, of which there may be thousands.
+/// The timeout for requesting the metrics or the alerts, of which there may be thousands.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_PATH: &str = "/api/v2/status";
 
@@ -59,7 +60,7 @@ pub(crate) struct Reply<T> {
     /// The target of a redirect.
     location: Option<String>,
     requires_tls: bool,
-    /// `None` if the body is not what was requested.
+    /// The parsed body; `None` if it does not have the expected format.
     content: Option<T>,
 }
 
@@ -121,7 +122,7 @@ impl Api {
         peers.iter().find(|member| member.name == *name)?.address.parse().ok()
     }
 
-    /// Returns the first two numbers of its version.
+    /// Returns Alertmanager's major and minor version.
     pub(crate) fn release(&self) -> Option<(u32, u32)> {
         let mut numbers = self.version.split('.').map(|number| number.parse().ok());
         Some((numbers.next()??, numbers.next()??))
@@ -162,7 +163,8 @@ impl Metrics {
         })
     }
 
-    /// Parses Prometheus's text format. It omits values such as NaN, which JSON lacks.
+    /// Parses Prometheus's text format. Values such as NaN are omitted, because the decoder returns
+    /// its result as JSON, which cannot represent them.
     fn parse(text: &[u8]) -> Self {
         let sample = |line: &str| {
             let (series, value) = line.rsplit_once(' ')?;
@@ -191,7 +193,7 @@ pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
         match ask(listener) {
             Ok(api) => return Ok(api),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => failure = error,
-            // Another port of the same process, or another program.
+            // This listener is not the API, but another port of Alertmanager or another program.
             Err(_) => {}
         }
     }
@@ -225,7 +227,7 @@ fn get<T: Serialize + DeserializeOwned>(
     let mut stream = TimedStream::tcp(address, timeout)?;
     http::request(&mut stream, &address.to_string(), path)?;
 
-    // A silent port needs no decoder.
+    // Wait for the first byte, so that no decoder process is started for a silent port.
     stream.peek()?.ok_or(ErrorKind::InvalidData)?;
     let reply = format.read(stream, &mut |_| {})?;
 

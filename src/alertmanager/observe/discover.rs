@@ -1,6 +1,7 @@
 //! Finds running Alertmanagers in `/proc`, including those in containers. Only root sees all of their details.
 //!
-//! A process may exit at any moment. So what cannot be read is empty or `None`, and no error.
+//! A process may exit at any moment. So a value that cannot be read is returned as empty or `None`,
+//! rather than as an error.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -22,7 +23,8 @@ use crate::sys::namespace::Namespace;
 pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
 /// The variable that tells `attach` why the launcher has started Alertmanager alone.
 pub(crate) const REASON_VARIABLE: &str = "HUSHWIRE_EXEC_REASON";
-/// The variable that tells `status` and `doctor` what to change if a wrapper has kept the flags from Alertmanager.
+/// The variable that tells `status` and `doctor` what to change if a wrapper has not passed the
+/// launcher's flags on to Alertmanager.
 pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
 /// The variable that tells `doctor` why a step of a migration was not taken, and in a second line the fix.
 pub(crate) const REFUSAL_VARIABLE: &str = "HUSHWIRE_EXEC_REFUSAL";
@@ -50,7 +52,7 @@ pub(crate) fn is_in_sidecar() -> bool {
 }
 
 impl Process {
-    /// Returns true if it has Alertmanager's name, or the launcher has started it.
+    /// Returns true if the process has Alertmanager's name, or was started by the launcher.
     pub(crate) fn is_alertmanager(&self) -> bool {
         self.name().ends_with("alertmanager") || self.launch_mode().is_some()
     }
@@ -62,7 +64,7 @@ impl Process {
         name.to_string_lossy().escape_debug().to_string()
     }
 
-    /// Returns true if it is an Alertmanager, or has the listen flag of one.
+    /// Returns true if the process is an Alertmanager, or has `--cluster.listen-address`.
     pub(crate) fn may_gossip(&self) -> bool {
         let has_flag = self.words("cmdline").iter().any(is_listen_flag);
         self.is_alertmanager() || has_flag && self.name() != "hushwire"
@@ -86,13 +88,14 @@ impl Process {
         Some((runtime, id.to_owned()))
     }
 
-    /// Returns the same, unless this process is in that container too.
+    /// Like [`Self::container`], but returns `None` if the caller runs in the same container.
     pub(crate) fn other_container(&self) -> Option<(&'static str, String)> {
         let own = Self { pid: std::process::id() }.container();
         self.container().filter(|container| Some(container) != own.as_ref())
     }
 
-    /// Returns true if it runs in another container, without the launcher, and so may be another team's.
+    /// Returns true if the process may belong to another team: it runs in another container, and
+    /// without the launcher.
     pub(crate) fn may_be_neighbour(&self) -> bool {
         self.other_container().is_some() && self.launch_mode().is_none()
     }
@@ -139,7 +142,8 @@ impl Process {
         self.binary().is_ok()
     }
 
-    /// Returns a command without arguments that runs its binary again, with its user, files and environment.
+    /// Returns a command, without arguments, that runs the process's binary with the same user,
+    /// mount namespace, working directory and environment.
     pub(crate) fn duplicate(&self) -> io::Result<Command> {
         let mut command = Command::new(self.binary()?);
         let variables = self.words("environ");
@@ -159,7 +163,7 @@ impl Process {
         Ok(command)
     }
 
-    /// Returns the path at which this process finds a file that the other one knows by `path`.
+    /// Converts a path as the process sees it into a path under `/proc` that the caller can open.
     pub(crate) fn locate(&self, path: &Path) -> PathBuf {
         match path.strip_prefix("/") {
             Ok(below_root) => self.path("root").join(below_root),
@@ -169,7 +173,8 @@ impl Process {
 
     /// Returns the time since it started.
     pub(crate) fn age(&self) -> Option<Duration> {
-        // Field 22 of proc_pid_stat(5), in hundredths of a second since boot. Field 2 is the name, in parentheses.
+        // The start time is field 22 of proc_pid_stat(5), in hundredths of a second since boot.
+        // Count from the parenthesis that ends field 2, the name, which may contain spaces.
         let stat = fs::read_to_string(self.path("stat")).ok()?;
         let ticks: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
         let now = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
@@ -191,12 +196,12 @@ impl Process {
         LaunchMode::parse(&self.variable(MODE_VARIABLE)?)
     }
 
-    /// Returns why the launcher has started it alone.
+    /// Returns why the launcher has started this Alertmanager without a cluster.
     pub(crate) fn reason_for_running_alone(&self) -> Option<String> {
         self.variable(REASON_VARIABLE).map(|reason| reason.replace(char::is_control, " "))
     }
 
-    /// Returns the line to change if the launcher has started it through a wrapper.
+    /// Returns the launcher's advice on what to change, if a wrapper has started this Alertmanager.
     pub(crate) fn wrapper_advice(&self) -> Option<String> {
         self.variable(ADVICE_VARIABLE).map(|advice| advice.replace(char::is_control, " "))
     }

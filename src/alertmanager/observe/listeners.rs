@@ -25,7 +25,8 @@ impl Listener {
 
 /// Returns the address at which a process of the same namespace reaches a listener.
 pub(crate) fn local(listener: SocketAddr) -> SocketAddr {
-    // A wildcard listener accepts IPv4 too, and Docker's containers often have no IPv6.
+    // Use IPv4 loopback even for `[::]`: a wildcard listener accepts IPv4 too, and Docker's
+    // containers often have no IPv6.
     let is_wildcard = listener.ip().is_unspecified();
     if is_wildcard { (Ipv4Addr::LOCALHOST, listener.port()).into() } else { listener }
 }

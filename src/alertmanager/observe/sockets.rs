@@ -1,4 +1,5 @@
-//! The listening sockets of a network namespace with their users, as the kernel lists them for any process.
+//! Lists the listening sockets of a network namespace, and the users who own them. This needs no
+//! privileges.
 //!
 //! The source is sock_diag, which does not walk through all connections of the machine, so the daemon can poll it.
 //! Commands fall back to `/proc/net` where the kernel or a sandbox has no sock_diag.
@@ -29,12 +30,13 @@ struct Protocol {
 pub(crate) struct Socket {
     pub(crate) address: SocketAddr,
     pub(crate) uid: u32,
-    /// A number that no other socket gets until the next boot. `/proc/net` has none, and gives the inode.
+    /// The socket cookie: a number that no other socket gets until the next boot. `/proc/net` has
+    /// no cookies, so with that source this is the inode.
     pub(crate) cookie: u64,
     pub(crate) inode: u32,
 }
 
-/// Returns true if a socket that is bound to one address receives what is sent to another.
+/// Returns true if a socket that is bound to `bound` receives traffic for `address`.
 pub(crate) fn accepts(bound: SocketAddr, address: SocketAddr) -> bool {
     bound == address || bound.ip().is_unspecified() && bound.port() == address.port()
 }
@@ -56,7 +58,8 @@ impl Sockets {
         Ok(Self { tcp, udp })
     }
 
-    /// Lists them with the UDP sockets of all ports, on any kernel. This may be too slow to poll.
+    /// Like [`Self::list`], but includes the UDP sockets of all ports, and works without sock_diag.
+    /// This may be too slow to poll.
     pub(crate) fn list_all() -> Self {
         let list = |protocol| {
             let dumped = Netlink::sockets().and_then(|kernel| dump(&kernel, protocol, 0));
@@ -70,7 +73,8 @@ impl Sockets {
         self.tcp.iter().filter(move |socket| accepts(socket.address, address))
     }
 
-    /// Returns the gossip ports that other machines can reach. Unlike a receiver or Kafka, they have TCP and UDP.
+    /// Returns the gossip ports that other machines can reach. A gossip port is recognized by
+    /// listening on both TCP and UDP, unlike a webhook receiver or Kafka.
     pub(crate) fn gossiping(&self) -> impl Iterator<Item = &Socket> {
         let has_udp = |tcp: &&Socket| self.udp.iter().any(|udp| udp.address == tcp.address);
         self.tcp.iter().filter(has_udp).filter(|socket| !socket.address.ip().is_loopback())

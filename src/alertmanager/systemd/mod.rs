@@ -97,17 +97,18 @@ impl Service {
         self.get("Id")
     }
 
-    /// Returns false if it was stopped or never started. A failed service is meant to run.
+    /// Returns false if the service was stopped or never started. A failed service counts as one
+    /// that should run.
     pub(crate) fn should_run(&self) -> bool {
         self.get("ActiveState") != "inactive"
     }
 
-    /// Returns true while systemd stops it, or prepares its start.
+    /// Returns true while systemd is stopping the service, or running its `ExecStartPre=`.
     pub(crate) fn is_in_transition(&self) -> bool {
         self.get("ActiveState") == "deactivating" || self.get("SubState") == "start-pre"
     }
 
-    /// Returns true if it has exited since it was last started on request.
+    /// Returns true if the service is inactive, has failed, or is waiting for an automatic restart.
     pub(crate) fn has_exited(&self) -> bool {
         ["failed", "inactive"].contains(&self.get("ActiveState"))
             || self.get("SubState").starts_with("auto-restart")
@@ -137,13 +138,14 @@ impl Service {
         let mut properties = vec![format!("Environment={}", self.get("Environment"))];
         properties.extend(self.environment_files().map(|path| format!("EnvironmentFile=-{path}")));
 
-        // Only systemd knows how it reads and expands the variables.
+        // Let systemd expand the variables, by running `printf` with the same arguments in a
+        // transient unit. Only systemd knows its exact rules.
         let mut arguments = vec!["--quiet", "--pipe", "--collect"];
         arguments.extend(properties.iter().flat_map(|property| ["--property", property]));
         arguments.extend(["--", "printf", "%s\\0", "-"]);
         arguments.extend(words[at + 1..].iter().map(String::as_str));
 
-        // If it cannot, the rehearsal uses the arguments of the running process.
+        // If this fails, the rehearsal uses the arguments of the running process.
         let expanded = run("systemd-run", &arguments).ok()?;
         Some(expanded.strip_prefix("-\0")?.split_terminator('\0').map(OsString::from).collect())
     }
@@ -152,16 +154,18 @@ impl Service {
         record::find_alertmanager(self.words().iter().map(String::as_str))
     }
 
-    /// Returns the words of [`Self::command`], with the quoted ones in one piece.
+    /// Returns the words of [`Self::command`], with each quoted phrase as a single word.
     fn words(&self) -> Vec<String> {
-        // systemd shows no quotes, and so makes the inside of `sh -c '…'` look like words. The unit has them.
+        // `systemctl show` drops the quotes, so the argument of `sh -c '…'` looks like several
+        // words. Recover the quoting from the unit's files.
         let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();
         let written = Settings::parse(&text.join("\n"));
         let phrases = words::unquoted(written.value("ExecStart").unwrap_or_default());
 
         let mut command = self.command().join("\0");
         for phrase in phrases.iter().filter(|word| word.contains(' ')) {
-            // systemd has expanded the specifiers, so only the text before them is the same.
+            // `systemctl show` has expanded specifiers such as `%i`, so only the text before the
+            // first `%` matches the file.
             let start = phrase.split('%').next().unwrap_or_default();
             command = command.replace(&start.replace(' ', "\0"), start);
         }
@@ -177,13 +181,15 @@ impl Service {
             || self.lines().iter().any(|line| mentions(&line.text))
     }
 
-    /// Returns true if a record decides its flags: it is direct, or its wrapper calls the launch script.
+    /// Returns true if a record can control the service's flags: `ExecStart` runs Alertmanager
+    /// directly, or its wrapper calls the launch script.
     pub(crate) fn obeys_record(&self) -> bool {
         !self.is_container() && (self.is_direct() || self.calls_launch_script())
     }
 
     fn calls_launch_script(&self) -> bool {
-        // The call may be in a file that is not scanned.
+        // The call may be in a file that we do not scan, so also check whether the running process
+        // was started by the launcher.
         let has_passed = || self.process().is_some_and(|process| process.launch_mode().is_some());
         self.lines().iter().any(|line| line.text.contains(LAUNCH))
             || !self.is_direct() && self.wrapper_line().is_none() && has_passed()
@@ -194,7 +200,8 @@ impl Service {
         self.get("ExecStart").contains(LAUNCH)
     }
 
-    /// Returns the words of `ExecStart`, without our own launchers. systemd shows no quotes.
+    /// Returns the words of `ExecStart`, without our launch script or `hushwire exec`. A quoted
+    /// phrase comes out as several words, because `systemctl show` drops the quotes.
     pub(crate) fn command(&self) -> Vec<&str> {
         let field = |name| {
             self.get("ExecStart")
@@ -244,7 +251,7 @@ impl Service {
             .collect()
     }
 
-    /// Returns the lines of those files.
+    /// Returns the lines of [`Self::files`], except for comments.
     pub(crate) fn lines(&self) -> Vec<Line> {
         let mut lines = Vec::new();
         for file in self.files() {
@@ -280,7 +287,8 @@ impl Service {
         let mut all =
             discover::processes().filter(|process| process.unit().as_deref() == Some(self.name()));
 
-        // Its binary may have any name.
+        // Alertmanager's binary may have any name, so also accept the main process if it runs the
+        // binary from `ExecStart`.
         let is_binary = |process: &Process| {
             self.binary().is_some_and(|path| path.rsplit('/').next() == Some(&process.name()))
         };
@@ -292,7 +300,8 @@ impl Service {
         self.process()?.find_alertmanager()
     }
 
-    /// Returns the cluster label of its Alertmanager, running or not. It is empty if there is none, or a wrapper hides it.
+    /// Returns the cluster label of the service's Alertmanager, running or not. The result is empty
+    /// if there is no label, or a wrapper hides it.
     pub(crate) fn cluster_label(&self) -> String {
         match self.alertmanager() {
             Some(process) => process.flags().label(),
@@ -300,12 +309,14 @@ impl Service {
         }
     }
 
-    /// Returns Alertmanager's own error if it runs now, and would not start again with or without a cluster.
+    /// Returns Alertmanager's own error message if it runs now, but would fail to restart.
+    /// `has_cluster` says whether to try it with clustering enabled.
     pub(crate) fn restart_obstacle(&self, has_cluster: bool) -> Option<String> {
         rehearsal::obstacle(self.process()?, self.next_arguments().as_deref(), has_cluster)
     }
 
-    /// Writes its record, or deletes it. This takes effect with a `daemon-reload`.
+    /// Writes the service's record, or deletes it if `mode` is `None`. This takes effect with a
+    /// `daemon-reload`.
     pub(crate) fn set_mode(&self, mode: Option<Mode<'_>>) -> io::Result<()> {
         self.write_record(self.record_for(mode)?.as_deref())
     }
@@ -352,7 +363,8 @@ fn candidate_units() -> BTreeSet<String> {
     // Not every distribution has each directory.
     for entry in UNIT_DIRECTORIES.iter().flat_map(fs::read_dir).flatten().flatten() {
         let path = entry.path();
-        // The operator's own units may call a wrapper of any name.
+        // Consider every unit in `/etc`, because the operator's own units may call a wrapper of any
+        // name.
         let is_candidate = path.starts_with("/etc")
             || read_text(&path).is_some_and(|text| text.contains("alertmanager"));
         if is_candidate && let Ok(name) = entry.file_name().into_string() {
@@ -360,7 +372,8 @@ fn candidate_units() -> BTreeSet<String> {
         }
     }
 
-    // Instances of a template have no file. If systemd does not respond, no service can be loaded anyway.
+    // Ask systemd too, because instances of a template have no file. Ignore errors: if systemd does
+    // not respond, no service can be loaded anyway.
     let list = ["list-units", "--all", "--plain", "--no-legend", "*alertmanager*"];
     for line in systemctl(&list).unwrap_or_default().lines() {
         names.extend(line.split_whitespace().next().map(str::to_owned));

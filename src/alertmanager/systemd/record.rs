@@ -1,4 +1,6 @@
-//! How an attached or detached unit starts: its record, and the two scripts that act on it.
+//! A unit's *record* is the file in which `attach` or `detach` stores how the unit starts
+//! Alertmanager. This module manages the records, and the two scripts that read them: a systemd
+//! generator and the launch script.
 //!
 //! None of these files belongs to the package, or lies in `/etc/hushwire`: they must outlive a rollback and a purge.
 
@@ -24,18 +26,20 @@ const GENERATOR_SCRIPT: &str = include_str!("generator.sh");
 /// The cluster flags with which a unit starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode<'a> {
-    /// Those of the overlay. `published` is the member's present address, if known; it is not recorded.
+    /// The overlay's flags. `published` is the member's current address, if known, and is not
+    /// stored in the record.
     Overlay {
         config: &'a Path,
         migration: Option<Migration>,
         adds_timers: bool,
         published: Option<SocketAddr>,
     },
-    /// None: the gossip port is closed.
+    /// An empty listen address, which closes the gossip port.
     Alone,
-    /// Its own, or those of Debian's drop-in. Without any, the gossip port is closed.
+    /// The unit's own flags, or the flags from Debian's drop-in. If there are none, the gossip port
+    /// is closed.
     ClosedByDefault,
-    /// Its own, and none of Debian's drop-in.
+    /// The unit's own flags, without any from Debian's drop-in.
     Unchanged,
 }
 
@@ -126,14 +130,16 @@ pub(super) fn write(unit: &str, text: &str) -> io::Result<()> {
     ])
 }
 
-/// Deletes a record. The scripts go with the last one, unless a wrapper still calls the launch script.
+/// Deletes a record. With the last record, it also deletes the generator, and the launch script
+/// unless a wrapper still calls it.
 pub(super) fn delete(unit: &str, is_script_needed: impl FnOnce() -> bool) -> io::Result<()> {
     let record = path(unit);
     if record.exists() {
         fs::remove_file(&record).map_err(|error| failure("delete", &record, &error))?;
     }
 
-    // The unit is restored whatever fails below: without a record the scripts do nothing, and older ones still work.
+    // Ignore errors from here on, because the unit is already restored. The scripts do nothing for
+    // a unit without a record, and outdated scripts still work.
     if units().is_empty() {
         let _ = fs::remove_file(GENERATOR);
         if !is_script_needed() {
@@ -166,7 +172,8 @@ fn install(files: &[(&Path, &str, u32)]) -> io::Result<()> {
         created.extend(path.ancestors().take_while(|part| !part.exists() && !part.is_symlink()));
 
         if let Err(error) = file::replace(path, text.as_bytes(), mode) {
-            // In this order, each directory follows its files. Some of them were never created.
+            // Clean up in reverse order, so that files are removed before their directory. Ignore
+            // errors, because some paths were never created.
             for path in created.iter().rev() {
                 let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
             }
@@ -180,7 +187,7 @@ fn failure(action: &str, path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot {action} {}: {error}", path.display()))
 }
 
-/// Returns the units that have a record. Before the first one, the directory may be missing.
+/// Returns the units that have a record. A missing directory counts as empty.
 pub(super) fn units() -> Vec<String> {
     let entries = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -190,7 +197,8 @@ pub(super) fn units() -> Vec<String> {
 /// Returns the word of a command that the launch script identifies as Alertmanager's binary.
 pub(super) fn find_alertmanager<'a>(command: impl Iterator<Item = &'a str>) -> Option<String> {
     let mut shell = Command::new("/bin/sh");
-    // A shell unblocks signals, and after Ctrl-C it would find no binary.
+    // Give the shell its own process group. It unblocks signals, so Ctrl-C would kill it, and we
+    // would wrongly conclude that the command has no Alertmanager.
     shell.process_group(0);
     let output =
         shell.args(["-c", LAUNCH_SCRIPT, "launch", "--find"]).args(command).output().ok()?;
