@@ -43,7 +43,7 @@ pub(super) fn start(argument: Option<LogLevel>) {
         && known.is_none()
         && let Some(given) = given
     {
-        // Other programs have other levels, and a platform may set one variable for all of them.
+        // Only warn: a platform may set `LOG_LEVEL` for all its programs, which know other levels.
         tracing::warn!(
             given,
             allowed = "silent, error, warn, info, debug, trace",
@@ -52,7 +52,8 @@ pub(super) fn start(argument: Option<LogLevel>) {
     }
 }
 
-/// Logs the error with which the process exits, at any level. It does not block if nobody reads standard error.
+/// Logs the error with which the process exits, whatever the log level is. This does not block if
+/// nobody reads standard error.
 pub(super) fn fatal(message: String) {
     let _ = LogWriter(Level::ERROR).write_all(format!("{message}\n").as_bytes());
 }

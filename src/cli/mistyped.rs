@@ -1,4 +1,5 @@
-//! Recognizes a mistyped command, or one of another program, in the place of an interface name.
+//! Detects that a supposed interface name is really a mistyped command, or a command of another
+//! program.
 //!
 //! Nearly any word can be the name of an interface. Without this check, `hushwire stauts` would create one.
 

@@ -1,4 +1,5 @@
-//! The command line, and the options that several commands share. Each command has its own in [`commands`].
+//! The command line, and the options that several commands share. Each command's own options are in
+//! [`commands`].
 //!
 //! The documentation of these types is the help text, which fits 80 columns.
 //! Values are parsed by the rules of the configuration, so that a command never gets an invalid one.
@@ -69,8 +70,8 @@ pub(crate) struct Cli {
 impl Cli {
     /// Returns the words to parse for a command line, which begins with the program's name.
     ///
-    /// `run` is a command, but up to version 0.11 also the name of an interface. It stays that name
-    /// in `hushwire run --foreground`, and if `wg-quick` calls `hushwire run`.
+    /// `run` is a command, but up to version 0.11 it was a valid interface name. It still means the
+    /// interface in `hushwire run --foreground`, and if `wg-quick` calls `hushwire run`.
     pub(crate) fn words(line: impl Iterator<Item = OsString>, for_device: bool) -> Vec<OsString> {
         let mut words: Vec<_> = line.collect();
         match words.as_slice() {
@@ -90,7 +91,8 @@ impl Cli {
         pod: Option<&Pod>,
         out: &mut dyn Write,
     ) -> Result<(), Failure> {
-        // The launcher has only Alertmanager's privileges, and its service may forbid the system calls of a sandbox.
+        // The launcher decodes responses without a sandbox. It has only Alertmanager's privileges,
+        // and its service may forbid the system calls that create a sandbox.
         if !matches!(self.command, Some(commands::Command::Exec(_))) {
             decoder::enable(commands::remark);
         }
@@ -98,14 +100,15 @@ impl Cli {
         match (&self.command, &self.name) {
             (Some(command), _) => command.run(environment, pod, out),
             (None, Some(name)) => commands::run_device(name, self.foreground, environment),
-            // Without arguments, the parser has returned the help.
+            // This case does not occur: without arguments, clap prints the help instead.
             (None, None) => Ok(()),
         }
     }
 
     /// Refuses conflicting values for `init`, and an interface name that resembles a command.
     ///
-    /// `for_device` is true if the environment variables are those of a bare device. Then a resemblance is allowed.
+    /// `for_device` is true if an environment variable for a bare device is set. A name that merely
+    /// resembles a command is then allowed.
     pub(crate) fn check(self, for_device: bool) -> Result<Self, clap::Error> {
         if let Some(commands::Command::Init(init)) = &self.command {
             init.validate()?;

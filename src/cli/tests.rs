@@ -72,13 +72,14 @@ fn run_takes_no_name_from_an_interface() {
     assert!(matches!(command, Some(commands::Command::Run(_))));
 }
 
-/// An interface can have any name of up to 15 characters, so that commands for hushwire itself are longer.
+/// Hidden commands must be longer than the 15 characters of an interface name, so that they cannot
+/// collide with one.
 #[test]
 fn hidden_commands_take_no_name_from_an_interface() {
     let mut commands = Cli::command();
     let hidden = commands.get_subcommands_mut().filter(|one| one.is_hide_set());
     for name in hidden.map(|one| one.get_name().to_owned()) {
-        // Version 0.2 has this one.
+        // `worker` is exempt, because it has been a command since version 0.2.
         assert!(name == "worker" || values::interface_name(&name).is_err(), "{name}");
     }
     for name in ["container", "containers", "resolve", "resolved"] {

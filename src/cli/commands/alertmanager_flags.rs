@@ -148,7 +148,8 @@ mod tests {
     use crate::config::parser::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};
 
-    /// Returns flags and remarks of the first machine. Each machine has a line with its `allowed_ips`, and perhaps more.
+    /// Returns the flags and remarks for the first machine. Each entry of `machines` is the value
+    /// of `allowed_ips`, optionally followed by more lines of its block.
     fn flags_of_first(machines: &[&str]) -> (String, Vec<String>) {
         let blocks = machines.iter().zip(1..).map(|(lines, number)| {
             let key = PublicKey::from_bytes([number; KEY_LEN]);

@@ -66,7 +66,7 @@ pub(crate) struct CheckArgs {
 struct Valid {
     config: Config,
     keys: Keys,
-    /// The reasons why gossip may fail with it nonetheless.
+    /// The reasons why gossip may fail although the configuration is valid.
     risks: Vec<String>,
 }
 
@@ -103,7 +103,9 @@ pub(super) fn check_file(
     let running = Daemon { path: place, ..Daemon::of(&config) }.poll();
     let warnings = match &running {
         Ok(running) => host_warnings(&config, place, running.as_ref()),
-        // Its own interface and ports would look like conflicts. The file is valid, and a restart may be next.
+        // hushwire runs but does not respond. Skip the conflicts, because its own interface and
+        // ports would look like conflicts. Do not fail: the file is valid, and the caller may be
+        // about to restart hushwire.
         Err(error) => {
             let unchecked = format!("conflicts with this machine were not checked: {error}");
             [Some(unchecked), strict::scope_warning(&config), live_cluster::warning(&config)]
@@ -143,7 +145,8 @@ fn validate(path: &Path, environment: &Environment) -> Result<Valid, Failure> {
     });
 
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
-    // If the copy fails as well, the cause is elsewhere: an ordinary user cannot read the key, but the service can.
+    // Mention the fallback only if the file is at fault. If the last good copy fails too, the cause
+    // may be that this user cannot read the key, although the service can.
     if loaded.is_err()
         && let Some(copy) = last_known_good.read()
         && (is_invalid || parse(&copy, path, environment).is_ok())
@@ -186,7 +189,8 @@ fn host_warnings(config: &Config, place: &Path, running: Option<&DaemonState>) -
     warnings.extend(missing_privilege(config, place, running.map(|running| &running.status)));
     warnings.extend(strict::scope_warning(config));
 
-    // A cluster that strict has cut lists no other member any more.
+    // Fall back to the daemon's warning. Once `strict` has cut a member off, the member lists no
+    // others, so no live cluster is found.
     let cut_off = Warning::from(Outside::CutOff);
     let is_cut_off = running.is_some_and(|running| running.warnings.contains(&cut_off));
     let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
@@ -202,7 +206,8 @@ pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, Ke
 fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
     let mut environment = config::Environment { service: None, ..environment.config.clone() };
 
-    // Only the content of standard input tells which service it is for.
+    // For a configuration from standard input, the path does not tell which service will use it.
+    // Parse it first, to go by its interface name.
     let mut place = path;
     if path.starts_with("/dev") {
         let (config, _) = loader::parse(text, path, &environment)?;
@@ -213,9 +218,10 @@ fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, 
     loader::parse(text, path, &environment)
 }
 
-/// Returns a warning if the blocks of a tunnel's two ends disagree on its preshared key. Each end reads the other's block.
+/// Returns a warning if the `[[peer]]` blocks of two machines disagree on their preshared key. Each
+/// machine takes the key from the other machine's block.
 ///
-/// It is not an error, because the other end may have a file of its own.
+/// This is not an error, because the other machine may use a different configuration file.
 fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -> Option<String> {
     let own_block = config.interface.block?;
     let files = &config.key_files;
@@ -226,7 +232,8 @@ fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -
         .map(|file| read_preshared(file.as_deref(), config, environment))
         .collect();
 
-    // Among more machines, each pair may have a key of its own under the same file name.
+    // Compare the keys only if there are exactly two machines. With more, one file name may hold a
+    // different key on each machine, one per pair.
     if let [Some(first), Some(second)] = &keys[..]
         && first != second
     {
@@ -237,7 +244,8 @@ fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -
         ));
     }
 
-    // A block that names the common key again has none of its own.
+    // A block whose key equals the common key in `[interface]` does not count as having its own
+    // key.
     let have_own_key = files
         .of_blocks
         .iter()
@@ -256,7 +264,8 @@ fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -
     ))
 }
 
-/// Reads a preshared key. The loader has reported those that this machine needs, and that of its own block may be missing.
+/// Reads a preshared key, and ignores errors. The loader has already checked the keys that this
+/// machine needs, and the key in its own block may be missing.
 fn read_preshared(
     file: Option<&Path>,
     config: &Config,
@@ -282,7 +291,8 @@ fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
     })
 }
 
-/// Returns the error with which hushwire would refuse a network namespace, because it may not enter another one.
+/// Returns the error that hushwire would report because it lacks the capabilities to enter the
+/// configured network namespace.
 fn missing_privilege(config: &Config, place: &Path, running: Option<&Status>) -> Option<String> {
     let given = match running {
         Some(status) => status.parent.as_ref().map(|parent| parent.capabilities.clone()),
@@ -291,10 +301,12 @@ fn missing_privilege(config: &Config, place: &Path, running: Option<&Status>) ->
     netns_capabilities(config, &given?).err().map(|error| error.to_string())
 }
 
-/// Returns the path at which the service will read a configuration: for one from standard input, the default path.
+/// Returns the path at which the service will read a configuration. A configuration from standard
+/// input is taken to replace the default file, if both name the same interface.
 fn place_of<'a>(path: &'a Path, config: &Config) -> &'a Path {
     let place = Path::new(DEFAULT_CONFIG);
-    // A second hushwire has another interface. A new machine has no file yet.
+    // A different interface name means that the input is for a second hushwire. If the default file
+    // is missing, as on a new machine, compare with the default name.
     let interface = config::interface_name(place).unwrap_or_else(|_| DEFAULT_NAME.to_owned());
     let is_for_default = path.starts_with("/dev") && config.interface.name == interface;
     if is_for_default { place } else { path }

@@ -21,7 +21,8 @@ use crate::process::unit::Unit;
 use crate::sys::accounts;
 use crate::text::shell;
 
-/// Returns the report for a valid configuration, which the service will read at `place`. `member` is as for `attach`.
+/// Returns the report for a valid configuration, which the service will read at `place`. `member`
+/// is a unit's name or `docker:NAME`.
 pub(super) fn report(
     config: &Config,
     keys: &Keys,
@@ -33,7 +34,8 @@ pub(super) fn report(
         return Err(Failure::failed("--json needs root, to see every Alertmanager"));
     }
     let config = &Config { path: place.to_owned(), ..config.clone() };
-    // It comes first, because no peer answers through a tunnel that stalls.
+    // Check the daemon before the member: if the tunnel is stalled, no peer would answer through
+    // it.
     let daemon = daemon(config, keys, environment)?;
     let standing = Standing::observe(&target(member, config)?, config).map_err(|cause| {
         Failure::failed(format_args!("the state of this machine's member is unclear: {cause}"))
@@ -73,9 +75,10 @@ fn target<'a>(member: Option<&'a str>, config: &Config) -> Result<Target<'a>, Fa
     }
 }
 
-/// Returns whether hushwire runs, and with the installed version, file and keys.
+/// Returns the daemon's state: "stopped", "current" if it runs with the installed version, file and
+/// keys, and otherwise "outdated".
 ///
-/// Automation loads no file into a "stopped" one, so that answer must be certain.
+/// Automation does not reload a "stopped" daemon, so that result must be certain.
 fn daemon(
     config: &Config,
     keys: &Keys,
@@ -91,7 +94,8 @@ fn daemon(
             Failure::failed(format_args!("the state of hushwire is unclear: {error}"))
         })?;
     let Some(running) = running else {
-        // A service that keeps failing reads the file at each attempt. One without its socket needs a restart.
+        // No daemon answers. An active service has lost its control socket, and needs a restart. A
+        // service that keeps failing counts as stopped, because it reads the file at each attempt.
         return Ok(if is_in(&["active", "reloading"]) { "outdated" } else { "stopped" });
     };
 

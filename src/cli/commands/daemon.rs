@@ -1,7 +1,8 @@
 //! Finds the hushwire that runs with a configuration file.
 //!
-//! Silence on the control socket of that file's interface is an error, and never means that hushwire is stopped. Any other
-//! socket may be stale, or belong to another WireGuard or another user, so its errors do not count.
+//! A timeout on the control socket of that file's interface is an error, and never means that
+//! hushwire is stopped. Errors on other control sockets are ignored, because those may be stale, or
+//! belong to another WireGuard or another user.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,12 +34,14 @@ impl<'a> Daemon<'a> {
         Self { path: &config.path, interface: &config.interface.name }
     }
 
-    /// Returns its state, or `None` if it is stopped. Waits for a slow one.
+    /// Returns the daemon's state, or `None` if it is stopped. Retries while the daemon is slow to
+    /// respond.
     pub(super) fn state(self) -> Result<Option<DaemonState>, ClientError> {
         self.state_while(|| false)
     }
 
-    /// Like [`Self::state`], but also waits for a missing one while it `is_expected`.
+    /// Like [`Self::state`], but also waits for the daemon to appear while `is_expected` returns
+    /// true.
     #[expect(clippy::disallowed_methods, reason = "it measures its own timeout")]
     pub(super) fn state_while(
         self,
@@ -54,7 +57,8 @@ impl<'a> Daemon<'a> {
                     return Err(ClientError::Silent(socket, ANSWER_TIMEOUT));
                 }
                 Err(ClientError::Silent(..)) => was_silent = true,
-                // A silent one that has gone is probably being restarted.
+                // Keep waiting: a daemon that was unresponsive and is now gone is probably being
+                // restarted.
                 Ok(None) if !is_late && (was_silent || is_expected()) => {}
                 settled => return settled,
             }
@@ -64,7 +68,8 @@ impl<'a> Daemon<'a> {
 
     /// Asks once, for a caller that retries by itself or can do without the answer.
     pub(super) fn poll(self) -> Result<Option<DaemonState>, ClientError> {
-        // The file may have a new name for the interface.
+        // The file may have renamed the interface, so also try the name in the last good
+        // configuration.
         let former = config::interface_name(LastKnownGood::of(self.path, None).path()).ok();
         let is_own = |name: &String| name == self.interface || Some(name) == former.as_ref();
         let (own, others): (BTreeSet<_>, BTreeSet<_>) = uapi::interfaces().partition(is_own);

@@ -49,7 +49,7 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
         Ok(Fork::Starter(starter)) => {
             starter.wait().map_err(Failure::failed)?;
             if !environment.is_given() {
-                // The name may have been meant as a command.
+                // Say what has happened, because the user may have meant the name as a command.
                 remark(format_args!(
                     "hushwire: created the WireGuard interface {name}, served in the background\n\
                      `wg` configures it, and `ip link delete {name}` removes it.\n\
@@ -61,7 +61,7 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
         Ok(Fork::Background(mut process)) => {
             let ended = process::run_bare(&options, || process.ready(environment.keep_output));
             match ended {
-                // The starter is still waiting, and prints the error.
+                // The foreground process is still waiting, and prints the error.
                 Err(error) if process.failed(&error.to_string()) => Ok(()),
                 ended => ended.map_err(Failure::failed),
             }

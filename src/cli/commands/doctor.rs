@@ -59,7 +59,7 @@ pub(super) fn run(
         return outages::run(&arguments.at.join(" "), &arguments.running, arguments.json, out);
     }
 
-    // A file that cannot be read is one of the failures to show.
+    // Do not fail on an unreadable file here: one of the checks reports it.
     let interface = interface_name(&arguments.running);
     let sources = Sources {
         interface: interface.as_deref().unwrap_or(config::DEFAULT_NAME),

@@ -113,7 +113,8 @@ pub(super) fn run(
 
     let config = arguments.file.path();
     let directories = match arguments.state_directory.as_deref() {
-        // Under systemd, $STATE_DIRECTORY is Alertmanager's own.
+        // Try the default directory too, because under systemd, $STATE_DIRECTORY is Alertmanager's
+        // own.
         None => vec![environment.state_directory.as_deref(), None],
         given => vec![given],
     };
@@ -145,7 +146,7 @@ pub(super) fn run(
 
     let is_trial = (launcher.invocation.wrapper.is_none() || platform::is_under_run())
         && arguments.command.last().is_some_and(|word| word == "--version");
-    // The first two cases have no use for the overlay, and must not wait for it.
+    // Do not wait for the overlay if the program is missing, or only prints its version.
     let error = if is_missing(launcher.program(), &search_path) {
         Errno::NOENT.into()
     } else if is_trial {

@@ -58,7 +58,7 @@ pub(crate) struct InitSiteArgs {
     rotate: bool,
 }
 
-/// Checks a name that becomes part of the names of Services.
+/// Validates a site's name, which becomes part of the names of Kubernetes Services.
 fn site_name(text: &str) -> Result<String, &'static str> {
     let is_plain = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
     let has_valid_ends = text.starts_with(|c: char| c.is_ascii_lowercase()) && !text.ends_with('-');
@@ -131,7 +131,8 @@ impl Replica {
                 old_key.display()
             )));
         }
-        // Blocks without the key in use would lock the running replica out.
+        // A rotation needs the current key. Blocks that lack its public key would lock the running
+        // replica out.
         if site.rotate && !key.exists() {
             return Err(Failure::failed(format_args!(
                 "cannot rotate {}: it does not exist\n\

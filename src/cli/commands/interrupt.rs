@@ -1,7 +1,8 @@
 //! Keeps a signal or a lost terminal from leaving `attach` or `detach` half done.
 //!
-//! Before the first change, a signal ends the command at once. After it, the command finishes or rolls back as usual, says
-//! which, and only then dies of the signal, so that a loop over the machines ends.
+//! Before the first change, a signal stops the command at once. After the first change, the command
+//! finishes or rolls back as usual, and reports which. Only then does it die of the signal, so that
+//! a shell loop over the machines stops too.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
@@ -18,11 +19,12 @@ use crate::sys::signals::{self, Blocked};
 
 const SIGNALS: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A command can outlive its terminal, and must not overlap with the one that repeats it.
+/// The lock file that lets only one `attach` or `detach` run at a time. A command can outlive its
+/// terminal, and may still be running when the operator repeats it.
 const LOCK: &str = "/run/hushwire-attach.lock";
 const SYSLOG: &str = "/dev/log";
 
-/// Tells the thread that receives signals how far the command is.
+/// Tells the signal-handling thread whether the command has begun to change the machine.
 #[derive(Clone)]
 pub(super) struct Guard(Arc<Mutex<State>>);
 
@@ -33,13 +35,15 @@ struct State {
     received: Option<Signal>,
 }
 
-/// An output whose failure does not end the command.
+/// A writer that records the first error instead of returning it, so that a lost terminal does not
+/// abort the command.
 struct Output<'a> {
     out: &'a mut dyn Write,
     error: Option<io::Error>,
 }
 
-/// Runs a command that changes the machine. `name` is its name and its argument. No other thread may run yet.
+/// Runs a command that changes the machine, and protects it from signals. `name` is the command and
+/// its argument, for messages. Call this before starting any thread.
 pub(super) fn guarded(
     name: &str,
     out: &mut dyn Write,
@@ -47,7 +51,7 @@ pub(super) fn guarded(
 ) -> Result<(), Failure> {
     let guard = Guard::start(name).map_err(Failure::failed)?;
     let announce = || remark("waiting for another attach or detach to end");
-    // Only root can take it, and the command refuses all other users itself.
+    // Ignore errors: only root can take the lock, and the command itself refuses all other users.
     let lock = LockFile::acquire(Path::new(LOCK), announce).ok();
     guard.state().lock = lock;
 
@@ -69,7 +73,8 @@ pub(super) fn guarded(
             log(&text);
             Err(Failure::Failed(text))
         }
-        // An SSH connection without a terminal is lost without a signal.
+        // Log the failure even without a signal. If an SSH connection has no terminal, we get no
+        // signal when it drops, and nobody sees the output.
         (Err(Failure::Failed(text)), None, _) if state.is_changing => {
             log(&text);
             Err(Failure::Failed(text))
@@ -85,7 +90,8 @@ impl Guard {
     }
 
     fn start(name: &str) -> io::Result<Self> {
-        // Ctrl-C also reaches each `systemctl` that the command runs, which inherits the block.
+        // Block the signals instead of handling them. Ctrl-C also reaches each `systemctl` that we
+        // run, and those processes inherit the signal mask.
         let signals = Blocked::new(SIGNALS.into_iter().filter(|it| !signals::is_ignored(*it)))?;
         let state = State { signals, lock: None, is_changing: false, received: None };
         let guard = Self(Arc::new(Mutex::new(state)));
@@ -132,7 +138,8 @@ impl Write for Output<'_> {
     }
 }
 
-/// Reports the outcome, and dies of the signal. After Ctrl-C, a shell would go on with its loop despite any exit code.
+/// Reports the outcome, and dies of the signal. If we exited normally after Ctrl-C, with any exit
+/// code, a shell would go on with its loop.
 fn exit(outcome: &str, signal: Signal) -> ! {
     log(outcome);
     remark(outcome);
@@ -141,7 +148,7 @@ fn exit(outcome: &str, signal: Signal) -> ! {
 
 /// Writes an outcome to the system log, since the terminal may be gone. Its prefix, `hushwire:`, becomes the tag.
 fn log(outcome: &str) {
-    // The facility is user, and the level warning.
+    // Syslog priority 12 means the facility `user` and the level `warning`.
     let line = format!("<12>{}", outcome.replace(char::is_control, " "));
     let _ = UnixDatagram::unbound().and_then(|socket| {
         socket.set_nonblocking(true)?;

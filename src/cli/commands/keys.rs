@@ -115,7 +115,8 @@ fn random_bytes() -> Result<Zeroizing<[u8; KEY_LEN]>, Failure> {
 }
 
 fn print_key(key: &str, out: &mut dyn Write) -> Result<(), Failure> {
-    // Write key and newline at once: with an empty buffer, standard output passes a whole line on without a copy.
+    // Write the key and the newline in one call. Standard output then passes the line straight on,
+    // and leaves no copy of the key in its buffer.
     let mut line = Zeroizing::new(String::with_capacity(KEY_BASE64_LEN + 1));
     line.push_str(key);
     line.push('\n');

@@ -1,7 +1,8 @@
 //! The subcommands, and the functions that they share. A command's file has its arguments, its help and its code.
 //!
-//! A command writes its result to `out` and its remarks to standard error, and returns a [`Failure`]. It
-//! never exits the process: `cli/entry.rs` does.
+//! A command writes its result to `out` and its remarks to standard error, and returns a
+//! [`Failure`], which `cli/entry.rs` turns into the exit code. A command bypasses that only to exec
+//! another program, to pass on a child's exit status, or to die of a signal.
 
 pub(crate) mod alertmanager_flags;
 mod attach;
@@ -176,7 +177,7 @@ impl From<process::Error> for Failure {
 }
 
 impl From<io::Error> for Failure {
-    /// Converts a write error on standard output: commands use `?` with an I/O error for nothing else.
+    /// Converts a write error on standard output. Commands must not use `?` on any other I/O error.
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
             Failure::OutputClosed
@@ -188,7 +189,8 @@ impl From<io::Error> for Failure {
 
 /// Prints lines on standard error. A closed standard error does not fail the command.
 ///
-/// They are wrapped for a terminal. A script gets each message on one line, and the journal gets it as a warning.
+/// The lines are wrapped only for a terminal, so a script gets each message on one line. The
+/// journal records them as warnings.
 pub fn remark(text: impl std::fmt::Display) {
     let text = match io::stderr().is_terminal() {
         true => wrap::lines(&text.to_string()),
@@ -253,7 +255,7 @@ fn unanswered(error: ClientError, running: &Running) -> Failure {
 
 /// Returns the name of the interface from the arguments, else from the configuration, else `hush0`.
 ///
-/// The default configuration file may be missing, a file that `--config` names may not.
+/// A missing configuration file is an error only if `--config` has named it.
 fn interface_name(running: &Running) -> Result<String, Failure> {
     if let Some(name) = &running.interface {
         return Ok(name.clone());
@@ -279,7 +281,7 @@ fn read_or_last_known_good<T>(
     };
 
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
-    // If the copy fails too, the operator still has to fix the file.
+    // If the last good copy fails too, report the file's errors, which are the ones to fix.
     let Some(Ok(config)) = last_known_good.read().map(|text| read(&text)) else {
         return Err(errors);
     };

@@ -14,7 +14,8 @@ use crate::text::time::{self, TimeArg};
 /// The default of Alertmanager's `group_interval`, in seconds. A duplicate notification can follow its outage by this
 /// much, and the first notification can follow the alert's `startsAt` by as much.
 const GROUP_INTERVAL: u64 = 300;
-/// A time can stand for a whole minute, and each further member notifies 15 s later (`--cluster.peer-timeout`).
+/// Extra seconds at the end of the window. The given time may be accurate only to the minute, and
+/// each further member notifies 15 s later (`--cluster.peer-timeout`).
 const MARGIN: u64 = 60;
 
 const OTHER_CAUSES: &str = "\

@@ -1,6 +1,7 @@
 //! `hushwire maintainer-script`: the steps of the package's scripts and helper units.
 //!
-//! [`package`] and [`hooks`] do the work. Only the two steps that combine other commands, and so read a key, are here.
+//! [`package`] and [`hooks`] implement most steps. Two steps are here instead, because they call
+//! other commands, which read a key.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -71,11 +72,11 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
         return Ok(());
     };
 
-    // The keys are not beside the copy.
+    // Look for the keys in the configuration directory: they are not beside the last good copy.
     let mut environment = environment.clone();
     environment.config.credentials_directory = Some(uninstall::CONFIG_DIRECTORY.into());
     let copy = LastKnownGood::of(&path, None);
-    // The operator fixes the file, so its errors matter, and not those of the copy.
+    // If the copy fails too, report the file's errors, which are the ones to fix.
     check::check_file(copy.path(), &environment, &mut io::sink()).map_err(|_| failure)
 }
 
@@ -93,7 +94,8 @@ fn overlay_flags(environment: &Environment) -> Vec<String> {
         }
     };
 
-    // Alertmanager can bind its address before the interface exists, and would gossip through the default route.
+    // Make sure that the firewall table is installed. Alertmanager can bind its address before the
+    // interface exists, and would then gossip through the default route.
     let is_protected =
         Membership::of(&config).is_some_and(|membership| overlay::protects(membership.addresses()));
     if !is_protected

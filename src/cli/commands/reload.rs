@@ -59,7 +59,7 @@ pub(super) fn run(
     let renewed = Unit::find(path)
         .filter(|unit| matches!(&running, Ok(Some(running)) if unit.has_new_key(running.pid)));
     let loaded = match &renewed {
-        // Without the environment, which can name a directory with old copies of the keys.
+        // Ignore the environment, which can point to systemd's outdated copies of the keys.
         Some(_) => check::load(path, &Environment::default()),
         None => loader::load(path, &environment.config),
     };
@@ -67,8 +67,8 @@ pub(super) fn run(
         && has_errors_for_all(path)
         && let Ok(Some(running)) = &running
     {
-        // The running hushwire refuses the file as well, and shows that in its status and its metrics.
-        // Its response adds nothing to the errors that are returned below.
+        // Request the reload although the file is invalid, so that the daemon shows the refusal in
+        // its status and metrics. Ignore its response, because the same errors are returned below.
         let _ = request_reload(&running.interface.name);
     }
     let (config, keys) = loaded?;
@@ -94,7 +94,8 @@ pub(super) fn run(
         )));
     }
 
-    // Once strict is on, the members soon stop listing each other.
+    // Look for a live cluster before the reload. Once `strict` is on, the members soon stop listing
+    // each other.
     let pending = live_cluster::PendingWarning::start(&config);
     let outcome = request_reload(&before).map_err(Failure::failed)?;
     if let Some(warning) = pending.finish() {
@@ -106,7 +107,8 @@ pub(super) fn run(
         ReloadOutcome::Refused(_) => &before,
     };
     if *name != before {
-        // `wg` needs a link to the new socket. Inside the unit this fails, and its next command creates the link.
+        // `wg` needs a link to the renamed control socket. Inside the unit this fails, and the
+        // unit's next `ExecReload=` creates the link.
         let _ = hooks::link_service_sockets(Path::new("/"));
     }
     print_problems(name, &keys);
@@ -121,7 +123,8 @@ pub(super) fn run(
 
 /// Prints what the operator still has to do after a reload.
 fn print_problems(interface: &str, keys: &Keys) {
-    // The outcome of the reload stands without them, and `hushwire status` shows the warnings too.
+    // Ignore errors: the reload's outcome does not depend on the warnings, and `hushwire status`
+    // shows them too.
     let Ok(status) = fetch_state(interface) else { return };
 
     // Under `hushwire run`, the tunnel reads the key file itself, and has no service.
@@ -149,7 +152,8 @@ fn fetch_patiently(interface: &str) -> Result<Status, ClientError> {
 
 /// Returns the interface of the running hushwire: from the arguments, else from the configuration.
 ///
-/// If no hushwire has that interface, takes that of the one that is `running` with this configuration file.
+/// If no hushwire has the configured interface, this returns the interface of `running`, the
+/// hushwire that uses this configuration file.
 fn running_interface(
     arguments: &Running,
     configured: &str,

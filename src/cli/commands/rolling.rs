@@ -26,22 +26,26 @@ use crate::text::{self, shell};
 
 /// How long a tunnel that has just started gets to connect.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a live cluster must have been absent by then, or it may only be in the middle of a restart.
+/// How long a live cluster must have been missing, when `TUNNEL_TIMEOUT` expires, to count as gone.
+/// After a shorter time, its other members may only be restarting.
 const MIN_ABSENCE: Duration = Duration::from_secs(10);
 /// How long a restarted member gets to join. Alertmanager dials a missing peer again after 15 s at the latest.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long it may run alone meanwhile. The rollback must end before it has settled, after 10 s, and notifies on its own.
+/// How long the restarted member may run alone before it is rolled back. The rollback must finish
+/// within 10 s, when the member has settled and would notify on its own.
 const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a command waits before it says so.
+/// How long a command waits before it prints "still waiting".
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout of a query that delays a rollback, or a `detach`.
+/// The timeout for asking whether any other member answers. It is short because a rollback or a
+/// `detach` waits for the result.
 const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 const ISOLATION_CAUSES: &str =
     "its IPAddressDeny= and --cluster.peer-name, and firewall rules for its user";
 
-/// Checks once that this machine's member has joined. `config` is that of this machine.
+/// Checks once that this machine's member has joined. `config` must be this machine's
+/// configuration.
 pub(super) fn check_joined(
     check: &mut JoinCheck,
     config: &Config,
@@ -103,7 +107,9 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
 pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
     let (mut check, mut has_met_member) = (JoinCheck::before_rollback(), false);
     retry(JOIN_TIMEOUT, |left| {
-        // The full check can take longer than a member may run alone. Later, it may only suspect the others for a moment.
+        // First check only that the member lists another member, because the full check can take
+        // longer than `ALONE_TIMEOUT`. Once is enough: if it looks alone later, it may only be
+        // suspecting the others for a moment.
         has_met_member =
             has_met_member || Service::load(name).is_ok_and(|it| has_other_members(&it));
         if has_met_member {
@@ -118,7 +124,8 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
     })
 }
 
-/// Returns where to look for the reason why a member runs alone, by whether any other one answers now.
+/// Returns advice for a member that runs alone. The advice depends on whether any other member
+/// answers through the tunnel.
 fn explain_isolation(name: &str, for_all: &Config) -> String {
     match answering_member(name, for_all) {
         Err(error) => format!("and {error}"),
@@ -169,7 +176,8 @@ pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Str
 
         let Splits { mut causes, running } = status.and_then(splits).unwrap_or_default();
         most_running = most_running.max(running);
-        // A split does not end because one side restarts.
+        // Keep waiting if a member has stopped answering. It may only be restarting, which would
+        // hide a split without fixing it.
         if running < most_running && !left.is_zero() {
             causes.push("a member has stopped answering".to_owned());
         }
@@ -200,7 +208,8 @@ fn check_with_running(
     check_joined(check, &for_all.for_addresses(&status.interface.address), &status, left)
 }
 
-/// Returns a warning if a member would join Alertmanagers outside the overlay, without `strict` and without the check.
+/// Returns a warning if attaching the member would join it to Alertmanagers outside the overlay,
+/// with which it would gossip in plaintext.
 pub(super) fn merge_warning(
     service: &Service,
     for_all: &Config,
@@ -252,7 +261,7 @@ pub(super) fn rejoin_warning(name: &str) -> Option<String> {
 }
 
 fn check_rejoined(observed: &Observed) -> Result<(), String> {
-    // Its own flags close the gossip port.
+    // If the member's own flags close the gossip port, it has no cluster to rejoin.
     let Some(gossip) = observed.gossip else { return Ok(()) };
     let label = observed.label().unwrap_or_default();
     let has_tls = observed.flags.as_ref().is_some_and(Flags::has_tls);
@@ -260,11 +269,12 @@ fn check_rejoined(observed: &Observed) -> Result<(), String> {
         Ok(listed) if listed.len() == 1 => return Err("it runs alone".to_owned()),
         Ok(listed) if !has_tls => listed,
         Err(_) if !has_tls => return Err("it does not list its members".to_owned()),
-        // Only a member with a certificate could check more.
+        // With TLS, we cannot ping the members, because we have no certificate.
         _ => return Ok(()),
     };
 
-    // Members also meet through the tunnel, and list each other for a while although the old port is closed.
+    // Ping each listed member at its advertised address. Being listed is not enough: members also
+    // meet through the tunnel, and list each other for a while even if the old port is closed.
     let own = census::identify(listeners::local(gossip), &listed, &label);
     listed.retain(|member| Some(member) != own.as_ref());
     let live = census::live(&listed, &label);
@@ -275,7 +285,8 @@ fn check_rejoined(observed: &Observed) -> Result<(), String> {
     }
 }
 
-/// Repeats a check until it passes, and says so if that takes a while. The check gets the time that is left, at last zero.
+/// Repeats a check until it passes or times out, and prints a notice if that takes a while. The
+/// check gets the remaining time, which is zero in the last attempt.
 #[expect(clippy::disallowed_methods, reason = "these commands measure their own timeouts")]
 fn retry<T>(
     timeout: Duration,

@@ -131,7 +131,8 @@ impl RunArgs {
         if let Some(directory) = &self.state_directory {
             command.env("STATE_DIRECTORY", directory);
         }
-        // The tunnel must not report its own state as that of Alertmanager's service.
+        // The notification socket belongs to Alertmanager's service, so the tunnel must not report
+        // to it.
         command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
         command
     }
@@ -167,7 +168,7 @@ impl RunArgs {
     }
 }
 
-/// Describes a missing privilege that neither child would name.
+/// Describes a missing privilege that neither the tunnel nor the launcher would report.
 fn missing_privilege(user: Option<&User>) -> Option<String> {
     let lacks = |name| sandbox::capabilities().iter().all(|held| held != name);
     match user {
@@ -194,7 +195,8 @@ fn check_tunnel(arguments: &RunArgs, user: Option<&User>) -> Result<(), Failure>
     }
 }
 
-/// Explains why the launcher has not started. It is this binary, run as Alertmanager's user.
+/// Explains why the launcher, which is this binary run as Alertmanager's user, could not be
+/// started.
 fn launch_failure(error: &io::Error) -> Failure {
     let fix = match Errno::from_io_error(error) {
         Some(Errno::PERM) => CAPABILITY_FIX,

@@ -18,13 +18,15 @@ pub(super) struct RunningConfig {
 struct Source {
     path: PathBuf,
     text: Option<String>,
-    /// A reload can also change the private key and the last good copy.
+    /// The hash of the daemon's configuration, and its public key. They reveal a reload that has
+    /// changed the last good copy or the private key.
     loaded_hash: u64,
     public_key: String,
 }
 
 impl RunningConfig {
-    /// Returns the present configuration, which `option` needs, and true if it was read anew.
+    /// Returns the current configuration, and true if it was read anew. `option` is the flag that
+    /// needs it, for the error message.
     pub(super) fn refresh(
         &mut self,
         status: &Status,

@@ -27,7 +27,8 @@ use crate::text::{self, wrap};
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two checks of --joined, each of which makes every member serialize its full state.
 const JOINED_INTERVAL: Duration = Duration::from_millis(500);
-/// The time that a daemon gets at the deadline if it has answered before. A slow reply must not hide what is missing.
+/// The minimum timeout of a request, even at the deadline, if the daemon has answered before.
+/// Otherwise a slow last reply would replace the unmet conditions with a timeout error.
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -124,7 +125,9 @@ pub(super) fn run(
         let min_timeout = if has_answered { LAST_REPLY_TIMEOUT } else { INTERVAL };
         let reply = fetch_state_within(&interface, left().max(min_timeout));
         has_found_daemon |= matches!(reply, Ok(_) | Err(ClientError::Silent(..)));
-        // With --timeout, hushwire may still start. A plain `wait` without it is a health check, which must fail at once.
+        // With `--timeout`, retry, because hushwire may still start. Without it, a plain `wait` is
+        // a health check and must fail at once. The longer checks retry once they have seen the
+        // daemon.
         let retries = arguments.timeout.is_some()
             || has_found_daemon && arguments.option_with_file().is_some();
         let status = match reply {
@@ -134,7 +137,8 @@ pub(super) fn run(
             }
             Err(_) => {
                 sleep(INTERVAL.min(left()));
-                // The file may have a new name for the interface. A pipe can be read only once.
+                // Read the interface's name again, because the file may have changed. Skip a pipe,
+                // which can be read only once.
                 if arguments.running.file.path().is_file() {
                     interface = interface_name(&arguments.running).unwrap_or(interface);
                 }
@@ -248,7 +252,8 @@ impl<'a> Checks<'a> {
             next.unchecked.extend(unchecked);
         }
 
-        // A member that has responded before is not to blame if the timeout interrupts it.
+        // Keep the previous, complete result if our own timeout has cut this poll short. Otherwise
+        // we would blame a healthy member for not responding.
         if !(next.is_cut_short && self.progress.is_complete) {
             self.progress = next;
         }

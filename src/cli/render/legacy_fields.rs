@@ -1,7 +1,7 @@
 //! Fields of `hushwire status --json` that scripts for version 0.1 read.
 //!
-//! Version 0.2 replaced or removed them. They appear next to the current fields, with the same values. A field of a
-//! part that was removed is false.
+//! Version 0.2 replaced or removed these fields. They appear next to the current fields, with the
+//! same values. A field for a feature that no longer exists is false.
 
 use serde_json::{Value, json};
 
@@ -13,15 +13,16 @@ use crate::health::status::{Refused, Status};
 /// The status cannot be written as JSON.
 pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
     let mut value = serde_json::to_value(status)?;
-    // Unix times have milliseconds.
+    // Round to milliseconds, the precision of the status's Unix times.
     let age = |since: f64| ((status.time - since) * 1000.0).round() / 1000.0;
     value["uptime_seconds"] = json!(age(status.started));
-    // The table is installed before the interface has an address.
+    // An attached interface implies the firewall table, which is installed before the interface
+    // gets an address.
     let nftables = status.parent.is_some() && status.interface.attached;
     value["interface"]["guard"] = json!({ "policy_rules": false, "nftables": nftables });
 
     let mut process = serde_json::to_value(&status.rights)?;
-    // hushwire does not start without these two.
+    // These two are always true, because hushwire does not start without them.
     process["no_new_privileges"] = json!(true);
     process["no_core_dump"] = json!(true);
     value["rights"]["process"] = process;

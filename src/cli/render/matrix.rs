@@ -88,7 +88,8 @@ fn note(cluster: &Cluster, machine: &Machine) -> String {
     }
 }
 
-/// Returns a text of at most `width` characters. Names often differ only at one of their ends, so both stay.
+/// Shortens a name to `width` characters by cutting out its middle, because names often differ only
+/// at the start or the end.
 fn shorten(name: &str, width: usize) -> String {
     let length = name.chars().count();
     if length <= width {

@@ -1,4 +1,5 @@
-//! The host's part of the Docker guide: the launcher's copy, `hushwire.netns`, the drop-in, and the service's state.
+//! Makes and undoes the changes on the host for `attach docker:NAME`: the launcher's copy,
+//! `hushwire.netns`, the drop-in, and enabling and starting hushwire's service.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -21,21 +22,23 @@ use crate::sys::namespace::Namespace;
 use crate::tunnel::PublicKey;
 
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
-/// The suffix of the file that lists which of the next three steps `attach` has taken, so that `detach` can undo them.
+/// The suffix of the file in which `attach` records its steps, so that `detach` can undo them. The
+/// next three constants are the possible entries.
 const RECORD: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
 const INSTALLED_FIREWALL: &str = "firewall";
-/// The suffix of the file that names the container which hushwire is leaving. It outlives only a killed command.
+/// The suffix of the file that names the container which hushwire is leaving. The file remains only
+/// if the command is killed, so that the next command can finish the cleanup.
 const LEAVING: &str = ".leaving";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_POLLS: usize = 100;
 
-/// hushwire's service, and its configuration without this machine's own `netns`.
+/// hushwire's service, and its shared configuration, without the override in `hushwire.netns`.
 pub(super) struct Host {
     pub(super) unit: Unit,
     pub(super) config: Config,
-    /// That of the installed private key.
+    /// The public key that belongs to the installed private key.
     pub(super) public_key: PublicKey,
 }
 
@@ -43,7 +46,7 @@ pub(super) struct Host {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Attached {
     Unchanged,
-    /// It followed the container already, and has loaded a changed configuration file.
+    /// hushwire was already following the container, and has reloaded a changed configuration file.
     Reloaded,
     Changed,
 }
@@ -56,16 +59,18 @@ pub(super) enum Detached {
 }
 
 impl Host {
-    /// Makes hushwire run with its present files, and follow a container or stay on the host.
+    /// Makes hushwire run with its current files, and follow the container that `netns` names. With
+    /// `None`, the override in `hushwire.netns` is removed.
     pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
-        // The files count too, because hushwire may be down.
+        // Read the previous container from the files too, because hushwire may not be running.
         let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let unfinished = self.leaving();
         let running = self.status().and_then(|it| it.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
         let result = self.change(|transaction| {
-            // These two come first, because a repeated command cannot see how the host was.
+            // Record the host's previous state before changing it. If this command is killed, the
+            // next one can no longer observe that state.
             record(transaction, may_restart)?;
             if may_restart && former.as_ref() != wanted {
                 note_leaving(transaction, former.as_ref())?;
@@ -162,12 +167,13 @@ impl Host {
         leaving(&self.config.path, &self.config.docker_socket)
     }
 
-    /// Returns this machine's own `netns`.
+    /// Returns the namespace that this machine's `hushwire.netns` names.
     pub(super) fn own_netns(&self) -> Option<Netns> {
         Netns::read_beside(&self.config.path, &self.config.docker_socket)
     }
 
-    /// Returns the state of hushwire if it answers. A silent one is restarted like a stopped one, and must answer then.
+    /// Returns hushwire's state; `None` if it is stopped or does not respond. `attach` restarts it
+    /// in both cases.
     pub(super) fn status(&self) -> Option<DaemonState> {
         Daemon::of(&self.config).poll().ok()?
     }
@@ -214,13 +220,14 @@ impl Host {
                 self.config.interface.netns.is_some() || !self.unit.running_siblings().is_empty();
             let has_removed = !is_needed && transaction.remove(&drop_in)?;
             if has_removed && let Some(directory) = drop_in.parent() {
-                // It stays if it has other drop-ins.
+                // This fails harmlessly if the directory has other drop-ins.
                 let _ = fs::remove_dir(directory);
             }
             return Ok(has_changed || has_removed);
         };
 
-        // The operator's comments stay, and so does a drop-in that works.
+        // Keep a file that already names this container, because it may have the operator's
+        // comments. Likewise, keep an existing drop-in that works.
         let kept = fs::read(&file).ok().filter(|_| self.own_netns().as_ref() == Some(netns));
         let has_changed =
             transaction.write(&file, &kept.unwrap_or_else(|| netns.to_file().into()), 0o644)?;
@@ -229,7 +236,8 @@ impl Host {
         Ok(has_changed || has_new_drop_in)
     }
 
-    /// Waits until hushwire runs with its files, and a container that runs has the interface.
+    /// Waits until hushwire has loaded its current files, and the container, if it is running, has
+    /// the interface.
     fn verify(&self, netns: Option<&Netns>) -> io::Result<()> {
         let mut problem = String::new();
         for _ in 0..MAX_POLLS {
@@ -251,7 +259,8 @@ impl Host {
         Err(io::Error::other(problem))
     }
 
-    /// Returns why a reload has failed. The journal may not have the reason yet.
+    /// Returns why a reload has failed. This asks hushwire first, because the journal may not have
+    /// the reason yet.
     fn explain_reload(&self, error: &io::Error) -> io::Error {
         match self.status().and_then(|it| it.status.configuration?.refusal) {
             Some(reason) => io::Error::other(format!(
@@ -277,7 +286,7 @@ impl Host {
         for netns in left {
             self.clean_up(netns.as_ref(), followed);
         }
-        // Usually there is none.
+        // Ignore errors: the file usually does not exist.
         let _ = fs::remove_file(state_file(&self.config.path, LEAVING));
     }
 
@@ -295,7 +304,7 @@ impl Host {
             return;
         }
 
-        // It may have exited, and its table with it.
+        // Ignore errors: if the container has exited, its table is gone too.
         let _ = container
             .inside(|| overlay::remove_firewall(&self.config.interface.name, &NetnsTarget::Own));
     }
@@ -346,7 +355,8 @@ fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
     (!is_up).then(|| format!("{} has not come up: {}", interface.name, interface.detail))
 }
 
-/// Adds what this run will do to the service to the record for `detach`.
+/// Records whether this `attach` will enable the service, start it, or install the firewall table,
+/// so that `detach` can undo that.
 fn record(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
     let path = transaction.state_file(RECORD);
     let before = fs::read_to_string(&path).unwrap_or_default();
