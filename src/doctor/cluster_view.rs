@@ -25,7 +25,7 @@ pub(super) struct ClusterView {
 impl ClusterView {
     pub(super) fn new(facts: &Facts, running: &Daemon) -> Self {
         let status = &running.state;
-        // An earlier version that still runs reports nothing about the others.
+        // An older daemon provides no reports from the other machines.
         let mut cluster = running.cluster.clone().unwrap_or_else(|| without_reports(status));
 
         let own = find_or_insert_own(&mut cluster.cluster.machines, facts, status);
@@ -51,7 +51,8 @@ impl ClusterView {
         self.diagnoses_of(peer).next().is_some()
     }
 
-    /// Returns true if the tunnel to a peer is silent without a reason, and no third machine has lost the peer too.
+    /// Returns true if a peer is silent for no known reason, and no third machine reports that it
+    /// cannot hear the peer either.
     pub(super) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
         let Some(machine) = self.machine(peer) else { return false };
         let mut others = self.cluster.machines.iter().enumerate().filter(|(it, _)| *it != self.own);
@@ -74,10 +75,12 @@ impl ClusterView {
         self.diagnoses.retain(|found| found.kind != Cause::NoAlertmanager || found.at != [index]);
     }
 
-    /// Adds a cause that a check has found at a peer, unless the reports already have one that explains as much.
+    /// Adds a cause that a check has found at a peer, unless the peer already has a diagnosis of
+    /// the same or a higher rank.
     pub(super) fn add(&mut self, peer: &PeerStatus, cause: Cause) {
         let Some(index) = self.index(peer) else { return };
-        // What this machine lacks, such as an Alertmanager, does not explain a reply of the peer.
+        // `NoAlertmanager` does not count: it may be about this machine, and would then not explain
+        // how the peer has replied.
         let explains =
             |it: &Diagnosis| it.kind.rank() >= cause.rank() && it.kind != Cause::NoAlertmanager;
         if !self.diagnoses_of(peer).any(explains) {
@@ -88,7 +91,8 @@ impl ClusterView {
 
     /// Returns a failure for each diagnosis, under the machine that needs the fix.
     pub(super) fn checks(&self, facts: &Facts, status: &Status) -> Vec<Check> {
-        // The checks of this machine and its Alertmanager say more about these.
+        // Omit a missing interface or Alertmanager on this machine, which other checks report in
+        // more detail.
         let has_own_check = |it: &Diagnosis| {
             matches!(it.kind, Cause::NoInterface | Cause::NoAlertmanager)
                 && self.subject(it) == Subject::ThisMachine
@@ -127,7 +131,8 @@ impl ClusterView {
         }
     }
 
-    /// Returns the machines that need the fix. Of this machine and another one, that is the other one.
+    /// Returns the machines that need the fix. A diagnosis that involves this machine and a peer is
+    /// listed under the peer.
     fn subject(&self, diagnosis: &Diagnosis) -> Subject {
         let machines = self.cluster.machines.iter().enumerate();
         let others = machines.filter(|(it, _)| *it != self.own && diagnosis.at.contains(it));
@@ -169,7 +174,7 @@ fn unreported(name: &Option<String>, public_key: &str) -> Machine {
 fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
     let configured = facts.config.as_ref().map(|config| &config.interface);
 
-    // During a key rotation, others know this machine by the first one.
+    // During a key rotation, the reports identify this machine by the first key in its block.
     let first_key = configured.and_then(|own| own.public_key).map(|key| key.to_string());
     let is_own = |machine: &Machine| {
         machine.public_key == status.interface.public_key
@@ -188,7 +193,8 @@ fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Statu
 fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMap<String, usize> {
     let mut indices = BTreeMap::new();
     for peer in &status.peers {
-        // The status has the key that the peer uses, which can be the second one.
+        // During a key rotation, the status may have the peer's second key, so match any key in its
+        // block.
         let block = facts.configured(peer).map(|(_, block)| block);
         let has_key =
             |key: &str| block.is_some_and(|block| key.parse().is_ok_and(|key| block.has_key(&key)));

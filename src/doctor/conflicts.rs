@@ -1,7 +1,7 @@
 //! Conflicts of a configuration with this machine: names, ports and addresses that are already in use.
 //!
-//! They are not errors in the file, which all machines share. They make a reload fail or degrade a start, so the
-//! operator needs to know in advance.
+//! A conflict is not an error in the file, which all machines share. But it can make a reload fail
+//! or degrade a start, so the operator needs to know in advance.
 
 use std::fs;
 use std::io;
@@ -28,7 +28,8 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
 
     let has_name = interface.is_some_and(|running| running.name == *name);
     let taken_name = if has_name { None } else { overlay::name_conflict(name) };
-    // Between two starts of the service, systemd keeps its TUN and its UDP sockets.
+    // systemd holds the TUN and the UDP sockets between two starts of the service, which is no
+    // conflict.
     let is_stored =
         matches!(&taken_name, Some(Error::Busy { owner: Some(it), .. }) if it.command == "systemd");
 
@@ -87,7 +88,7 @@ fn ipv6(config: &Config) -> Option<Error> {
         let settings = Path::new("/proc/sys/net/ipv6/conf").join(interface);
         fs::read_to_string(settings.join("disable_ipv6"))
     };
-    // A new interface gets the default.
+    // If the interface does not exist yet, it will inherit the `default` setting.
     let disabled = read(&interface.name).or_else(|_| read("default"));
     let is_enabled = disabled.is_ok_and(|disabled| disabled.trim() == "0");
     (!is_enabled).then(|| Error::Ipv6Disabled { interface: interface.name.clone(), network })
@@ -96,7 +97,7 @@ fn ipv6(config: &Config) -> Option<Error> {
 /// Returns the conflict if a process other than the running hushwire holds the metrics port.
 fn metrics(config: &Config, running: Option<&DaemonState>) -> Option<Warning> {
     let address = config.metrics?;
-    // The socket closes at once.
+    // Test the port by binding it. The socket is closed again at once.
     let error = metrics::listen(address, None).err()?;
     let port = address.port();
     is_taken(&error, port, running)
@@ -124,17 +125,18 @@ fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool
         |listener: &listeners::Listener| listener.is_tcp && listener.address.port() == port;
     let Some(listener) = listeners::all().into_iter().find(has_port) else { return true };
     let Some(owner) = listener.process else {
-        // Without CAP_SYS_PTRACE, as in a container, the owner is hidden. hushwire reports a port that it did not get.
+        // Without CAP_SYS_PTRACE, as in a container, we cannot see the port's owner. Rely on the
+        // daemon, which warns of a port that it could not bind.
         return running.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
     };
 
-    // Version 0.2 gives its worker as `pid`.
+    // Check the parent's ID separately, because version 0.2 reports the worker's ID as `pid`.
     let parent = running.parent.as_ref().map_or(0, |parent| parent.pid);
     ![running.pid, running.worker_pid, parent].contains(&owner.pid)
 }
 
 fn port(port: u16) -> Option<String> {
-    // The sockets close at once.
+    // Test the port by binding it. The sockets are closed again at once.
     let error = Udp::bind(port, 0).err()?;
     (error.kind() == io::ErrorKind::AddrInUse).then(|| error.to_string())
 }

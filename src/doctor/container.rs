@@ -27,12 +27,12 @@ const NETWORK: &str = "gossip";
 pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) -> Option<String> {
     let beside_interface =
         || Vec::from_iter(discover::alertmanagers().filter(Process::is_in_this_namespace));
-    // Without a namespace to enter, the advice is the general one.
+    // If the namespace cannot be entered, no process is found, and the advice is generic.
     let processes = netns.inside(beside_interface).unwrap_or_default();
 
     let is_in_container = match (&interface.netns, netns) {
         (Some(netns), _) => netns.starts_with("docker:"),
-        // On the host network, only the process tells.
+        // On the host network, only Alertmanager's process shows whether it runs in a container.
         (None, OverlayNetns::Own) => {
             !attach::possible_members().is_empty()
                 && processes.iter().all(|process| process.other_container().is_some())
@@ -121,7 +121,7 @@ pub(super) fn check_detached(
     checks
 }
 
-/// Returns what gives the interface a container again; `None` if it is down for another reason.
+/// Returns the fix for an interface that has no container; `None` if no container is expected.
 pub(super) fn detached_fix(facts: &Facts, interface: &InterfaceStatus) -> Option<String> {
     if is_driver(interface) {
         return Some(

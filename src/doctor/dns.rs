@@ -10,7 +10,8 @@ use crate::process::resolver::{self, Question};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the addresses of an endpoint, at least one. It uses the resolver of the running hushwire, which waits far longer.
+/// Returns the addresses of an endpoint, at least one. This uses the same resolver as the daemon,
+/// but with a much shorter timeout.
 pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = endpoint.parse() {
         return Ok(vec![address]);
@@ -18,7 +19,7 @@ pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
 
     let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
     let (output, input) = io::pipe()?;
-    // Dropping it kills the process, which also ends the thread.
+    // Dropping `_lookup` kills the resolver process, which also ends the reader thread below.
     let _lookup = Question::start(name, input)?;
 
     let (sender, response) = mpsc::channel();

@@ -18,7 +18,7 @@ impl Drift {
     /// Compares the file with the configuration in use. A change of comments alone does not count.
     pub(crate) fn detect(status: &Status, state_directory: Option<&Path>) -> Option<Self> {
         let running = status.configuration.as_ref()?;
-        // Such a path, a pipe for example, names another file in this process.
+        // Skip a path such as `/dev/stdin`, which means a different file here than in the daemon.
         if ["/dev", "/proc"].iter().any(|it| running.path.starts_with(it)) {
             return None;
         }
@@ -30,7 +30,7 @@ impl Drift {
             || loaded_text(status, state_directory).is_some_and(has_same_settings);
 
         let file = parser::parse_for_all(&text, &running.path).ok();
-        // This machine's own `netns` is in another file.
+        // Compare `netns` separately, because it may come from this machine's `hushwire.netns`.
         let is_same_netns = file.as_ref().is_none_or(|file| {
             file.interface.netns.as_ref().map(ToString::to_string) == status.interface.netns
         });

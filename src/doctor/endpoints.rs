@@ -12,8 +12,9 @@ use crate::cause::{Cause, Context};
 use crate::health::status::PeerStatus;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval and number of datagrams that may trigger an ICMP error. Linux sends one error a second, and usually to
-/// hushwire.
+/// The interval and number of the datagrams that probe for an ICMP error. Many are needed, because
+/// the peer's Linux sends only one error a second, and usually in response to the daemon's
+/// datagrams.
 const ICMP_ERROR_INTERVAL: Duration = Duration::from_millis(100);
 const ICMP_ERROR_ATTEMPTS: usize = 25;
 
@@ -54,7 +55,7 @@ fn check_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Check> {
         Err(error) if error.kind() == ErrorKind::TimedOut => {
             return Some(Check::note(format!("DNS is slow for {endpoint}: {error}")));
         }
-        // The peer may have connected from its side.
+        // Report this although the peer is up: it may be up only because it has connected to us.
         Err(error) => return Some(unresolved(peer, endpoint, &error)),
     };
 
@@ -124,7 +125,8 @@ fn check_silent_endpoint(
         Err(error) => return Some(unresolved(peer, configured, &error)),
     };
 
-    // In Kubernetes, datagrams come from the peer's pod or, by source NAT, from a node: never from its endpoint.
+    // Decide whether the address in use should match the configured endpoint. In Kubernetes it does
+    // not, because datagrams come from the peer's pod or, by source NAT, from a node.
     let must_match = !is_pod && peer.udp_endpoints().nth(1).is_none();
     let is_name = configured.parse::<SocketAddr>().is_err();
     let endpoint = match (peer.endpoint, addresses.first()) {
@@ -149,7 +151,8 @@ fn check_silent_endpoint(
     if let Some(firewall) = check_local_firewall(peer, endpoint) {
         return Some(firewall);
     }
-    // If the peer is running, the error comes from a firewall, which the reports locate better.
+    // Probe for "port unreachable" only if the peer is not known to be running. Otherwise that
+    // error comes from a firewall, which the machines' reports locate better.
     (!is_running && is_port_unreachable(endpoint))
         .then(|| silence(facts, Cause::PortUnreachable, peer, &endpoint.to_string()))
 }
@@ -158,7 +161,7 @@ fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
     Check::failed(cause, Context { machine: peer.label(), peer: THIS_MACHINE, detail })
 }
 
-/// Returns a failure that only says where datagrams end, with their likely cause in its fix.
+/// Returns a failure for a peer that sends nothing. If a likely cause is known, the fix names it.
 fn silence(facts: &Facts, cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
     let context = Context { machine: peer.label(), peer: THIS_MACHINE, detail };
     let subject = Subject::Peer(peer.label().to_owned());

@@ -19,7 +19,8 @@ pub(crate) struct Facts {
     pub(crate) cluster: Option<Cluster>,
     /// The errors of the configuration file.
     pub(crate) errors: Option<Errors>,
-    /// The configuration in use if it is known, else that of the file.
+    /// The configuration in use if it is known, and otherwise the one that the next start would
+    /// load.
     pub(crate) config: Option<Config>,
     /// The public key that belongs to the private key file, if that can be read.
     pub(crate) public_key: Option<String>,

@@ -14,7 +14,8 @@ use crate::process::unit::sandbox;
 
 type Loaded = Result<(Config, Keys), Errors>;
 
-/// Where the facts come from. Only a command may read key files, so it lends its functions for that.
+/// The sources of the facts. Only `cli` may read key files, so it passes in the functions that do
+/// so.
 pub(crate) struct Sources<'a> {
     pub(crate) interface: &'a str,
     /// The configuration file, unless the running hushwire names another one.
@@ -39,7 +40,8 @@ impl Sources<'_> {
     /// Reads the status, the configuration and the key files.
     ///
     /// # Errors
-    /// This user may not query the running hushwire. Any other error is a fact.
+    /// Fails if this user may not query the running hushwire. Any other error is recorded in the
+    /// facts.
     pub(super) fn gather(&self) -> Result<Gathered, ClientError> {
         let (status, mut daemon) = match fetch_settled(self.interface) {
             Ok(daemon) => (Ok(daemon.state.status.clone()), Some(daemon)),
@@ -86,7 +88,8 @@ impl Sources<'_> {
         Ok(Gathered { facts, daemon, keys })
     }
 
-    /// Parses a copy of the file. Its errors are dropped: the operator can only fix those of the file itself.
+    /// Parses a saved copy of the file. Errors are ignored, because the operator can fix only the
+    /// file itself.
     fn parse_copy(&self, text: Option<String>, path: &Path) -> Option<(Config, Keys)> {
         (self.parse)(&text?, path).ok()
     }

@@ -22,7 +22,8 @@ use crate::process::unit::{self, Unit};
 use crate::sys::platform::Platform;
 use crate::text::wrap::duration;
 
-/// The smallest step of the clock that counts. hushwire needs a moment to create its socket.
+/// The smallest backward step of the clock that is reported. The margin allows for the time that
+/// hushwire needs to start.
 const CLOCK_STEP_THRESHOLD: Duration = Duration::from_secs(10);
 const NO_FILE_FIX: &str = "copy the shared file there, or name another file with --config. If there is none yet, \
     create it with `hushwire init`, as the README shows";
@@ -32,7 +33,7 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError, recipe: &Recipe)
     let ClientError::NotRunning { interface, start, .. } = error else {
         return vec![Check::failed_here(Cause::Unresponsive, &error.to_string())];
     };
-    // With a last good configuration, it starts despite the errors.
+    // The file's errors prevent a start only if there is no last good configuration.
     if let (Some(errors), None) = (&facts.errors, &facts.config) {
         return vec![invalid_file(errors)];
     }
@@ -63,7 +64,8 @@ pub(super) fn check_stopped(facts: &Facts, error: &ClientError, recipe: &Recipe)
         }
         Err(error) => (not_running, Some(firewall_not_checked(error))),
     };
-    // That also explains conflicts: systemd holds the interface and the port while the service fails to start.
+    // A missing drop-in is reported elsewhere, and explains the failure. It explains conflicts too:
+    // systemd holds the interface and the port while the service fails to start.
     if recipe.lacks_drop_in() {
         return Vec::from_iter(firewall);
     }
@@ -139,7 +141,7 @@ fn check_conflicts(facts: &Facts, status: &DaemonState, recipe: &Recipe) -> Vec<
     for Warning { text, .. } in
         facts.conflicts.iter().chain(warnings).filter(|it| !recipe.explains(it))
     {
-        // The check of the interface names a missing container.
+        // Skip a conflict that the interface's check already reports, such as a missing container.
         if !status.interface.detail.ends_with(&format!(": {text}")) {
             checks.push(Check::failed_here(Cause::Conflict, text));
         }
@@ -199,7 +201,7 @@ fn check_file(
     } else if let Some(reason) = &running.refusal {
         can_load.then(|| Check::failed_here(Cause::ReloadRefused, reason))
     } else if let Some(drift) = Drift::detect(status, facts.kept.parent()) {
-        // A new key comes with a changed file, and one reload fixes both.
+        // Do not report the changed file if a new key is reported too: one reload fixes both.
         (can_load && !has_new_key).then(|| Check::failed(Cause::NotReloaded, drift.context()))
     } else {
         Some(Check::passed(format!("{} has no errors, and is loaded", running.path.display())))
@@ -213,7 +215,8 @@ fn invalid_file(errors: &Errors) -> Check {
     let failure = |detail: &str| Check::failed_here(Cause::InvalidFile, detail);
     match errors.first_hint() {
         _ if errors.is_missing_file() => failure(problem).with_fix(NO_FILE_FIX),
-        // The hint is part of the message, because a pod replaces the fix.
+        // Put the hint into the message, because in a Kubernetes pod the fix is replaced with other
+        // advice.
         Some(hint) => failure(&format!("{problem}: {hint}")),
         None => failure(problem),
     }
@@ -302,7 +305,8 @@ fn firewall_not_checked(error: overlay::Error) -> Check {
 
 /// Returns by how much the clock was set back since hushwire read or stored its configuration.
 ///
-/// The monotonic clock gives the age of the worker, which started just after the configuration was read, or later.
+/// The current time should be at least the time of the load plus the worker's age. That age comes
+/// from the monotonic clock, and the worker started after the load.
 #[expect(clippy::disallowed_methods, reason = "the clock itself is checked")]
 fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
     // Without a last good copy, the time of the load is the only evidence.

@@ -13,14 +13,16 @@ pub(super) enum Direction {
     Out,
 }
 
-/// Returns the rule that lets overlay traffic pass on a machine. `None` is this one.
+/// Returns advice with the rule that lets overlay traffic pass. `machine` names the peer that needs
+/// the rule, or is `None` for this machine.
 pub(super) fn overlay_fix(
     facts: &Facts,
     status: &Status,
     machine: Option<&str>,
     direction: Direction,
 ) -> String {
-    // All machines usually share one file, and so the name.
+    // Assume that a peer's interface has the same name as ours, because all machines usually share
+    // one file.
     let interface = &status.interface.name;
     let has_filter =
         status.interface.filter.is_some() || status.peers.iter().all(|peer| peer.allow.is_some());
@@ -54,15 +56,15 @@ enum Manager {
 
 /// A rule or a command to copy.
 struct Rule {
-    /// Names its chain where the text does not, as a clause after "here".
+    /// A clause that says which chain the rule belongs in, if the rule's text does not.
     place: &'static str,
     text: String,
 }
 
 impl Manager {
-    /// Returns the one that is active. Others may be installed as well.
+    /// Returns the active firewall tool. Other tools may be installed as well.
     fn find() -> Self {
-        // Neither tool needs to be installed.
+        // An error below only means that ufw or firewalld is not installed.
         let ufw = fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
         if ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes")) {
             return Self::Ufw;
@@ -86,12 +88,13 @@ impl Manager {
                 let port = port.map_or(String::new(), |port| format!(" to any port {port}"));
                 Rule { place: "", text: format!("ufw allow {direction} on {interface}{port}") }
             }
-            // The package's zone opens gossip and ping alone.
+            // The firewalld zone that our package ships allows only gossip and ping.
             Self::Firewalld if is_in => {
                 let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
                 Rule { place: "", text: format!("{add}={interface}\nfirewall-cmd --reload") }
             }
-            // Under firewalld, outbound drops come from rules outside it.
+            // On a host with firewalld, outbound drops come from separate rules, so give an
+            // nftables rule there too.
             Self::Firewalld | Self::Nftables => {
                 let (place, name) = match direction {
                     Direction::In => (", in the input chain of nftables", "iifname"),

@@ -1,6 +1,7 @@
 //! The counters of packets that this machine drops itself, so that its drops are not blamed on a peer.
 //!
-//! Most of them count for the whole machine. They are evidence only if they rise while a peer's datagrams are missing.
+//! Most counters cover the whole machine, not just hushwire. So a counter is evidence only if it
+//! rises while a peer's datagrams are missing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +17,8 @@ use crate::health::status::{PeerStatus, Status};
 use crate::text::wrap::duration;
 use crate::tunnel::{DropReason, Trouble};
 
-/// A peer sends at least one datagram a second, so that [`DROP_THRESHOLD`] of them fall into this time.
+/// How long the counters are watched. A peer sends at least one datagram a second, so at least
+/// [`DROP_THRESHOLD`] datagrams fall into this time.
 const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
 pub(super) const LOOSE_REVERSE_PATH: &str = "net.ipv4.conf.all.rp_filter=2";
@@ -46,14 +48,14 @@ struct Counter {
     cause: Cause,
     name: String,
     scope: Scope,
-    /// The public key of the only peer whose packets it counts.
+    /// The public key of a peer, if the counter covers only that peer's packets.
     peer: Option<String>,
 }
 
 impl Counter {
     /// Returns true if the drops that it counts can be why the tunnel to a peer fails.
     fn may_affect(&self, peer: &PeerStatus) -> bool {
-        // A peer that receives nothing from us still reaches us.
+        // `Deaf` means that the peer's datagrams do reach us, so inbound drops cannot be the cause.
         let is_refuted = self.scope == Scope::Inbound && peer.trouble == Some(Trouble::Deaf);
         !is_refuted && self.peer.as_ref().is_none_or(|key| *key == peer.public_key)
     }
@@ -114,7 +116,7 @@ impl DropCounters {
         }
 
         thread::sleep(WINDOW.saturating_sub(self.time.elapsed()));
-        // If hushwire has stopped meanwhile, the peers keep the failures that they have.
+        // If hushwire has stopped meanwhile, report no drops. The peers' own failures remain.
         let Ok(status) = fetch_status(&status.interface.name) else { return Vec::new() };
         let now = Self::read(&status);
         let time = duration((now.time - self.time).as_secs_f64());
@@ -140,13 +142,15 @@ impl DropCounters {
             failures.push(Check::failed(counter.cause, context).with_fix(fix));
         }
 
-        // The counters are sorted by their cause.
+        // Keep one failure per cause. Duplicates are adjacent, because the counters are sorted by
+        // cause.
         failures.dedup_by_key(|failure| failure.cause());
         failures
     }
 }
 
-/// Returns a note if the kernel has ever dropped datagrams at hushwire's sockets. They count as lost for their peers.
+/// Returns a note if the kernel has ever dropped datagrams at hushwire's sockets. The status counts
+/// those datagrams as packet loss of the peers that sent them.
 pub(crate) fn socket_drops_note(status: &Status) -> Option<String> {
     let (count, port) = (socket_drops(status), udp_port(status));
     (count > 0).then(|| {

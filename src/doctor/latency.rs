@@ -28,7 +28,7 @@ pub(super) fn check(
 
     let farthest = members.iter().max_by_key(|it| it.round_trip)?;
     let round_trip = confirm_above(timeout, farthest.round_trip?, || {
-        // Without a second measurement, nothing is confirmed.
+        // If the second measurement fails, report nothing.
         let address = facts.overlay_address(farthest.peer)?;
         netns.inside(|| ping::series(&[address])).ok()?.ok()?.get(&address)?.median_round_trip()
     })?;
@@ -36,7 +36,8 @@ pub(super) fn check(
     let (peer, needed) = (farthest.peer.label(), flags_for(round_trip, interval));
     let (round_trip, timeout) = (round_trip.as_millis(), timeout.as_millis());
     if flags.is_none() {
-        // Another container hides the process, which may have these flags.
+        // Alertmanager is in another container, so we cannot see whether it already has the needed
+        // flags.
         let is_covered = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
         let or = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
         return Some(Check::skipped(format!(
@@ -50,7 +51,8 @@ pub(super) fn check(
     Some(failure.with_fix(format!("start all Alertmanagers with {needed}")))
 }
 
-/// Returns the smaller of two measurements if both exceed the limit. A busy machine answers late for a moment.
+/// Measures again if `first` exceeds the limit, because a busy machine can be slow for a moment.
+/// Returns the smaller value if both exceed it.
 fn confirm_above(
     limit: Duration,
     first: Duration,

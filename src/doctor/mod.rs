@@ -77,7 +77,8 @@ pub(crate) enum Place {
     Pod,
     /// Beside `hushwire run`, in its container or on its host.
     Supervised,
-    /// A caller of the library has brought the facts, so the containers of this machine are not inspected.
+    /// A user of the library has supplied the facts, so this machine's containers are not
+    /// inspected.
     Unknown,
 }
 
@@ -128,7 +129,7 @@ pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>
 
 /// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.
 ///
-/// `running` is the state of which `facts.status` and `facts.cluster` are views.
+/// `running` is the daemon's full state, of which `facts.status` and `facts.cluster` are subsets.
 pub(crate) fn run_checks(
     facts: &facts::Facts,
     running: Option<&Daemon>,
@@ -214,7 +215,8 @@ fn check_stopped(facts: &facts::Facts, place: Place) -> Vec<Check> {
     checks
 }
 
-/// Returns the failure of the launcher, unless the recipe explains why Alertmanager runs alone.
+/// Returns the launcher's failure, unless a mistake in the container setup already explains why
+/// Alertmanager runs alone.
 fn unexplained_launch(launch: Option<Check>, recipe: &Recipe) -> Option<Check> {
     match launch? {
         alone if alertmanager::is_alone(&alone) => recipe.unless_explained(|| alone),
@@ -230,7 +232,8 @@ fn check_without_member(
     recipe: &Recipe,
 ) -> Vec<Check> {
     let mut checks = Vec::from_iter(unexplained_launch(launch, recipe));
-    // The checks of routes, other gossip ports and stray members need the namespace too.
+    // Report it if the namespace cannot be entered, because the checks of routes, other gossip
+    // ports and stray members are then skipped silently.
     if status.interface.attached
         && let Err(error) = netns.inside(|| ())
     {
@@ -243,7 +246,8 @@ fn not_entered(error: &io::Error) -> Check {
     Check::skipped(format!("not checked: {}", OverlayNetns::explain(error)))
 }
 
-/// Takes out the diagnoses of this machine, and returns those whose cause none of its `checks` has.
+/// Removes this machine's entries from `diagnoses`, and returns those whose cause is not already in
+/// `checks`.
 fn take_own(diagnoses: &mut Vec<Check>, checks: &[Check]) -> Vec<Check> {
     diagnoses
         .extract_if(.., |diagnosis| diagnosis.subject == Subject::ThisMachine)
@@ -262,12 +266,13 @@ fn by_peer(mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) -> Vec<Check> 
         checks.extend(result.checks_of_fallback().map(about_peer));
     }
 
-    // The rest is between other machines.
+    // The remaining diagnoses are about the paths between other machines.
     checks.extend(diagnoses);
     checks
 }
 
-/// Returns the drops on this machine that explain unexplained silence or loss, which is then not blamed on a peer.
+/// Returns failures for packet drops on this machine that explain a peer's silence or packet loss.
+/// That peer is then no longer blamed.
 fn check_kernel(
     status: &Status,
     counters: &DropCounters,

@@ -17,10 +17,11 @@ use crate::sys::tun;
 
 /// The network namespace of the overlay interface.
 pub(crate) enum OverlayNetns {
-    /// That of this process.
+    /// The namespace of this process.
     Own,
     Other(Namespace),
-    /// This process lacks the privileges to find it, or its container cannot be found now.
+    /// This process lacks the privileges to find the namespace, or the container cannot be found
+    /// now.
     Unknown,
 }
 
@@ -34,11 +35,13 @@ impl OverlayNetns {
 
         let opened = match &interface.netns {
             Some(running) => {
-                // Docker may answer late, or name another container than the one that has the interface.
+                // Prefer the namespace of the TUN that the parent holds. Docker may answer late, or
+                // name a different container than the one that has the interface.
                 let parent = status.parent.as_ref().filter(|_| interface.attached);
                 let held = parent.and_then(|it| tun::namespace_held_by(it.pid, &interface.name));
                 let socket = config.map_or(Path::new(DOCKER_SOCKET), |it| &it.docker_socket);
-                // The files may name another namespace by now, or none.
+                // Otherwise, use the daemon's `netns` and not the file's, which may have changed
+                // since.
                 let named = || engine::namespace(&Netns::parse(running, socket).ok()?);
                 held.map(Namespace::from).or_else(named)
             }
@@ -76,10 +79,10 @@ impl OverlayNetns {
     }
 }
 
-/// Returns the namespace of the Docker container in which a condition holds. Only root can enter them.
+/// Returns the namespace of the Docker container in which `holds` returns true. This needs root.
 fn find_sandbox(holds: impl Fn() -> bool + Sync) -> Option<Namespace> {
     for file in fs::read_dir(SANDBOXES).ok()?.flatten() {
-        // Its container may have just exited.
+        // Skip a namespace that cannot be entered: its container may have just exited.
         if let Ok(sandbox) = Namespace::open(&file.path())
             && sandbox.inside(&holds).unwrap_or(false)
         {

@@ -1,4 +1,5 @@
-//! Checks the clusters on the further gossip ports, such as Grafana's. Not every machine needs a member there.
+//! Checks the clusters on the gossip ports after the first, such as Grafana's. Not every machine
+//! needs a member in those clusters.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -40,7 +41,7 @@ pub(super) fn check(facts: &Facts, netns: &OverlayNetns, healthy: &[PeerResult<'
 }
 
 fn check_port(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<Check> {
-    // A gossip port has both protocols, so no other program gets a request.
+    // Require a UDP socket, which a gossip port has, so that unrelated programs get no request.
     let member = listeners::all().into_iter().find(|it| !it.is_tcp && it.accepts(own))?;
     let label = member.process.map(|process| process.flags().label()).unwrap_or_default();
     let listed = match memberlist::fetch_one(own, &label, TIMEOUT) {

@@ -22,11 +22,13 @@ const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
 pub(super) struct Size {
     /// The members that the file expects, or that Alertmanager lists if those are more.
     pub(super) members: usize,
-    /// The expected members that it does not list. It rightly counts these as failed.
+    /// The number of expected members that Alertmanager does not list. That many failed peers in
+    /// its metrics need no warning.
     pub(super) absent: usize,
 }
 
-/// Returns the warnings, or one line for all that has passed. It must run in Alertmanager's namespace.
+/// Returns the warnings, or a single passed check if there are none. Call this in Alertmanager's
+/// namespace.
 pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
     let unchecked = |what, error| Check::skipped(format!("{what} not checked: {error}"));
 
@@ -62,7 +64,8 @@ fn start_delay(observed: &Observed) -> Option<Check> {
     Some(Check::warning(Cause::StartDelay, &duration(left.as_secs_f64())))
 }
 
-/// Warns if the last member still waits for its turn when a group is flushed again. It then sends an outdated state.
+/// Warns if `group_interval` is no longer than the last member's wait for its turn to notify. The
+/// group is then flushed again during that wait, and the member sends an outdated notification.
 fn group_interval(observed: &Observed, api: &Api, members: usize) -> Option<Check> {
     let Some(interval) = shortest_group_interval(&api.configuration) else {
         return Some(Check::skipped("group_interval not checked: its API shows no route"));
@@ -88,7 +91,8 @@ fn group_interval(observed: &Observed, api: &Api, members: usize) -> Option<Chec
 
 /// Returns the shortest `group_interval` of all routes; `None` if there is no route.
 ///
-/// The API does not return the operator's file, but writes the loaded configuration anew, always with one key to a line.
+/// No YAML parser is needed: the API serializes the loaded configuration itself, always with one
+/// key per line.
 fn shortest_group_interval(configuration: &str) -> Option<Duration> {
     let mut lines = configuration.lines().skip_while(|line| *line != "route:");
     lines.next()?;
@@ -96,7 +100,8 @@ fn shortest_group_interval(configuration: &str) -> Option<Duration> {
     let (mut root, mut children) = (DEFAULT_GROUP_INTERVAL, Duration::MAX);
     for line in lines.take_while(|line| line.is_empty() || line.starts_with(' ')) {
         let Some((indent, value)) = line.split_once("group_interval: ") else { continue };
-        // Go's durations have no days.
+        // `parse_duration` rejects days and longer units. Such an interval is long enough in any
+        // case.
         let interval = parse_duration(value).unwrap_or(Duration::MAX);
         if indent == "  " {
             root = interval;

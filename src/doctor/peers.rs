@@ -34,14 +34,15 @@ pub(super) struct PeerResult<'a> {
     checks: Vec<Check>,
     /// The packet loss during the probes, as text.
     loss: Option<String>,
-    /// Why TCP does not replace UDP. This does not explain why UDP fails.
+    /// The checks that say why the TCP fallback does not work. They do not explain why UDP fails.
     tcp_fallback: Vec<Check>,
     /// True if this machine drops packets itself, so that advice about the path would mislead.
     pub(super) is_dropped_here: bool,
     pub(super) round_trip: Option<Duration>,
     /// True if the checks explain or refute the symptoms that the machines report.
     overrides_symptoms: bool,
-    /// A cause at the peer that the reports may already have, or explain.
+    /// A suspected cause at the peer. It is reported unless the machines' reports already explain
+    /// the problem.
     suspected: Option<Cause>,
     /// True if its gossip port has just accepted a connection.
     is_listening: bool,
@@ -70,7 +71,7 @@ impl<'a> PeerResult<'a> {
         Self { overrides_symptoms: is_explained, suspected, ..result }
     }
 
-    /// Corrects the diagnoses of the cluster by this result.
+    /// Updates the cluster's diagnoses with what these probes have found.
     pub(super) fn report_to(&self, view: &mut ClusterView) {
         if self.overrides_symptoms {
             view.drop_symptoms(self.peer);
@@ -185,8 +186,8 @@ impl Prober<'_> {
     fn check<'a>(&self, peer: &'a PeerStatus) -> PeerResult<'a> {
         let address = self.facts.overlay_address(peer).filter(|_| peer.up);
 
-        // The route comes first: without it, the firewall of either machine seems to drop packets. Another check
-        // reports that the namespace cannot be entered.
+        // Check the route first, because a wrong route looks like a firewall on either machine. If
+        // the namespace cannot be entered, another check reports that.
         let is_routed = |it| foreign::is_carried(it, &self.status.interface.name);
         if let Some(address) = address
             && !self.netns.inside(|| is_routed(address)).unwrap_or(true)
@@ -247,13 +248,15 @@ impl Prober<'_> {
             return PeerResult { overrides_symptoms: true, ..result };
         }
 
-        // If nothing at all is answered, the failure below says so.
+        // Skip the ping checks if neither the pings nor the connection got a response. The cause
+        // that is chosen below covers that case.
         if answers_pings || port != GossipPort::Dropped {
             result.checks.extend(self.check_pings(peer, replies));
         }
 
         let misses_some_pings = answers_pings && replies.is_some_and(is_lossy);
-        // Either shows that the peer accepts packets from our overlay address.
+        // A ping reply or a direct report shows that the peer accepts packets from our overlay
+        // address.
         let is_accepted = answers_pings || self.view.direct_report(peer).is_some();
         (result.overrides_symptoms, result.suspected) = match port {
             GossipPort::Unknown => (false, None),
@@ -276,11 +279,13 @@ impl Prober<'_> {
         let check = Check::passed(format!("up, last datagram {age} ago"));
         let files = self.view.direct_report(peer).zip(self.status.configuration.as_ref());
         match files.filter(|(there, here)| there.configuration != here.hash) {
-            // Machines may have settings of their own.
+            // A different file is not a failure, because machines may have settings of their own.
             Some(_) if !self.is_pod => check.with_fix(
                 "it runs with a different configuration file: unless that is intended, copy the right one, and reload",
             ),
-            // Each site renders its own file, and only the blocks must agree. A report lists the machines that both know.
+            // In Kubernetes, each site renders its own file, and only the `[[peer]]` blocks must
+            // agree. A report lists only the machines that both ends know, so a shorter list means
+            // different blocks.
             Some((there, _)) if there.peers.len() < self.status.peers.len() => {
                 check.with_fix("it has different peer blocks: give the chart the same peers at all sites")
             }
@@ -293,7 +298,8 @@ impl Prober<'_> {
         let endpoint = peer.udp_endpoints().next();
         let there = endpoint.and_then(|it| it.rsplit_once(':')).filter(|_| peer.tcp.to);
         let there = there.map(|(_, port)| format!("UDP port {port} there"));
-        // Nobody can open a port of a machine behind NAT.
+        // Suggest opening our port only if this machine has an endpoint. Otherwise it is behind
+        // NAT.
         let has_endpoint = self.facts.config.as_ref().is_some_and(|it| it.interface.has_endpoint);
         let here = (peer.tcp.from && has_endpoint)
             .then(|| format!("UDP port {} here", self.status.interface.listen_port));
@@ -321,10 +327,11 @@ impl Prober<'_> {
         }
     }
 
-    /// Describes the gaps in the peer's counters during the probes, unless the pings contradict them.
+    /// Describes the packet loss during the probes, as seen from gaps in the peer's sequence
+    /// numbers. Returns `None` if the pings show no loss.
     fn describe_loss(&self, peer: &PeerStatus, replies: Option<&Replies>) -> Option<String> {
         let lost = self.refetch(peer)?.counters.rx_lost.saturating_sub(peer.counters.rx_lost);
-        // If small pings all pass, the gaps are large datagrams.
+        // If the small pings pass, the lost datagrams were large ones, which the size check covers.
         if lost < LOSS_THRESHOLD as u64 || replies.is_some_and(|it| !is_lossy(it)) {
             return None;
         }
@@ -387,7 +394,8 @@ fn is_lossy(replies: &Replies) -> bool {
     replies.missing() >= LOSS_THRESHOLD
 }
 
-/// Returns why a peer that may be pinged was not. `error` is that of the whole series.
+/// Returns why a peer was not pinged although the filter allows it. `error` is the error of the
+/// whole ping series.
 fn why_no_pings(error: Option<&io::Error>) -> String {
     match error {
         Some(error) if error.kind() == ErrorKind::PermissionDenied => {

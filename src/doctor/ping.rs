@@ -9,7 +9,8 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 
 use super::parallel;
 
-/// The number of small requests to each address. As many large ones cannot all be lost by chance if the small ones pass.
+/// The number of small requests to each address, and the maximum number of large ones. If the small
+/// requests pass, this many large ones are not all lost by chance.
 pub(super) const COUNT: usize = 20;
 const INTERVAL: Duration = Duration::from_millis(30);
 /// The time for replies after the last request.
@@ -109,7 +110,8 @@ struct EchoReply {
 struct Socket {
     socket: UdpSocket,
     is_ipv4: bool,
-    /// The first bytes of the payload. A raw socket also receives the replies to other processes.
+    /// A random value at the start of the payload, which identifies our replies. A raw socket also
+    /// receives the replies to other processes.
     token: [u8; 2],
 }
 
@@ -129,7 +131,8 @@ impl Socket {
 
     /// Sends an echo request of `length` bytes. An error, such as a missing route, counts as no reply.
     fn send(&self, to: IpAddr, length: usize, sequence: u16) {
-        // The token and its complement add up to zero in the checksum. The kernel computes that of ICMPv6.
+        // The token and its complement cancel out, so the IPv4 checksum depends only on the
+        // sequence number. For ICMPv6, the kernel computes the checksum.
         let (kind, checksum) = if self.is_ipv4 { (8, 0xf7ff - sequence) } else { (128, 0) };
         let (checksum, sequence) = (checksum.to_be_bytes(), sequence.to_be_bytes());
         let complement = self.token.map(|byte| !byte);
@@ -148,11 +151,12 @@ impl Socket {
                 return Ok(None);
             }
             self.socket.set_read_timeout(Some(left))?;
-            // The error is the timeout, or one that counts as no reply.
+            // Treat any error like the timeout: there is no reply.
             let Ok((length, from)) = self.socket.recv_from(&mut buffer) else { return Ok(None) };
             let received = buffer.get(..length).unwrap_or_default();
 
-            // With IPv4, a raw socket returns the IP header as well. A bare echo reply begins with 0.
+            // With IPv4, a raw socket returns the IP header as well. A ping socket does not, but
+            // its reply begins with the ICMP type 0, which gives a header length of 0.
             let header = match received {
                 [first, ..] if self.is_ipv4 => 4 * usize::from(first & 0x0f),
                 _ => 0,

@@ -20,7 +20,8 @@ pub struct Pod {
 }
 
 impl Pod {
-    /// Returns the fix for a check in this pod; `None` if that for a host holds here too.
+    /// Returns the Kubernetes-specific fix for a check; `None` if the ordinary fix applies in a pod
+    /// too.
     pub(super) fn fix(&self, facts: &Facts, check: &Check) -> Option<String> {
         let kind = check.cause()?.pod_fix();
         if kind == PodFix::Redirect {

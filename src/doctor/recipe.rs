@@ -27,18 +27,19 @@ use crate::text::shell;
 /// The time for all requests to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How this machine follows the Docker guide. The default is a machine without containers.
+/// The differences between this machine's setup and the Docker guide. The default value stands for
+/// a machine without containers.
 #[derive(Default)]
 pub(super) struct Recipe {
     /// The failure if the service may not enter a container.
     drop_in: Option<Check>,
     /// The mistake that keeps the member off the overlay.
     mistake: Option<Check>,
-    /// Names the running containers, of which one may be the missing member.
+    /// A hint that names the running containers, one of which may be the missing member.
     candidates: Option<String>,
     /// The fix if the member on the overlay still publishes its gossip port.
     unpublish: Option<String>,
-    /// The findings that explain no other one.
+    /// Further findings, which do not suppress any other check.
     further: Vec<Check>,
 }
 
@@ -56,7 +57,8 @@ impl Recipe {
             matches!(config.interface.netns, Some(Netns::Container(_))) || container::is_host();
         if has_containers && let Err(error) = recipe.read_containers(facts, config, is_missing) {
             recipe.further = volumes_from::check_stored();
-            // A sidecar has no socket, and neither has a host with only podman.
+            // A missing Docker socket is not worth reporting: it is normal in a sidecar, and on a
+            // host with only podman.
             if config.docker_socket.exists() && !recipe.is_reported_as_conflict(facts, &error) {
                 recipe.further.push(Check::skipped(format!("containers not checked: {error}")));
             }
@@ -64,12 +66,13 @@ impl Recipe {
         recipe
     }
 
-    /// Returns true if the service cannot start with its files, or load them, for want of the drop-in.
+    /// Returns true if the service lacks the drop-in that it needs to enter the configured
+    /// container.
     pub(super) fn lacks_drop_in(&self) -> bool {
         self.drop_in.is_some()
     }
 
-    /// Returns true if a conflict of the file with this machine only follows from a mistake here.
+    /// Returns true if a conflict is only a symptom of the setup mistake that was found.
     pub(super) fn explains(&self, conflict: &Warning) -> bool {
         self.mistake.is_some() && conflict.kind == Kind::NoContainer
     }
@@ -128,7 +131,7 @@ impl Recipe {
         Ok(())
     }
 
-    /// Returns true if the checks of this machine show the same error of Docker.
+    /// Returns true if this error from Docker is already shown as a conflict.
     fn is_reported_as_conflict(&self, facts: &Facts, error: &Absent) -> bool {
         let are_shown = facts.status.is_ok() || !self.lacks_drop_in();
         are_shown && facts.conflicts.contains(&Warning::new(Kind::NoContainer, error.to_string()))
@@ -137,7 +140,8 @@ impl Recipe {
 
 /// Returns a failure if the files name a container, and the service may not enter one.
 fn check_drop_in(facts: &Facts, in_use: &Config) -> Option<Check> {
-    // Without the drop-in, hushwire falls back to a configuration that names no container.
+    // Read the file rather than the configuration in use. Without the drop-in, hushwire falls back
+    // to a configuration that names no container.
     let path = &in_use.path;
     let wanted = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok()?;
     let netns = wanted.interface.netns.as_ref().filter(|it| matches!(it, Netns::Container(_)))?;
@@ -158,7 +162,7 @@ fn check_drop_in(facts: &Facts, in_use: &Config) -> Option<Check> {
     Some(failure(&message, format!("run {}", attach_command(&netns.to_string(), in_use))))
 }
 
-/// Returns a failure if the service follows a container through a socket that not even the drop-in lets it use.
+/// Returns a failure if the service cannot use the configured Docker socket, even with the drop-in.
 fn check_socket(config: &Config) -> Option<Check> {
     let Some(Netns::Container(Container { socket, .. })) = &config.interface.netns else {
         return None;
@@ -176,7 +180,7 @@ struct Setup<'a> {
     config: &'a Config,
     all: &'a [Inspected],
     docker: &'a Docker<'a>,
-    /// `None` if the interface belongs on the host.
+    /// The selector of the configured container; `None` if the interface belongs on the host.
     selector: Option<&'a Selector>,
     selected: Option<Details>,
 }
@@ -277,7 +281,8 @@ impl<'a> Setup<'a> {
         Some(format!("{running}. For this machine's member, run {}", self.attach("NAME")))
     }
 
-    /// Returns the line whose absence keeps the member from starting, or from finding its address.
+    /// Returns a failure if the container's definition keeps the member from starting, or from
+    /// finding its address.
     fn broken_definition(&self, member: &Inspected) -> Option<Check> {
         let details = &member.details;
         let name = details.name();
@@ -316,7 +321,8 @@ impl<'a> Setup<'a> {
             return Some(failure(&format!("container {name} cannot start: {error}"), fix));
         }
 
-        // Behind a script, or in an `@file`, the flags cannot be seen.
+        // Report a missing `--config.file` only if all flags are visible. A script or an `@file`
+        // may add it.
         let command = details.command();
         let is_direct =
             command.first().is_some_and(|first| Some(Path::new(first)) == launcher.as_deref());
@@ -333,7 +339,8 @@ impl<'a> Setup<'a> {
         None
     }
 
-    /// Returns the fix for an open gossip port on the host, if the member on the overlay still publishes its own.
+    /// Returns the fix for an open gossip port on the host, if the member's container still
+    /// publishes that port after moving to the overlay.
     fn unpublish(&self, member: &Inspected) -> Option<String> {
         let (port, name) = (self.config.gossip_port(), member.details.name());
         let mode = member.process.and_then(|process| process.launch_mode());
@@ -345,7 +352,8 @@ impl<'a> Setup<'a> {
         ))
     }
 
-    /// Returns the lines that a working member lacks for its next boot, stop or replacement.
+    /// Returns findings about a working member's container that could cause trouble at its next
+    /// boot, stop or replacement.
     fn risks(&self, member: &Inspected) -> Vec<Check> {
         let (details, mut risks) = (&member.details, Vec::new());
         let (name, is_service) = (details.name(), details.service().is_some());
@@ -408,7 +416,7 @@ impl<'a> Setup<'a> {
         attach_command(&format!("docker:{name}"), self.config)
     }
 
-    /// Returns the command for the container that hushwire follows already.
+    /// Returns the `attach` command for the container that hushwire already follows.
     fn attach_again(&self, name: &str) -> String {
         let netns = self.config.interface.netns.as_ref();
         netns.map_or_else(|| self.attach(name), |it| attach_command(&it.to_string(), self.config))
@@ -421,7 +429,8 @@ fn shares_netns(container: &Inspected, other: &Details) -> bool {
     container.process.zip(other).is_some_and(|(process, other)| process.shares_netns(other))
 }
 
-/// Returns the line that gives a member enough time to stop, if it is known to lack that.
+/// Returns the line to add to the container's definition if its stop timeout is known to be too
+/// short.
 fn missing_stop_timeout(member: &Inspected) -> Option<String> {
     let details = &member.details;
     (details.shows_stop_timeout() && member.stops_too_fast()).then(|| match details.service() {

@@ -1,7 +1,8 @@
 //! Tells a redirect of the gossip port, such as that of a service mesh, from a host firewall.
 //!
-//! Both lose the ingress probes. But a firewall drops them after hushwire's filter has accepted them, whereas a redirect
-//! changes their port before, so that the filter refuses and counts them. That holds for nftables and legacy iptables.
+//! Both make the daemon's ingress probes fail. But a firewall drops the probes after hushwire's
+//! filter has accepted them. A redirect changes their port first, so the filter refuses and counts
+//! them. This holds for both nftables and legacy iptables.
 
 use std::thread;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::health::status::Status;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const POLLS: usize = 32;
 
-/// Returns a failure if the filter is what refuses the lost ingress probes of this machine.
+/// Returns a failure for a redirect, if hushwire's own filter is refusing this machine's ingress
+/// probes.
 pub(super) fn check(facts: &Facts, status: &Status, firewall_fix: &str) -> Option<Check> {
     let port = facts.config.as_ref()?.gossip_port().to_string();
     if !keeps_refusing(status) {
@@ -24,7 +26,8 @@ pub(super) fn check(facts: &Facts, status: &Status, firewall_fix: &str) -> Optio
     }
 
     let context = Context { detail: &port, ..Context::default() };
-    // A peer that sends to a closed port is counted too.
+    // Offer the firewall's fix too. The count does not prove a redirect, because it also rises when
+    // a peer sends to a port that the filter refuses.
     let fix = format!("{}. If there is none, {firewall_fix}", Cause::Redirect.fix(context));
     Some(Check::failed(Cause::Redirect, context).with_fix(fix))
 }

@@ -12,9 +12,10 @@ use crate::health::state::{ClusterState, DaemonState, Fallback};
 use crate::health::status::PeerStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// After this many seconds, a tunnel that has just started is up or has a cause.
+/// The longest wait, in seconds. By then, a tunnel that has just started is up, or the daemon has a
+/// cause for its failure.
 const TIMEOUT: f64 = 6.0;
-/// Ends the wait if the clock is set back meanwhile.
+/// A limit on the polls, which ends the wait even if the clock is set back meanwhile.
 const MAX_POLLS: usize = 24;
 /// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its start before that.
 const JOIN_TIME: Duration = Duration::from_secs(2);
@@ -22,9 +23,10 @@ const JOIN_TIME: Duration = Duration::from_secs(2);
 /// The state of the running hushwire.
 pub(crate) struct Daemon {
     pub(crate) state: DaemonState,
-    /// `None` if it cannot query the other machines.
+    /// The reports of all machines; `None` if the daemon cannot provide them.
     pub(crate) cluster: Option<ClusterState>,
-    /// Why it has sent no reports, unless it is an earlier version without any.
+    /// Why the request for the reports has failed. An older daemon that lacks the request causes no
+    /// error.
     pub(crate) cluster_error: Option<ClientError>,
 }
 
@@ -54,7 +56,8 @@ pub(crate) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
 }
 
 fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
-    // The reports are cached for a moment, and a tunnel may have come up between the two requests.
+    // Check that our own report agrees with the status. The reports are cached for a moment, and a
+    // tunnel may have come up between the two requests.
     let mut machines = cluster.iter().flat_map(|it| &it.machines);
     let own = machines.find(|it| it.public_key == status.interface.public_key);
     let is_current = own.and_then(|it| it.report.as_ref()).is_none_or(|report| {
@@ -82,7 +85,8 @@ pub(crate) fn allow_for_join<E>(
 
     sleep(JOIN_TIME);
     let (later_facts, later_checks) = examine()?;
-    // A firewall that limits new connections may reject those of the second pass.
+    // Use the second pass only if it has fewer failures. A firewall that rate-limits new
+    // connections may have rejected its probes.
     if failures(&later_checks).count() < failures(&checks).count() {
         Ok((later_facts, later_checks))
     } else {
@@ -91,7 +95,8 @@ pub(crate) fn allow_for_join<E>(
 }
 
 fn may_be_joining(checks: &[Check]) -> bool {
-    // A container counts as set up wrongly only while its member is missing.
+    // `ContainerSetup` can be transient too, because a container's definition is blamed only while
+    // its member is missing.
     let is_transient = |it: &Check| {
         matches!(
             it.cause(),

@@ -34,18 +34,18 @@ pub(super) struct Stray {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Live,
-    /// It is live, and gossips over TLS.
+    /// The member is live, and gossips over TLS.
     Tls,
-    /// It lists only itself.
+    /// The member lists only itself.
     Alone,
-    /// It is listed, and answers nowhere.
+    /// The member is still listed, but answers at no address.
     Gone,
-    /// It does not answer on the overlay, and `strict` forbids asking it elsewhere.
+    /// The member does not answer on the overlay, and `strict` forbids querying it outside.
     Unknown,
 }
 
 impl Stray {
-    /// Returns false if only a member list is left of it.
+    /// Returns false if the member is gone, and only its entry in a member list remains.
     pub(super) fn may_be_live(&self) -> bool {
         self.state != State::Gone
     }
@@ -77,7 +77,8 @@ pub(super) struct LocalView {
 struct Survey {
     local: LocalView,
     label: String,
-    /// The members of peers that the local one does not list at their overlay address.
+    /// The peers' members that answer on the overlay, although the local member does not list them
+    /// at that address.
     responders: Vec<Responder>,
 }
 
@@ -97,7 +98,7 @@ pub(super) fn find(
     let survey = Survey::take(facts, reachable_members(facts, config, status), netns, local);
     let mut addresses = observed::strays(config, survey.lists());
 
-    // The firewall blocks the addresses of removed machines.
+    // Ignore the addresses of removed machines: the firewall blocks them, so they get no plaintext.
     let removed = Removed::listed(&LastKnownGood::of(&config.path, facts.kept.parent()));
     addresses.retain(|it| !removed.contains(&it.ip().into()));
 
@@ -118,7 +119,7 @@ pub(super) fn find(
 }
 
 impl Survey {
-    /// Queries those of the `members` that the local one does not list.
+    /// Queries the `members` that the local Alertmanager does not list.
     ///
     /// A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
     fn take(
@@ -127,13 +128,14 @@ impl Survey {
         netns: &OverlayNetns,
         mut local: LocalView,
     ) -> Self {
-        // A member that is alone sends nothing to anybody.
+        // Do not count the local member as a stray if it is alone, because it sends no gossip.
         if local.listed.len() == 1 {
             local.listed.clear();
         }
         members.retain(|member| local.listed.iter().all(|(at, _)| *at != member.address));
 
-        // The daemon learns the label from gossip in the tunnel, of which there is none before the first move.
+        // Prefer the label from the local flags. The daemon learns the label only from gossip in
+        // the tunnel, and there is none before the first member moves.
         let label = local.label.take().or_else(|| fetch_label(&facts.interface));
         let label = label.unwrap_or_default();
         // Another check reports that the namespace cannot be entered.
@@ -141,7 +143,8 @@ impl Survey {
 
         let mut responders = Vec::new();
         for (member, answer) in members.into_iter().zip(answers) {
-            // The check of the local list reports a member that is neither listed nor answers.
+            // Skip a member that does not answer. Another check reports it as missing from the
+            // local list.
             if let Ok(answer) = answer {
                 responders.push(Responder { machine: member.name, answer });
             }
@@ -213,7 +216,8 @@ pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Che
     let context =
         Context { machine: machine.as_deref().unwrap_or("its machine"), peer: "", detail: &detail };
 
-    // Alertmanager 0.25 never suspects a member if the firewall refuses its probes, and passes it on to each new member.
+    // A dead member can stay listed forever. Alertmanager 0.25 never suspects it if the firewall
+    // refuses the probes, and tells each new member about it.
     let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
     let fix = match state {
         State::Live | State::Tls | State::Alone => Cause::StrayMember.fix(context),
@@ -232,7 +236,8 @@ fn effect_of_strict(
     address: SocketAddr,
 ) -> &'static str {
     let port = gossip_port(facts);
-    // Without the sockets, the text claims nothing about this machine.
+    // If the sockets cannot be listed, the last case below applies, which claims nothing about this
+    // machine.
     let sockets = netns.inside(|| Sockets::list(port)).and_then(|it| it).unwrap_or_default();
     let is_overlay = |ip| facts.config.as_ref().is_some_and(|config| config.is_in_overlay(ip));
     let mut local = sockets.tcp.iter().filter(|socket| {
@@ -258,13 +263,15 @@ fn gossip_port(facts: &Facts) -> u16 {
     facts.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port)
 }
 
-/// Returns the users of `strict` in the installed table. The file may differ from them.
+/// Returns the users that `strict` covers in the installed firewall table, which may differ from
+/// the file.
 fn installed(facts: &Facts, netns: &OverlayNetns) -> io::Result<Option<Users>> {
     let interface = &facts.interface;
     netns.inside(|| overlay::installed_strict(interface))?
 }
 
-/// Proposes `strict`, or fails if it misses the user of the Alertmanager that listens on `own`.
+/// Proposes turning `strict` on. If it is on, fails unless it covers the user of the Alertmanager
+/// that listens on `own`.
 pub(super) fn check_strict(
     facts: &Facts,
     config: &Config,
@@ -277,7 +284,8 @@ pub(super) fn check_strict(
     let value = match netns {
         _ if discover::is_in_sidecar() => "true".to_owned(),
         OverlayNetns::Own => format!("{:?}", accounts::name(uid)),
-        // The file is shared, and `true` would also cover the neighbours on a machine with a service.
+        // Propose the uid rather than `true`. All machines share the file, and where Alertmanager
+        // runs on the host, `true` would cover other programs too.
         _ => uid.to_string(),
     };
 

@@ -12,7 +12,8 @@ use crate::sys::platform::{self, NOT_ROOT_FIX};
 
 const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
 
-/// Rewrites the checks of a machine whose tunnel `supervisor` runs with the file at `config`.
+/// Rewrites the checks for a machine on which `hushwire run` manages the tunnel. `config` is the
+/// path of its configuration file.
 pub(super) fn adapt(
     mut checks: Vec<Check>,
     supervisor: Supervisor,
@@ -45,7 +46,8 @@ pub(super) fn adapt(
     checks
 }
 
-/// Returns how to reach the tunnel of a file, if a `hushwire run` is responsible for starting it.
+/// Returns advice for a command that finds no tunnel, if a `hushwire run` uses this configuration
+/// file.
 pub(crate) fn missing_tunnel(config: &Path) -> Option<String> {
     if Supervisor::find(config).is_some() {
         return Some(format!("{NOT_STARTED}; `hushwire doctor` or {} has the reason", log_name()));
@@ -102,7 +104,8 @@ fn readable_keys(member: Process, path: &Path) -> Vec<Check> {
     let mut warnings = Vec::new();
     for key in parsed.key_files.all.iter().map(|file| path.with_file_name(file)) {
         let Ok(file) = key.metadata() else { continue };
-        // The mode comes first, because `is_denied` cannot tell without the right to change users.
+        // Check the file's owner and mode first, because `is_denied` works only with the privilege
+        // to change users.
         let may_be_readable = Some(file.uid()) == member.uid() || file.mode() & 0o044 != 0;
         if may_be_readable && !ids.is_denied(&key) {
             let warning = Check::warning(Cause::ReadableKey, &key.display().to_string());

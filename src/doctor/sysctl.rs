@@ -1,4 +1,4 @@
-//! The advice to change a sysctl of the network, of which each container has its own.
+//! Advice on changing a network sysctl, which each container has its own copy of.
 
 use crate::alertmanager::observe::discover;
 use crate::alertmanager::observe::supervised::Supervisor;

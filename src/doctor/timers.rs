@@ -15,7 +15,8 @@ const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
 const TRAFFIC_THRESHOLD: f64 = 100e3;
 const STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns notes about the Alertmanager that gossips on `own`. Neither is a failure.
+/// Returns notes about the timers of the Alertmanager that gossips on `own`. They are never
+/// failures.
 pub(super) fn check(
     flags: &Flags,
     own: SocketAddr,
