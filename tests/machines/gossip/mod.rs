@@ -5,11 +5,13 @@
 //! - [`leave`]: the peers learn at once that an Alertmanager has died; [`removal`]: or soon, that its machine was removed
 //! - [`recovery`]: tunnels are killed, moved and started late, and the cluster loses no member
 //! - [`outage`]: silences made in an outage arrive when it ends
+//! - [`paging`]: each alert pages once
 
 mod cluster;
 mod join;
 mod leave;
 mod outage;
+mod paging;
 mod recovery;
 mod removal;
 mod stall;
