@@ -416,6 +416,15 @@ impl Device {
 
     /// Records what a dropped datagram suggests about the peer that seems to have sent it.
     fn collect_evidence(&mut self, now: Instant, from: Endpoint, bytes: &[u8], reason: DropReason) {
+        if reason == DropReason::UnknownIndex {
+            // The port must match too, because other machines may share the peer's NAT address.
+            if let Some(peer) = self.peer_at(from.address)
+                && peer.path().has_endpoint(from.address)
+            {
+                peer.unknown_session_used(now);
+            }
+            return;
+        }
         let ours = message::sender_index(bytes).and_then(|it| self.peers.id_of_receiver(it).ok());
         let (peer, trouble) = match (reason, ours) {
             // One of our own initiations has come back.
@@ -423,7 +432,6 @@ impl Device {
             (DropReason::InvalidMac, None) if !self.is_key_changing => {
                 (self.peer_at(from.address), Trouble::OurKeyChanged)
             }
-            (DropReason::UnknownIndex, _) => (self.peer_at(from.address), Trouble::OurKeyInUse),
             _ => return,
         };
         if let Some(peer) = peer {

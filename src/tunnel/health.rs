@@ -99,7 +99,7 @@ troubles! {
     ClockSetBack(u64, Seconds) = ClockSetBack, Peer;
     /// Another machine at this address has the peer's key.
     KeyInUseAt(SocketAddr, Endpoint) = CopiedKey, Peer;
-    /// Another machine has our key: the peer responds in sessions that we do not have.
+    /// Another machine may have our key: the peer sends in sessions that we do not have.
     OurKeyInUse = CopiedKey, Observer;
     /// The peer sends packets from this overlay address, which is not in its `allowed_ips`.
     DisallowedSource(IpAddr, Address) = DisallowedSource, Peer;
@@ -193,8 +193,6 @@ pub(super) struct Evidence {
     cause: Option<Streak<Symptom>>,
     /// Our handshake responses since the peer last confirmed a session by using it.
     unconfirmed: Option<Streak<()>>,
-    /// True if the peer has used the newest session since the last sign of a copied key.
-    has_used_newest: bool,
 }
 
 impl Evidence {
@@ -204,20 +202,6 @@ impl Evidence {
         let symptom = symptom.into();
         self.cause.take_if(|streak| streak.of.label() != symptom.label());
         note(&mut self.cause, now, symptom);
-    }
-
-    /// Records a datagram in the newest session.
-    pub(super) fn newest_session_used(&mut self) {
-        self.has_used_newest = true;
-    }
-
-    /// Records a datagram in an older session, from another address than the last one.
-    ///
-    /// Only two machines keep two sessions in use. After crossed handshakes, a single one may stay with the older session.
-    pub(super) fn older_session_used(&mut self, now: Instant, suspect: SocketAddr) {
-        if std::mem::take(&mut self.has_used_newest) {
-            self.note(now, Trouble::KeyInUseAt(suspect));
-        }
     }
 
     /// Records a handshake response that we have sent.

@@ -22,6 +22,7 @@
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
 //! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
+//! - `copied_key`: tells two machines with the same key from one slow machine
 //!
 //! Terms in these modules:
 //!
@@ -41,6 +42,7 @@ use std::net::SocketAddr;
 
 mod allowed_ips;
 mod clock;
+mod copied_key;
 mod device;
 mod drops;
 mod exchanges;

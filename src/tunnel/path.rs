@@ -413,6 +413,11 @@ impl PathSelector {
         self.origin(address) != Origin::Learned
     }
 
+    /// Returns true if a UDP endpoint, or the TCP connection, has this IP address and port.
+    pub(super) fn has_endpoint(&self, address: SocketAddr) -> bool {
+        self.rotation().chain(self.tcp.connection).any(|endpoint| endpoint.address == address)
+    }
+
     /// Returns true if an endpoint, or the last TCP connection, has this IP address.
     pub(super) fn has_ip(&self, address: IpAddr) -> bool {
         self.rotation().any(|endpoint| endpoint.address.ip() == address)

@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use tracing::debug;
 
 use super::allowed_ips::AllowedIps;
+use super::copied_key::CopyDetector;
 use super::drops::{DropReason, Drops};
 use super::health::{Condition, Evidence, Health, Trouble};
 use super::keyring::Keyring;
@@ -65,6 +66,7 @@ pub(super) struct Peer {
     resend: ResendBuffer,
     resets: Resets,
     evidence: Evidence,
+    copies: CopyDetector,
     added: Instant,
     /// When the tunnel last came up, after an outage in either direction.
     up_since: Option<Instant>,
@@ -89,6 +91,7 @@ impl Peer {
             resend: ResendBuffer::new(gossip.map_or(Duration::ZERO, |gossip| gossip.resend)),
             resets: Resets::default(),
             evidence: Evidence::default(),
+            copies: CopyDetector::default(),
             added: now,
             up_since: None,
             unconnected_since: now,
@@ -280,16 +283,15 @@ impl Peer {
             return Ok(opened);
         }
         self.heard_on(cx, &from);
+        // A datagram that later ones have overtaken does not show that its session is still in use.
+        if is_older && missing >= 0 && from.stream.is_none() {
+            self.detect_duplicate_key(cx.now, from);
+        }
         let missing = if self.path.is_mixed(cx.now) { 0 } else { missing };
         if missing != 0 {
             self.missing += missing;
             let is_missing = self.missing.unsigned_abs() > self.counters.rx_lost;
             self.timers.missing_changed(cx.now, is_missing);
-        }
-        if !is_older {
-            self.evidence.newest_session_used();
-        } else if from.stream.is_none() {
-            self.detect_duplicate_key(cx.now, from);
         }
         let pause = self.timers.heard(cx.now, opened == Opened::Keepalive);
         self.received(cx, from, data.len());
@@ -305,6 +307,9 @@ impl Peer {
                 self.resets.set_round_trip(cx.now - at);
             }
             self.established(cx);
+        }
+        if !is_older {
+            self.copies.newest_session_used();
         }
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
@@ -346,7 +351,10 @@ impl Peer {
             [_, true] => from,
             [_, false] => current,
         };
-        self.evidence.older_session_used(now, suspect.address);
+        let is_reported = self.health(now).has(Cause::CopiedKey);
+        if self.copies.older_session_used(now, is_reported) {
+            self.evidence.note(now, Trouble::KeyInUseAt(suspect.address));
+        }
     }
 
     /// Counts a delivered packet. Also counts if the datagram's congestion mark was discarded,
@@ -624,6 +632,7 @@ impl Peer {
         let awaits_response = sessions.is_some_and(Sessions::awaits_response);
         let was_down = self.timers.established(cx.now, at, awaits_response);
         self.evidence.session_established();
+        self.copies.session_established();
         if was_down || self.resend.is_held() {
             self.up_since = Some(cx.now);
         }
@@ -668,6 +677,7 @@ impl Peer {
     ) {
         self.keys.renew(now, identity, allocate);
         self.timers.keys_changed();
+        self.copies = CopyDetector::default();
     }
 
     /// Runs a method with the key, active or standby, whose sessions have this receiver index.
@@ -912,13 +922,18 @@ impl Peer {
 
     /// Records evidence from an unauthenticated datagram that seems to be the peer's.
     pub(super) fn suspect(&mut self, now: Instant, trouble: Trouble) {
-        // Anyone can send data with an unknown index, but a host with our key also diverts the peer's datagrams. Just after
-        // a handshake, datagrams of the previous session may still arrive.
+        self.evidence.note(now, trouble);
+    }
+
+    /// Handles a datagram from the peer's endpoint whose receiver index is none of ours.
+    pub(super) fn unknown_session_used(&mut self, now: Instant) {
+        // Anyone can forge such a datagram. But a machine with our key also takes over the peer's
+        // traffic, so that our own session falls silent.
         let is_diverted = self.timers.is_silent(now)
             && self.has_session(now)
             && self.timers.is_session_settled(now);
-        if trouble != Trouble::OurKeyInUse || is_diverted {
-            self.evidence.note(now, trouble);
+        if is_diverted && self.copies.unknown_session_used(now) {
+            self.evidence.note(now, Trouble::OurKeyInUse);
         }
     }
 

@@ -333,7 +333,7 @@ fn counters_that_are_used_again_cause_a_handshake() {
 #[test]
 fn peer_that_uses_two_of_its_endpoints_is_no_copy() {
     let other = "192.0.2.22:51820".parse().unwrap();
-    for (is_configured, trouble) in [(true, None), (false, Some(Trouble::KeyInUseAt(other)))] {
+    for is_configured in [true, false] {
         let mut wire = Wire::gossiping();
         let endpoints = [wire.b.address, other].into_iter().take(1 + usize::from(is_configured));
         wire.a.device.set_endpoints(wire.now, &wire.b.public_key(), endpoints.collect());
@@ -350,6 +350,29 @@ fn peer_that_uses_two_of_its_endpoints_is_no_copy() {
             wire.a.receive(wire.now, other, datagram);
             wire.b.send(wire.now, &packet);
             wire.settle();
+        }
+        assert_eq!(wire.a.peer(wire.now, &wire.b).health.trouble, None, "{:#?}", wire.log);
+    }
+}
+
+#[test]
+fn two_sessions_that_stay_in_use_are_a_copy_unless_both_addresses_are_configured() {
+    let other = "192.0.2.22:51820".parse().unwrap();
+    for (is_configured, trouble) in [(true, None), (false, Some(Trouble::KeyInUseAt(other)))] {
+        let mut wire = Wire::gossiping();
+        let endpoints = [wire.b.address, other].into_iter().take(1 + usize::from(is_configured));
+        wire.a.device.set_endpoints(wire.now, &wire.b.public_key(), endpoints.collect());
+        wire.pass(seconds(1));
+        let packet = udp("10.99.0.2", "10.99.0.1", b"gossip");
+        (0..8).for_each(|_| wire.b.send(wire.now, &packet));
+        let old_session = std::mem::take(&mut wire.b.sent);
+        wire.b.restart(3, wire.now, Some(gossip()));
+        wire.b.add_peer(wire.now, &wire.a, true);
+        wire.settle();
+        for (_, datagram) in &old_session {
+            wire.a.receive(wire.now, other, datagram);
+            wire.b.send(wire.now, &packet);
+            wire.pass(seconds(1));
         }
         assert_eq!(wire.a.peer(wire.now, &wire.b).health.trouble, trouble, "{:#?}", wire.log);
     }

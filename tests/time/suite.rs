@@ -7,6 +7,7 @@
 #[path = "../support/wire.rs"]
 mod wire;
 
+mod copied_key;
 mod day;
 mod gossip;
 mod handshakes;

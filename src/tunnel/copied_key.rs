@@ -1,0 +1,81 @@
+//! Decides which datagrams are signs of a copied private key. health.rs counts the signs.
+//!
+//! Two machines with one key each have their own session with a peer. That peer sees both sessions
+//! in use, and each of the two machines receives datagrams for the other's session. A slow machine
+//! causes the same for a moment after a handshake, and must never be reported for it.
+
+use std::time::{Duration, Instant};
+
+/// How long two sessions may alternate after each handshake, because datagrams were reordered.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// Minimum time between two signs that the peer's key was copied. A congested path can deliver an
+/// old session's datagrams for seconds, while another path already carries the new session.
+const OLDER_SESSION_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum time between two signs that our key was copied, so that a burst counts only once. It is
+/// short, because a copy diverts our traffic for only 3 s, until our next handshake.
+const UNKNOWN_SESSION_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How one peer has used its sessions.
+#[derive(Debug, Default)]
+pub(super) struct CopyDetector {
+    /// True if the peer has sent transport data since we last discarded all sessions.
+    has_used_any: bool,
+    /// True if the peer has used the newest session since it last went back to an older one.
+    has_used_newest: bool,
+    /// When the peer first went back to an older session after the last handshake.
+    went_back: Option<Instant>,
+    last_sign: Option<Instant>,
+}
+
+impl CopyDetector {
+    /// Records a completed handshake.
+    pub(super) fn session_established(&mut self) {
+        (self.has_used_newest, self.went_back) = (false, None);
+    }
+
+    /// Records transport data in the newest session.
+    pub(super) fn newest_session_used(&mut self) {
+        (self.has_used_any, self.has_used_newest) = (true, true);
+    }
+
+    /// Records transport data in an older session, from another address than the last datagram.
+    ///
+    /// Returns true if that is a sign that the peer's key was copied. Only two machines keep
+    /// alternating between two sessions. A single machine can go back once: if both ends have
+    /// initiated at the same time, they may disagree on which session is newer.
+    ///
+    /// Once a copy `is_reported`, every alternation counts, so that the report does not flap.
+    pub(super) fn older_session_used(&mut self, now: Instant, is_reported: bool) -> bool {
+        if !std::mem::take(&mut self.has_used_newest) {
+            return false;
+        }
+        if is_reported {
+            return true;
+        }
+        let went_back = *self.went_back.get_or_insert(now);
+        if now < went_back + SETTLE_TIME {
+            return false;
+        }
+        self.count_sign(now, OLDER_SESSION_INTERVAL)
+    }
+
+    /// Records transport data in a session that we do not have.
+    ///
+    /// Returns true if that is a sign that our key was copied. Until the peer has used one of our
+    /// sessions, it may simply be sending in the session from before our reload or restart.
+    pub(super) fn unknown_session_used(&mut self, now: Instant) -> bool {
+        if !self.has_used_any {
+            return false;
+        }
+        self.count_sign(now, UNKNOWN_SESSION_INTERVAL)
+    }
+
+    /// Records a sign and returns true, unless the previous sign is less than `interval` ago.
+    fn count_sign(&mut self, now: Instant, interval: Duration) -> bool {
+        let is_due = self.last_sign.is_none_or(|last| now >= last + interval);
+        if is_due {
+            self.last_sign = Some(now);
+        }
+        is_due
+    }
+}
