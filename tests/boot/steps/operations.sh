@@ -24,16 +24,7 @@ key_changes() {
   sed -i s/^alow/allow/ "$work/hushwire.toml"
   loop_succeeds
 
-  # The reader forgets machine2 in step 2.
-  list_new_key
-  save_and_type block:reload
-  type_failing "$(guide_block block:activate-key)"
-  said machine2
-  doctor_says "this machine's key"
-  delete_old_key
-  roll_out block:reload
-  on_each counts_members 2
-  type_on_each block:docker-joined
+  rotation_misses_last_machine "this machine's key"
 
   # A revocation never lists both keys.
   list_new_key
@@ -41,6 +32,53 @@ key_changes() {
   use_machine 2 && save_and_type block:reload
   use_machine 1 && save_and_type block:activate-key
   passes_doctor
+
+  # With three, the rotating machine still reaches one member.
+  add_machine 3
+  prepare_machine
+  install_package
+  add_third_machine block:quick-start-start
+  type_in "hushwire attach $DEBIAN; systemctl start $DEBIAN"
+  on_each counts_members 3
+  rotation_misses_last_machine machine3
+  add_preshared_key
+}
+
+# rotation_misses_last_machine TEXT: the reader forgets that machine in step 2. Step 3 must fail, and `doctor` print the text.
+rotation_misses_last_machine() {
+  local number last=${#leaders[@]}
+  list_new_key
+  for ((number = 1; number < last; number++)); do
+    use_machine "$number"
+    save_and_type block:reload
+  done
+  use_machine 1
+  type_failing "$(guide_block block:activate-key)"
+  said "machine$last"
+  doctor_says "$1"
+
+  use_machine "$last" && save_and_type block:reload
+  on_each counts_members "$last"
+  delete_old_key
+  roll_out block:reload
+  type_on_each block:docker-joined
+}
+
+# The service gets the new credential only at a restart, which `hushwire reload` must notice from outside the unit.
+add_preshared_key() {
+  "$hushwire" genpsk --out "$work/new.psk"
+  on_each install_preshared_key
+  printf '[interface]\npreshared_key_file = ["none", "new.psk"]\n' >>"$work/hushwire.toml"
+  roll_out block:reload
+  sed -i 's/\["none", "new.psk"\]/"new.psk"/' "$work/hushwire.toml"
+  roll_out block:reload
+  type_on_each block:docker-joined
+}
+
+install_preshared_key() {
+  install -m 600 "$work/new.psk" "$tree/etc/hushwire/"
+  guide_block block:preshared-credential | install -D -m 644 /dev/stdin "$tree$UNITS/hushwire.service.d/override.conf"
+  succeeds systemctl daemon-reload
 }
 
 # Creates a key on machine1, and lists it beside the old one in the reader's copy.
